@@ -3,6 +3,8 @@
 `convoy init` sets the project up. The first job has three goals, of which one fails a test until its agent is
 told. After `convoy apply`, a second job has one goal. The agents take no time. The script tests the same five
 changes one after the other, and ends each job with an install and a run in a fresh clone.
+
+On a sound day no goal fails, so there are four changes.
 """
 
 import shlex
@@ -11,9 +13,15 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
+from dataclasses import replace
 from pathlib import Path
 
-from codeconvoy.workers.project_settings.defaults import FILE_NAME, read_defaults, render_defaults
+from codeconvoy.workers.project_settings.defaults import (
+    FILE_NAME,
+    JobDefaults,
+    read_defaults,
+    render_defaults,
+)
 from codeconvoy.workers.sandbox.bubblewrap import CHECKOUT_PATH
 from tests.bench.figures import Figure, Wrong
 from tests.bench.real_projects import PROJECTS, Project
@@ -23,7 +31,6 @@ from tests.bench.user import COMMAND_SECONDS, User
 from tests.bench.waiting import ROLES
 from tests.support.samples.git_repos import git
 
-AIM = 1.2
 NOTES = "NOTES.txt"
 MENDED = "MENDED.txt"
 
@@ -46,8 +53,10 @@ class Stopwatch(dict[str, float]):
         return ", ".join(f"{part} {seconds:.0f} s" for part, seconds in self.items())
 
 
-def measure(language: str, testbed: BenchTestbed) -> Iterator[Figure]:
+def measure(language: str, testbed: BenchTestbed, *, is_sound: bool = False) -> Iterator[Figure]:
     project = PROJECTS[language]
+    if is_sound:
+        project = replace(project, breaking_edit="")
     repo = testbed.directory / language
     project.fetch(repo)
     script = Stopwatch(testbed.say)
@@ -57,21 +66,22 @@ def measure(language: str, testbed: BenchTestbed) -> Iterator[Figure]:
     with closing(Timeline(user, testbed.directory / "timeline")) as timeline:
         began = _with_convoy(project, repo, user, timeline, ours)
     runs = [run for run in timeline.runs() if run.start >= began]
-    for run in runs:
-        testbed.say(
-            f"{run.start - began:6.1f} to {run.end - began:6.1f} s  {_kind_of(run)}, status {run.status}"
-        )
+    report_runs(testbed, runs, began)
     _test_fresh_clone(project, repo, testbed.directory / "result")
     yield Figure(
-        f"{language}: two small jobs",
+        f"{language}: two sound jobs" if is_sound else f"{language}: two small jobs",
         ours["first job"] + ours["second job"],
         "s",
         "script",
-        script["five warm runs"] + 2 * script["fresh clone"],
-        AIM,
-        at_most=True,
+        script["warm runs"] + 2 * script["fresh clone"],
         how=f"{project.title}. codeconvoy: {ours}; after init, {describe_runs(runs)}. The script: {script}",
     )
+
+
+def report_runs(testbed: BenchTestbed, runs: Iterable[Run], began: float) -> None:
+    for run in runs:
+        times = f"{run.start - began:6.1f} to {run.end - began:6.1f} s"
+        testbed.say(f"{times}  {_kind_of(run)}, status {run.status}")
 
 
 def describe_runs(runs: Iterable[Run]) -> str:
@@ -84,6 +94,8 @@ def describe_runs(runs: Iterable[Run]) -> str:
 
 def _kind_of(run: Run) -> str:
     command, _, folder = run.kind.partition(":")
+    if not folder:
+        return command
     if folder == CHECKOUT_PATH:
         return f"{command} (warm)"
     return f"{command} (from scratch)"
@@ -94,21 +106,22 @@ def _by_hand(project: Project, repo: Path, directory: Path, watch: Stopwatch) ->
     warm = directory / "warm"
     _test_fresh_clone(project, repo, warm)
     test = f"({project.check})"
-    with watch.timing("five warm runs"):
-        _shell(warm, f"{project.sound_edit} && ! git diff --quiet && {test} && git add -u")
-        _shell(warm, f"{project.breaking_edit} && ! {test} && git checkout -q .")
+    with watch.timing("warm runs"):
+        shell(warm, f"{project.sound_edit} && ! git diff --quiet && {test} && git add -u")
+        if project.breaking_edit:
+            shell(warm, f"{project.breaking_edit} && ! {test} && git checkout -q .")
         for note in ("first", "mended", "second"):
-            _shell(warm, f"echo {note} >> {NOTES} && {test}")
+            shell(warm, f"echo {note} >> {NOTES} && {test}")
     with watch.timing("fresh clone"):
         _test_fresh_clone(project, repo, directory / "fresh")
 
 
 def _test_fresh_clone(project: Project, repo: Path, clone: Path) -> None:
     git(repo, "clone", str(repo), str(clone))
-    _shell(clone, f"({project.prepare}) && {project.check}")
+    shell(clone, f"({project.prepare}) && {project.check}")
 
 
-def _shell(folder: Path, script: str) -> None:
+def shell(folder: Path, script: str) -> None:
     done = subprocess.run(
         ("sh", "-c", script), cwd=folder, capture_output=True, text=True, timeout=COMMAND_SECONDS
     )
@@ -118,13 +131,13 @@ def _shell(folder: Path, script: str) -> None:
 
 def _with_convoy(project: Project, repo: Path, user: User, timeline: Timeline, watch: Stopwatch) -> float:
     """Do the day on a standing fleet. Return the start of the first job, on the monotonic clock."""
-    git(repo, "config", "user.name", "Ann")
-    git(repo, "config", "user.email", "ann@example.org")
     with watch.timing("init"):
-        _set_up(repo, user, timeline)
+        set_up(repo, user, timeline)
     base = git(repo, "rev-parse", "HEAD").strip()
     take_back = f"git apply -R UNDO; rm UNDO; echo Mended > {MENDED}"
     mending = f"if [ -e UNDO ]; then {take_back}; else {project.breaking_edit}; git diff > UNDO; fi"
+    if not project.breaking_edit:
+        mending = f"echo Sound > {MENDED}"
     with user.fleet("script"):
         began = time.monotonic()
         with watch.timing("first job"):
@@ -140,14 +153,19 @@ def _with_convoy(project: Project, repo: Path, user: User, timeline: Timeline, w
     return began
 
 
-def _set_up(repo: Path, user: User, timeline: Timeline) -> None:
-    """Let `convoy init` detect the commands, make them report their runs, and let it try them."""
+def set_up(repo: Path, user: User, timeline: Timeline, *, wraps_check: bool = True) -> JobDefaults:
+    """Let `convoy init` detect the commands, make them report their runs, and let it try them.
+
+    Return the settings as they were detected.
+    """
 
     def recorded(kind: str, command: str) -> str:
         if command:
             return timeline.recorded(f'"{kind}:$PWD"', f"sh -c {shlex.quote(command)} sh")
         return ""
 
+    git(repo, "config", "user.name", "Ann")
+    git(repo, "config", "user.email", "ann@example.org")
     user.run(repo, "init", "--agent", "script", "--no-preflight")
     found = read_defaults(repo / FILE_NAME)
     assert isinstance(found.check, str), "--check can't record the named checks of several projects"
@@ -156,7 +174,7 @@ def _set_up(repo: Path, user: User, timeline: Timeline) -> None:
         recheck += ' "$@"'
     options = {
         "--prepare": recorded("install", found.prepare),
-        "--check": recorded("check", found.check),
+        "--check": recorded("check", found.check) if wraps_check else found.check,
         "--check-report": found.check_report,
         "--recheck": recheck and f'{recorded("recheck", recheck)} "$@"',
     }
@@ -167,3 +185,4 @@ def _set_up(repo: Path, user: User, timeline: Timeline) -> None:
     user.run(repo, "init", "--agent", "script", "--force", *given)
     git(repo, "add", FILE_NAME)
     git(repo, "commit", "-m", "Set up convoy")
+    return found

@@ -47,10 +47,11 @@ class Timeline:
 
     def __init__(self, user: User, directory: Path) -> None:
         directory.mkdir()
-        self._script = directory / "record"
+        self.script = directory / "record"
+        """Runs a command and reports that. Its arguments are the kind of run, and the command."""
         pipe = directory / "pipe"
-        self._script.write_text(_RECORD)
-        self._script.chmod(0o755)
+        self.script.write_text(_RECORD)
+        self.script.chmod(0o755)
         os.mkfifo(pipe)
         pipe.chmod(0o666)
         user.environment["CONVOY_SANDBOX_PATHS"] = str(directory)
@@ -61,7 +62,7 @@ class Timeline:
 
     def recorded(self, kind: str, command: str) -> str:
         """Return a simple command that reports its runs. Arguments may be appended."""
-        return f"{self._script} {kind} {command}"
+        return f"{self.script} {kind} {command}"
 
     def runs(self, *kinds: str) -> list[Run]:
         """Return the runs of these kinds, or all runs, in the order of their starts."""

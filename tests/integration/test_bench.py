@@ -14,6 +14,9 @@ from tests.support.waits import WAIT_SECONDS
 _NEEDS = {"board": pytest.mark.browser, "bytecode": pytest.mark.uv}
 _LEFT_OUT = {
     *PROJECTS,
+    *(f"{name}-sound" for name in PROJECTS),
+    "django",
+    "django-migrations",
     "gate-one",
     "gate-sound",
     "gate-no-report",
@@ -22,7 +25,7 @@ _LEFT_OUT = {
     "no-fleet",
     "standing",
 }
-"""The real projects need their registries. Each of the others shares its module with one that runs."""
+"""The real projects and Django need their registries. The others share a module with one that runs."""
 NAMES = [pytest.param(name, marks=_NEEDS.get(name, ())) for name in ALL if name not in _LEFT_OUT]
 
 

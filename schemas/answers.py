@@ -91,3 +91,5 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """See `CheckFailed.is_head_red`."""
     ceiling: str = ""
     """See `Void.ceiling`."""
+    is_early: bool = False
+    """See `CheckFailed.is_early`."""

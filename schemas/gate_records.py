@@ -136,6 +136,8 @@ class CheckFailed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="co
     """The author is shown a failure that may not be its fault, which costs no round."""
     is_head_red: bool = False
     """The check keeps failing without any change, so nobody is blamed, and the proposal's job ends."""
+    is_early: bool = False
+    """With `is_free`: a run has failed with the proposal, and no control run has proved it at fault."""
 
 
 class HeadChecked(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.HeadChecked"):

@@ -270,6 +270,8 @@ def _on_check_failed(step: Step, state: TaskState, answer: Answer) -> None:
         step.send_again(state, check_feedback(answer, is_final=False))
         return
     if answer.is_free and step.can_retry(state.with_free_round()):
+        if answer.is_early:
+            step.count(failed_checks=1)
         step.send_again(after_failed_check(state).with_free_round(), check_feedback(answer, is_final=False))
         return
     step.count(failed_checks=1)

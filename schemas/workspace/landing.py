@@ -503,6 +503,7 @@ def _on_check_failed(
         failed_tests=failed.failed_tests,
         is_overdue=failed.is_overdue,
         is_free=failed.is_free,
+        is_early=failed.is_early,
         is_head_red=failed.is_head_red,
     )
     if failed.is_head_red:

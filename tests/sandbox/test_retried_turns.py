@@ -116,5 +116,6 @@ def test_a_failed_review_costs_a_turn_only_if_it_has_rejected(fleet, tmp_path, r
 def test_a_change_that_the_gate_has_refused_goes_to_its_agent(fleet, tmp_path, monkeypatch):
     monkeypatch.setattr(AgentCheck, "failure", AsyncMock(return_value=None))
     place = Place(fleet, None, tmp_path)
-    failed = fleet.run_job(place.job(TURN, check='test "$(cat turns)" != turn', max_rounds=1))
-    assert turns_after_retry(place, failed["job_id"]) == 2
+    check = 'test ! -e turns || test "$(wc -l < turns)" -gt 2'  # the second turn is free
+    failed = fleet.run_job(place.job(TURN, check=check, max_rounds=1))
+    assert turns_after_retry(place, failed["job_id"]) == 3

@@ -7,7 +7,7 @@ from codeconvoy.schemas.gate_records import Basis, CheckFailed
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.workspace.state import Workspace
 from tests.simulation.checks import problems
-from tests.simulation.gated_fleet import OUTAGE, SimulatedGatedFleet, failing_tests
+from tests.simulation.gated_fleet import OUTAGE, SeenRun, SimulatedGatedFleet, failing_tests
 from tests.simulation.line import Line
 from tests.simulation.plans import WORKSPACE
 from tests.simulation.refold import records_of
@@ -32,6 +32,9 @@ def _replay(fleet: SimulatedGatedFleet) -> Iterator[str]:
             originals[raw.offset] = payload
             if verdict.changed and record.job_id:
                 yield from _landing(fleet, line, payload)
+        elif isinstance(payload, CheckFailed) and payload.is_early:
+            if not (payload.is_free and _failures_with(fleet, payload.proposal)):
+                yield f"task {record.task_id} was sent back early without a failure, or not for free"
         elif isinstance(payload, CheckFailed) and not (verdict.is_repeat or payload.is_head_red):
             head = [line.contents[entry.blob] for entry in line.trees[-1].values()]
             own = [edit.content or b"" for edit in originals[payload.proposal].edits]
@@ -43,11 +46,15 @@ def _replay(fleet: SimulatedGatedFleet) -> Iterator[str]:
         yield f"still queued: {line.workspace.gate.queue}"
 
 
+def _failures_with(fleet: SimulatedGatedFleet, proposal: int) -> list[SeenRun]:
+    # An author may propose the same files again, and their earlier failure still counts.
+    trees = [run.tree for run in fleet.runs if proposal in run.proposals]
+    return [run for run in fleet.runs if run.tree in trees and run.failed]
+
+
 def _has_evidence(fleet: SimulatedGatedFleet, blame: CheckFailed, head: Mapping[str, Entry]) -> bool:
     """Whether a proposal has failed before and after a whole run of the head that lacks its last failure."""
-    # An author may propose the same files again, and their earlier failure still counts.
-    trees = [run.tree for run in fleet.runs if blame.proposal in run.proposals]
-    failures = [run for run in fleet.runs if run.tree in trees and run.failed]
+    failures = _failures_with(fleet, blame.proposal)
     return any(
         last.failed - between.failed and any(first.ended <= between.begun for first in failures)
         for last in failures

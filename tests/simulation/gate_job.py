@@ -1,6 +1,7 @@
 """One job at the real gate, on a virtual clock, judged by an oracle that knows the truth about each tree."""
 
 import asyncio
+import math
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -15,6 +16,7 @@ from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.gate_records import CheckFailed, GateConfigured, GateSettings
 from codeconvoy.schemas.job.state import RUNNER_ROLE, TaskStatus
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Checked, Worked
 from codeconvoy.schemas.tasks import EditWork
@@ -31,6 +33,7 @@ from tests.simulation.gate_project import (
     Tree,
     failing_tests,
     faults_of,
+    next_number,
 )
 from tests.support.fakes.workspaces import NAME
 from tests.support.worlds.gate_world import GateWorld
@@ -38,7 +41,7 @@ from tests.support.worlds.task_world import a_task
 
 REPAIR_SHARE = 0.3
 """The time in which an agent answers the gate, as a share of a run."""
-_TRAITS = dict.fromkeys(Trait, 1) | {Trait.SOUND: 12, Trait.BROKEN: 4}
+_TRAITS = dict.fromkeys(Trait, 1) | {Trait.SOUND: 12, Trait.BROKEN: 4, Trait.NUMBERED: 0}
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +53,8 @@ class Goal:
     versions: Sequence[Trait]
     checks: tuple[float, float] = (0, 0)
     """The start and the end of its check after a turn."""
+    corrected_at: float = math.inf
+    """When the user sends it a message."""
 
 
 class GateJob(GateWorld):
@@ -65,7 +70,12 @@ class GateJob(GateWorld):
         self.problems: list[str] = []
         self.verdicts = 0
         self.lost_rounds: list[str] = []
+        self.shown_early: list[str] = []
+        self.answered_at: dict[str, list[float]] = {goal.path: [] for goal in goals}
         self.has_ended = False
+        self._base = base
+        self._earlier_heads: list[Tree] = []
+        self._failed_trees: list[Tree] = []
         self._tree = dict(base)
         self._working = {goal.path for goal in goals}
         self._queued: dict[str, bytes] = {}
@@ -116,12 +126,13 @@ class GateJob(GateWorld):
     async def _work_on(self, goal: Goal) -> None:
         await asyncio.sleep(goal.ends_at)
         terms = Terms(is_gated=True)
+        seen = self._base
         for round_ in range(1, 10):
-            answer = await self._propose(goal, round_, terms)
+            answer = await self._propose(goal, round_, terms, seen)
+            seen = dict(self._tree)
             if answer.kind is AnswerKind.LANDED or answer.is_head_red:
                 return
             terms = replace(terms, may_be_slow=terms.may_be_slow or answer.is_overdue)
-            self._working.add(goal.path)
             await asyncio.sleep(REPAIR_SHARE * self.project.seconds)
         if not (self.project.flakiness or self._is_unknowable()):
             self.problems.append(f"{goal.path} never lands")
@@ -130,14 +141,16 @@ class GateJob(GateWorld):
         """Before any pass, an outage of all tests looks like a red base, which each new test makes worse."""
         return self.project.outage is Outage.ALL_TESTS and self.state.green is None
 
-    async def _propose(self, goal: Goal, round_: int, terms: Terms) -> Answer:
+    async def _propose(self, goal: Goal, round_: int, terms: Terms, seen: Tree) -> Answer:
         path = goal.path
         trait = goal.versions[min(round_, len(goal.versions)) - 1]
         # A corrected change that still hangs is another change.
         extra = (f"{path} {round_}",) if trait is Trait.HANGS and goal.versions[1] is trait else ()
-        edits: list[Edit] = [self._edit(name, trait.value, self.snapshot, {}) for name in (path, *extra)]
-        proposed = Proposed(snapshot=self.snapshot, edits=tuple(edits), terms=terms, result=Worked())
-        self._queued[path] = trait
+        content = next_number(seen) if trait is Trait.NUMBERED else trait
+        edits: list[Edit] = [self._edit(name, bytes(content), self.snapshot, {}) for name in (path, *extra)]
+        worked = Worked(delivered=len(self._messages_for(goal)))
+        proposed = Proposed(snapshot=self.snapshot, began=0, edits=tuple(edits), terms=terms, result=worked)
+        self._queued[path] = content
         self._answers[path] = self.loop.create_future()
         self._working.discard(path)
         self.log.add(self.record(proposed, path, round_))
@@ -148,11 +161,20 @@ class GateJob(GateWorld):
         spans = (goal.checks for goal in self.goals if goal.path in paths)
         return all(start <= self.loop.time() < end for start, end in spans)
 
+    def _messages_for(self, goal: Goal) -> list[UserMessage]:
+        return [UserMessage(number=1, text="Not so")] if goal.corrected_at <= self.loop.time() else []
+
     async def job(self, job_id: str) -> SimpleNamespace:
         """See `Jobs`."""
-        working = SimpleNamespace(status=TaskStatus.DISPATCHED, task=a_task(EditWork()))
+        statuses = dict.fromkeys((entry.task_id for entry in self.state.queue), TaskStatus.QUEUED)
+        statuses |= dict.fromkeys(self._working, TaskStatus.DISPATCHED)
+        task = a_task(EditWork())
+        tasks = {
+            goal.path: SimpleNamespace(status=statuses[goal.path], task=task, unread=self._messages_for(goal))
+            for goal in self.goals
+            if goal.path in statuses
+        }
         preflight = SimpleNamespace(status=TaskStatus.DONE, result=self._preflight)
-        tasks = dict.fromkeys(self._working, working)
         tasks[ids.task_id(job_id, "preflight", RUNNER_ROLE, "")] = preflight
         spec = JobSpec(repository="")
         return SimpleNamespace(job_id=job_id, spec=spec, purpose=spec.purpose, tasks=tasks)
@@ -166,6 +188,8 @@ class GateJob(GateWorld):
         self.requests.append(request)
         began = self.loop.time()
         await asyncio.sleep(max(run.seconds, 0.1))
+        if not run.has_passed:
+            self._failed_trees.append(tree)
         waiting = (entry for entry in self.state.queue if entry.since / 1000 <= began)
         is_holding_up = any(self._queued[entry.task_id] is Trait.SOUND for entry in waiting)
         if run.seconds >= LIMIT_SECONDS and is_holding_up:
@@ -181,12 +205,16 @@ class GateJob(GateWorld):
         path = record.task_id
         if isinstance(payload, CheckFailed):
             self._judge_rejection(path, payload)
+            if not payload.is_head_red:
+                self._working.add(path)
         else:
             if payload.stamp.position == 1:
                 self._before_batch = (dict(self._tree), was_green)
+            self._earlier_heads.append(dict(self._tree))
             self._tree[path] = self._queued[path]
             if payload.stamp.position == payload.stamp.size:
                 self._judge_batch(*self._before_batch)
+        self.answered_at[path].append(self.loop.time())
         self._answers[path].set_result(verdict.answer)
         return verdict
 
@@ -213,11 +241,28 @@ class GateJob(GateWorld):
             self.has_ended = True
             if project.outage_seconds < PATIENCE_SECONDS and not (faults_of(self._tree) or project.flakiness):
                 self.problems.append("the job has ended, although its head passes")
+        elif failed.is_early:
+            self._judge_early_failure(path, failed)
         elif not failed.is_free:
             self.lost_rounds.append(path)
             is_guilty = faults_of(self._tree | {path: self._queued[path]}) - faults_of(self._tree)
             if not (is_guilty or project.flakiness or self._is_unknowable()):
                 self.problems.append(f"{path} is blamed, and breaks nothing")
+
+    def _judge_early_failure(self, path: str, failed: CheckFailed) -> None:
+        self.shown_early.append(path)
+        messages = [
+            message for goal in self.goals if goal.path == path for message in self._messages_for(goal)
+        ]
+        heads = [*self._earlier_heads, self._tree]
+        if not any(head | {path: self._queued[path]} in self._failed_trees for head in heads):
+            self.problems.append(f"{path} is sent back, and no run points to it")
+        if not failed.is_free:
+            self.problems.append(f"{path} loses a round without proof")
+        if self.state.flaky and not messages:
+            self.problems.append(f"{path} is sent back early, although the check is flaky")
+        if self.shown_early.count(path) > 1 + len(messages) + len(self._lives):
+            self.problems.append(f"{path} is sent back early too often")
 
 
 def troubled_job(seed: int) -> GateJob:
@@ -247,7 +292,13 @@ def troubled_job(seed: int) -> GateJob:
         ends_at = random.choice((0, random.random() * 15))
         goals.append(Goal(f"new{number}", ends_at, versions if is_innocent else [*versions, Trait.SOUND]))
     lives = [random.random() * random.choice((10, 200)) for _ in range(random.choice((0, 0, 1, 3)))]
-    return GateJob(project, base, goals, random.choice((1, 1, 3)), lives)
+    width = random.choice((1, 1, 3))
+    if seed % 4 == 0:
+        for number in range(random.randint(2, 4)):
+            corrected_at = random.choice((math.inf, random.random() * 40))
+            ends_at = random.random() * 15
+            goals.append(Goal(f"migrations/{number}", ends_at, [Trait.NUMBERED], corrected_at=corrected_at))
+    return GateJob(project, base, goals, width, lives)
 
 
 def large_job(seed: int, red: int, **settings: object) -> GateJob:

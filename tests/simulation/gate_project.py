@@ -39,6 +39,8 @@ class Trait(bytes, Enum):
     """Its test fails with caches, and passes from scratch."""
     STALE_PASS = b"stale pass"
     """Its test passes with caches, and fails from scratch."""
+    NUMBERED = b"numbered"
+    """It takes the next number that its agent sees. A number that is taken twice crashes the check."""
     UNINSTALLABLE = b"uninstallable"
     HANGS = b"hangs"
     SLOW = b"slow"
@@ -60,7 +62,18 @@ def faults_of(tree: Tree) -> frozenset[str]:
     faulty |= {Trait.UNINSTALLABLE, Trait.HANGS}
     if Trait.LEFT in tree.values():
         faulty.add(Trait.RIGHT)
-    return frozenset(path for path, trait in tree.items() if trait in faulty)
+    return frozenset(path for path, trait in tree.items() if trait in faulty) | clashes_of(tree)
+
+
+def next_number(tree: Tree) -> bytes:
+    return Trait.NUMBERED + b" %d" % sum(content.startswith(Trait.NUMBERED) for content in tree.values())
+
+
+def clashes_of(tree: Tree) -> frozenset[str]:
+    """Return the files whose number an earlier file has."""
+    numbers = {path: content for path, content in tree.items() if content.startswith(Trait.NUMBERED)}
+    first = {number: path for path, number in reversed(numbers.items())}
+    return frozenset(numbers.keys() - first.values())
 
 
 def failing_tests(tree: Tree) -> frozenset[str]:
@@ -107,7 +120,7 @@ class Project:
             return CheckRun(CheckOutcome.TIMED_OUT, seconds=request.seconds, last_output_seconds=last_output)
         tests = frozenset(request.tests or (*tree, "flaky", "network"))
         failed = tests if outage is Outage.ALL_TESTS else self._failures(tree, request, outage) & tests
-        has_crashed = outage is Outage.CRASH
+        has_crashed = outage is Outage.CRASH or bool(clashes_of(tree))
         return CheckRun(
             CheckOutcome.FAILED if failed or has_crashed else CheckOutcome.PASSED,
             "output",

@@ -19,8 +19,6 @@ Most changes pass, so a warm run that takes nearly as long as one from scratch i
 """
 WASTED_RUNS = 2.5
 """The runs from scratch that a failure wastes at the gate, where blame takes two or three."""
-MAX_WARM_SHARE = 0.85
-"""The share of a run from scratch up to which warm runs show a suspect's failure before it is blamed."""
 WAIT_FOR_OTHERS = 0.2
 """A change waits this share of a check's duration for working agents, whose changes could join its run."""
 MAX_WAIT_SECONDS = 15.0
@@ -53,11 +51,6 @@ def time_after_turn(scratch_seconds: float, agents: float) -> float:
 def is_much_cheaper(warm_seconds: float, scratch_seconds: float) -> bool:
     """Return whether the gate should search with warm runs, although their passes land nothing."""
     return ROUND_SECONDS + 2 * warm_seconds <= scratch_seconds
-
-
-def is_cheaper(warm_seconds: float, scratch_seconds: float) -> bool:
-    """Return whether two warm runs should show a failure, in place of the two or three runs for blame."""
-    return max(ROUND_SECONDS, warm_seconds) <= MAX_WARM_SHARE * scratch_seconds
 
 
 def wait_for_others(scratch_seconds: float) -> float:

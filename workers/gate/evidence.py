@@ -50,8 +50,8 @@ class Doubt(Enum):
     """`prepare` or a service fails, perhaps in an outage."""
     SLOW = auto()
     """The run was cut short, and might still have passed."""
-    CACHE = auto()
-    """The run has used caches."""
+    EARLY = auto()
+    """No control run has followed the failure, so a flaky test, an outage or a cache may be its cause."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +67,10 @@ class Standing:
     has_agent: bool = True
     is_slow: bool = False
     """A run with the same edits was cut short, perhaps on an older head."""
+    has_unread_message: bool = False
+    """A user has sent its agent a message, which is delivered only after the proposal has left the queue."""
+    withheld: CheckRun | None = None
+    """A failure that its agent has not seen, because another change was repaired first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,8 +95,6 @@ class Evidence:
     can_recheck: bool = False
     prefers_warm: bool = False
     """A run with caches is much cheaper than a verdict, and the job still trusts them."""
-    is_warm_cheaper: bool = False
-    """Such a run saves enough to show a suspect's failure, though perhaps not enough for the search."""
     needs_check: bool = False
     """The first proposal has a merge that must never land unchecked."""
     deleted: Mapping[int, Collection[str]] = field(default_factory=dict)

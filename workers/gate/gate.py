@@ -27,10 +27,9 @@ from codeconvoy.schemas.gate_records import (
     GateSettings,
     HeadChecked,
 )
-from codeconvoy.schemas.job.branch.gate import gate_task, tasks_on_the_way
+from codeconvoy.schemas.job.branch.gate import tasks_on_the_way
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
-from codeconvoy.schemas.job_facts import Queued
-from codeconvoy.schemas.proposals import ProposalRecord
+from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.results import Checked, Effect
 from codeconvoy.schemas.tasks import CheckWork, Task
 from codeconvoy.schemas.workspace.gate import after_check
@@ -40,12 +39,13 @@ from codeconvoy.workers.checks.missing_tools import suspect_tools
 from codeconvoy.workers.checks.runs.cores import WAIT_SHARE
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.time_limits import (
-    is_cheaper,
     is_much_cheaper,
     patience_within,
     wait_for_others,
 )
-from codeconvoy.workers.gate.checker import CheckRequest
+from codeconvoy.workers.gate.authors import follow_authors
+from codeconvoy.workers.gate.checker import CheckRequest, task_for
+from codeconvoy.workers.gate.collisions import Collision, find_collision
 from codeconvoy.workers.gate.evidence import CheckRun, Doubt, Evidence
 from codeconvoy.workers.gate.inspection import Inspection
 from codeconvoy.workers.gate.memory import CheckMemory
@@ -80,6 +80,7 @@ _WAITS_FOR = {
     Doubt.HEAD: f"it waits, because {RED_HEAD}",
     Doubt.SLOW: "it makes the check slower, so it is checked after the others",
 }
+_WAITS_FOR_REPAIR = "it waits for the repair of another change that fails in the same way"
 
 
 class Gate:
@@ -127,6 +128,8 @@ class Gate:
             if head is None or all(entry.proposal != proposal for entry in head.gate.queue):
                 return
             memory = await self._memory_of(head)
+            if memory.backlog.repairs:
+                await follow_authors(self._jobs, head.gate.queue, memory.backlog)
             chosen = memory.backlog.choose(head.gate.queue, _now())
             if not chosen or await self._expects_more(chosen, memory):
                 await asyncio.sleep(LOOK_SECONDS / 2)
@@ -178,7 +181,7 @@ class Gate:
     async def _expects_more(self, chosen: Sequence[QueueEntry], memory: CheckMemory) -> bool:
         """Return whether a short wait may save a run."""
         now = self._writer.now()
-        if len(chosen) >= memory.batch_size:
+        if len(chosen) >= memory.batch_size or memory.backlog.has_withheld_failure(chosen[0]):
             return False
         patience = wait_for_others(memory.latest)
         has_just_returned = abs(now - memory.returned_at) / 1000 < patience
@@ -419,6 +422,9 @@ class Gate:
             records = await run_while(is_current, inspection.records(size, basis), math.inf) or []
         if await is_current():
             await self._write(records)
+            for record in records:
+                if isinstance(record.payload, Proposed) and record.payload.stamp is not None:
+                    memory.backlog.note_landed(record.task_id)
 
     async def _note_wrong_caches(self, stack: Stack, memory: CheckMemory, size: int) -> None:
         """Record the jobs whose changes have failed a warm run, and have now passed as they were."""
@@ -460,8 +466,6 @@ class Gate:
         if Doubt.HEAD in standing.expired and await self._working_tasks(first.entry.job_id) != []:
             standing = replace(standing, expired=set(standing.expired) - {Doubt.HEAD})
         may_be_warm = _settings(head).fresh_check and first.entry.job_id not in gate.misled_jobs
-        if not may_be_warm:
-            standing = replace(standing, free=set(standing.free) - {Doubt.CACHE})
         return Evidence(
             runs=[memory.runs_on(prefix) for prefix in range(len(stack.items) + 1)],
             first=standing,
@@ -474,7 +478,6 @@ class Gate:
             # `recheck` can't run the tests of another directory.
             can_recheck=bool(_settings(head).recheck) and not _settings(head).other_checks,
             prefers_warm=may_be_warm and is_much_cheaper(memory.warm, memory.latest),
-            is_warm_cheaper=may_be_warm and is_cheaper(memory.warm, memory.latest),
             needs_check=first.proposed.needs_check,
             deleted={
                 prefix: [path for path, entry in stack.edited(prefix).items() if entry is None]
@@ -541,12 +544,22 @@ class Gate:
             return True
 
         async def is_wanted() -> bool:
+            if move.is_proof and await self._gives_way(stack, memory):
+                return False
             now = await self._workspaces.view(stack.head.name) if is_slow else None
             if now is not None and memory.backlog.choose(now.gate.queue, _now()) != (first,):
                 return False
             return await self._is_current(stack, max(1, *move.prefixes))
 
+        if move.is_proof and await self._gives_way(stack, memory):
+            return False
         return bool(await run_while(is_wanted, run_all(), math.inf))
+
+    async def _gives_way(self, stack: Stack, memory: CheckMemory) -> bool:
+        """Return whether a user's correction would wait behind the proof of the first proposal's blame."""
+        now = await self._workspaces.view(stack.head.name)
+        await follow_authors(self._jobs, now.gate.queue if now else (), memory.backlog)
+        return memory.backlog.give_way(stack.items[0].entry)
 
     async def _is_current(self, stack: Stack, size: int) -> bool:
         """Return whether the first proposals of a stack are still queued, on the same head."""
@@ -559,9 +572,7 @@ class Gate:
         entry = stack.items[0].entry
         memory.moves += 1
         memory.backlog.postpone(entry, move.doubt, _now(), memory.moves + 1)
-        queued = Queued(task_id=entry.task_id, round=entry.round, proposal=entry.proposal)
-        task = gate_task(stack.head.name, entry.job_id, queued)
-        await self._writer.report_delay(task, f"{_WAITS_FOR[move.doubt]}: {move.run.cause}")
+        await self._writer.report_delay(task_for(stack, 1), f"{_WAITS_FOR[move.doubt]}: {move.run.cause}")
 
     async def _send_back(self, stack: Stack, memory: CheckMemory, move: SendBack, evidence: Evidence) -> None:
         head = stack.head
@@ -569,13 +580,33 @@ class Gate:
         with self._forgetting_if_repeated(head):
             current_relocation().check_cache()
         self._suspect_tools(_change_step(stack), stack, 1, move.run)
+        await follow_authors(self._jobs, head.gate.queue, memory.backlog)
+        collision = await self._collision_of(stack, move) if evidence.first.has_agent else None
+        if collision and not memory.backlog.claim_repair(entry, collision, move.run, _now()):
+            memory.moves += 1
+            await self._writer.report_delay(task_for(stack, 1), f"{_WAITS_FOR_REPAIR}: {move.run.cause}")
+            return
         failed = rejection_of(move, evidence, head.changes, entry.proposal, self._checks.clean)
         await self._writer.append(
             self._writer.of_round(head.name, entry.job_id, entry.task_id, entry.round, failed)
         )
         memory.note_rejection(entry, self._writer.now())
+        if collision and not collision.tests:  # the others may collide too, and would spoil the repair's run
+            memory.returned = None
         if move.doubt is not None:
-            memory.backlog.note_question(entry, move.doubt, _now())
+            memory.backlog.note_question(entry, move.doubt, move.run, _now())
+
+    async def _collision_of(self, stack: Stack, move: SendBack) -> Collision | None:
+        if move.doubt not in (None, Doubt.EARLY) or move.is_unproven:
+            return None
+        first = stack.items[0]
+        queued = first.record.payload
+        assert isinstance(queued, Proposed), "only proposals are queued"
+        changes = await self._workspaces.changes(stack.head.name, queued.start, stack.head.changes)
+        landed = (
+            file for change in changes if change.task_id != first.entry.task_id for file in change.files
+        )
+        return find_collision(first.changed, landed, move.regressions.failed or move.run.name_failed_tests())
 
     async def _write(self, records: Sequence[ProposalRecord]) -> None:
         """Write records in this worker's name, and together, so that a batch is seldom interrupted."""

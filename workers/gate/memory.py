@@ -101,6 +101,8 @@ class CheckMemory:
 
     def add(self, prefix: int, run: CheckRun, seconds: float) -> None:
         self.runs_on(prefix).append(run)
+        if run.has_passed and run.is_verdict:
+            self.backlog.note_pass()
         has_ended = run.status in (CheckOutcome.PASSED, CheckOutcome.FAILED)
         if has_ended and run.is_verdict:
             self.measure(max(run.seconds, seconds))

@@ -17,8 +17,12 @@ _ADVICE = {
         "cause is an outage and not your change, keep the change as it is, and just say so."
     ),
     Doubt.SLOW: SLOW_ADVICE,
-    Doubt.CACHE: CACHE_ADVICE,
+    Doubt.EARLY: (
+        "The check was not repeated. If a flaky test or an outage is the cause and your change is not, keep "
+        "the change exactly as it is, and just say so: further runs then decide."
+    ),
 }
+_WITHHELD = "A change with the same failure was sent back first, so your copy may be newer than this run."
 _UNPROVEN = "it fails without the change too, and its merge lands only with a check that passes"
 
 
@@ -45,9 +49,14 @@ def rejection_of(
         cause = f"{RED_HEAD}: {cause}"
     if move.doubt is Doubt.SLOW:
         cause = describe_overdue(run, evidence.head)
-    is_free = move.doubt is not Doubt.HEAD and move.doubt in evidence.first.free
+    is_early = move.doubt is Doubt.EARLY
+    is_free = is_early or (move.doubt is not Doubt.HEAD and move.doubt in evidence.first.free)
     is_overdue = is_free and move.doubt is Doubt.SLOW
-    if move.doubt in _ADVICE and not is_overdue:  # the job words the question about a slow check
+    if run is evidence.first.withheld:
+        output += f"\n\n{_WITHHELD}"
+    if run.is_warm:
+        output += f"\n\n{CACHE_ADVICE}"
+    elif move.doubt in _ADVICE and not is_overdue:  # the job words the question about a slow check
         output += f"\n\n{_ADVICE[move.doubt]}"
     return CheckFailed(
         head=head,
@@ -57,6 +66,7 @@ def rejection_of(
         failed_tests=FailedTests.of(named, clean),
         is_overdue=is_overdue,
         is_free=is_free,
+        is_early=is_early,
         is_head_red=move.doubt is Doubt.HEAD,
     )
 

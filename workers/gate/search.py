@@ -2,8 +2,8 @@
 
 1. A prefix that has passed lands. The whole stack is checked first.
 2. After a failure, the search narrows down to the first proposal. `recheck` and warm runs only guide it.
-3. If that proposal fails a warm run that the head passes, its agent gets the output, once for free.
-   It is blamed if it fails, a new run of the head does not, and it fails again alone.
+3. The first run that fails with only that proposal on a green head goes to its agent, once for free.
+   After that, it is blamed if it fails, a new run of the head does not, and it fails again alone.
 4. If it is slow, it waits behind the others. If it hangs or can't be installed, its agent gets a free round.
 5. On a red head, a change that breaks no further test of the report lands. Without a report, nothing else
    lands if the workspace has ever passed. If it has not, changes land one at a time. Goals that were carried
@@ -44,6 +44,8 @@ class RunChecks:
     """The arguments with which `recheck` selects them."""
     is_warm: bool = False
     """The whole check may use caches."""
+    is_proof: bool = field(default=False, compare=False)
+    """The run only decides whether the first proposal is to blame, so a user's message may stop it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +85,8 @@ def next_move(evidence: Evidence) -> Move:
     judged = [prefix for prefix in evidence.prefixes if evidence.verdicts(prefix)]
     if passed := [prefix for prefix in judged if evidence.verdicts(prefix)[-1].has_passed]:
         return LandBatch(passed[-1])
+    if evidence.first.withheld and _may_show_early(evidence):
+        return SendBack(evidence.first.withheld, Doubt.EARLY)
     if not judged:
         return RunChecks((*_spread(0, size, evidence.width - 1), size))
     if evidence.is_green:
@@ -221,8 +225,13 @@ def _spread(low: int, high: int, count: int) -> tuple[int, ...]:
 
 def _judge_first(evidence: Evidence) -> Move:
     """Decide about the first proposal, which is suspected. Only its own verdicts can cost it a round."""
-    if move := _show_early(evidence):
-        return move
+    move = _show_early(evidence) or _prove_blame(evidence)
+    if isinstance(move, RunChecks) and _plain_failures(evidence):
+        return replace(move, is_proof=True)
+    return move
+
+
+def _prove_blame(evidence: Evidence) -> Move:
     alone = evidence.verdicts(1)
     control = evidence.head
     failures = [run for run in evidence.runs_on(1) if not run.has_passed]
@@ -251,27 +260,45 @@ def _judge_first(evidence: Evidence) -> Move:
     return SendBack(last, doubt, evidence.regressions(1, last))
 
 
+def _may_show_early(evidence: Evidence) -> bool:
+    if evidence.first.has_unread_message:  # its agent gets another turn in any case
+        return True
+    return bool(evidence.is_green) and Doubt.EARLY in evidence.first.free and not evidence.is_flaky
+
+
 def _show_early(evidence: Evidence) -> Move | None:
-    """Show the agent a failure from warm runs, which takes less time than blame."""
-    is_possible = evidence.is_green and Doubt.CACHE in evidence.first.free
-    if not is_possible or any(map(_doubt_about, evidence.runs_on(1))):
+    """Show the agent a failure without proof, which would take two more runs."""
+    failures = _plain_failures(evidence)
+    if not (failures and _may_show_early(evidence)):
         return None
-    # After a failure and its control, blame takes only one more run.
-    has_control = any(run.was_alone and run.order < evidence.head.order for run in evidence.verdicts(1))
-    saves_time = evidence.prefers_warm or (evidence.is_warm_cheaper and not has_control)
-    if not (warm := [run for run in evidence.runs_on(1) if run.is_warm]):
-        if saves_time:
-            return RunChecks((1,), is_warm=True)
-        return None
-    if warm[-1].status is not CheckOutcome.FAILED:
-        return None
-    if not (controls := [run for run in evidence.runs_on(0) if run.is_warm and run.order > warm[-1].order]):
-        if saves_time:
-            return RunChecks((0,), is_warm=True)
-        return None
-    if not controls[-1].has_passed:
-        return None
-    return SendBack(warm[-1], Doubt.CACHE, evidence.regressions(1, warm[-1]))
+    run = failures[-1]
+    if not evidence.first.has_unread_message:
+        if run.order < evidence.first.since:  # the user may have removed the cause, and retried
+            return _RUN_ALONE
+        if run.tests and (move := _confirm_recheck(evidence, run)):
+            return move
+    regressions = Regressions(failed=run.failed_tests) if run.tests else evidence.regressions(1, run)
+    return SendBack(run, Doubt.EARLY, regressions)
+
+
+def _confirm_recheck(evidence: Evidence, run: CheckRun) -> RunChecks | None:
+    """Return the run that is needed before an agent sees a failed `recheck`; None if there is none."""
+    if not run.failed_tests.issuperset(run.tests):  # the agent would miss tests that fail only after others
+        return _RUN_ALONE
+    controls = [control for control in evidence.runs_on(0) if control.tests == run.tests]
+    if not controls:  # a test that relies on others fails on any tree
+        arguments = tuple(sorted({run.arguments.get(test, "") for test in run.tests}))
+        return RunChecks((0,), run.tests, arguments) if all(arguments) else _RUN_ALONE
+    return _RUN_ALONE if controls[-1].failed_tests else None
+
+
+def _plain_failures(evidence: Evidence) -> list[CheckRun]:
+    """Return the first proposal's failed runs. A hang, a failed install or a missing tool needs a control."""
+    runs = evidence.verdicts(1) or evidence.runs_on(1)
+    failures = [run for run in runs if not run.has_passed]
+    if any(run.status is not CheckOutcome.FAILED or run.may_lack_tool for run in failures):
+        return []
+    return failures
 
 
 def _doubt_about(run: CheckRun) -> Doubt | None:

@@ -17,7 +17,7 @@ from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, Propos
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork, Task
 from codeconvoy.schemas.workspace.landing import Verdict
-from codeconvoy.schemas.workspace.state import GateState
+from codeconvoy.schemas.workspace.state import GateState, QueueEntry
 from codeconvoy.workers.checks.runs.junit import JunitReport, ReportedTest
 from codeconvoy.workers.checks.runs.outcome import Provenance
 from codeconvoy.workers.gate.checker import CheckRequest
@@ -77,12 +77,25 @@ class GateWorld(TaskWorld):
         entry = self.state.queue[0]
         return gate_task(NAME, "j", Queued(task_id=entry.task_id, round=entry.round, proposal=entry.proposal))
 
-    def drain(self) -> None:
-        """Do the tasks of the gate and of merges until none is left."""
+    def drain(self, *, disputes: bool = True) -> None:
+        """Do the tasks of the gate and of merges until none is left.
+
+        With `disputes`, a change whose failure was shown early comes again, so that blame is proved.
+        """
         self.merge()
         while self.state.queue:
+            queue = self.state.queue
             assert not self.loop.run_until_complete(self.handle(self.executor, self.first_task()))
+            for entry in queue:
+                answer = self.log.workspace.round(entry.task_id).answer
+                if disputes and answer and answer.is_early:
+                    self._propose_again(entry)
             self.merge()
+
+    def _propose_again(self, entry: QueueEntry) -> None:
+        record = asyncio.run(self.log.proposal(NAME, entry.proposal))
+        proposed = replace(record.payload, merge=None)
+        self.log.add(self.record(proposed, entry.task_id, entry.round + 1))
 
     def last_check(self, control: ReadControl | None = None, **work: bool) -> Checked:
         """Run the check with which a job ends."""

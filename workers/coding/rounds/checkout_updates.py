@@ -1,7 +1,8 @@
 """Brings the changes of others into the checkout of a running agent, and tells the agent about them."""
 
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from posixpath import dirname
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job_spec import OnMove
@@ -103,5 +104,13 @@ def changed_since(known: Mapping[str, int], changes: Sequence[Change]) -> OtherC
     for change in changes:
         paths = [path for path, _, _ in change.files if path in known and change.number > known[path]]
         if paths:
-            changed[change.number] = OtherChange(change_title(change), paths)
+            changed[change.number] = describe_change(change, paths, known)
     return changed
+
+
+def describe_change(change: Change, paths: Sequence[str], own: Iterable[str]) -> OtherChange:
+    """Describe a change with its new files. A long list is cut, so those beside `own` files come first."""
+    folders = set(map(dirname, own))
+    added = [path for path, before, _ in change.files if before is None]
+    added.sort(key=lambda path: dirname(path) not in folders)
+    return OtherChange(change_title(change), paths, added=added)

@@ -8,8 +8,7 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.campaigns.examples import read_example
 from codeconvoy.workers.checkouts.checkouts import has_landed
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
-from codeconvoy.workers.coding.rounds.checkout_updates import changed_since
-from codeconvoy.workers.coding.rounds.others_work import change_title
+from codeconvoy.workers.coding.rounds.checkout_updates import changed_since, describe_change
 from codeconvoy.workers.coding.rounds.round_state import RoundState
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.example_message import example_message
@@ -20,7 +19,7 @@ from codeconvoy.workers.coding.wording.first_message import (
     paragraphs,
     standing_rules,
 )
-from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherChanges
+from codeconvoy.workers.coding.wording.other_changes import OtherChanges
 from codeconvoy.workers.coding.wording.pull_request_form import revision_request
 from codeconvoy.workers.coding.wording.script_message import script_message
 from codeconvoy.workers.git.commit_text import default_message
@@ -81,7 +80,8 @@ class RoundOpening:
         else:
             request = messages.again_message(self._task)
             if self._task.terms.is_gated and isinstance(draft, Proposed):
-                landed = await self._landed_since(draft.snapshot)
+                # Changes that arrived during its turn were named only if it had read their files.
+                landed = await self._landed_since(draft.start, [edit.path for edit in drafted])
                 changed = {**landed, **changed}
         if resolve:
             changed = self._beside_conflicts(changed, conflicting, {edit.path for edit in drafted})
@@ -146,14 +146,14 @@ class RoundOpening:
             return True
         return stored.proposal.task_id == self._task.task_id and stored.proposal.round == self._task.round
 
-    async def _landed_since(self, snapshot: int) -> OtherChanges:
+    async def _landed_since(self, snapshot: int, edited: Collection[str] = ()) -> OtherChanges:
         """Return all changes since a snapshot: a file that the agent never read may break the check."""
         changes = await self._tools.workspaces.changes(
             self._task.workspace, snapshot, self._checkout.snapshot
         )
         own = task_ids(self._task)
         return {
-            change.number: OtherChange(change_title(change), [file.path for file in change.files])
+            change.number: describe_change(change, [file.path for file in change.files], edited)
             for change in changes
             if change.task_id not in own
         }
@@ -163,11 +163,15 @@ class RoundOpening:
     ) -> OtherChanges:
         """Merge the lists of changed and conflicting files, by change.
 
-        A file without a conflict is named only under strong consistency, where the agent must read it again.
+        An old file without a conflict is named only under strong consistency, where it must be read again.
         """
         is_strong = self._task.terms.consistency is Consistency.STRONG
         joined = {}
         for number, change in {**changed, **conflicting}.items():
             paths = changed[number].paths if is_strong and number in changed else ()
-            joined[number] = change._replace(paths=[path for path in paths if path not in edited])
+            added = changed[number].added if number in changed else ()
+            joined[number] = change._replace(
+                paths=[path for path in paths if path not in edited],
+                added=[path for path in added if path not in edited],
+            )
         return joined

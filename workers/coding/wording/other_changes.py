@@ -20,6 +20,8 @@ class OtherChange(NamedTuple):
     """Files that are only named."""
     diffs: Sequence[str] = ()
     """The change's diff of each file that the agent has edited too."""
+    added: Sequence[str] = ()
+    """The files that it has created. The agent can't have read them, and its own may clash with them."""
 
 
 OtherChanges = Mapping[int, OtherChange]
@@ -42,5 +44,13 @@ def list_changes(changes: OtherChanges) -> str:
 
 
 def _heading(change: OtherChange) -> str:
-    paths = f" ({first_names(change.paths, MAX_FILES_OF_CHANGE)})" if change.paths else ""
-    return f"- {change.title}{paths}"
+    added = set(change.added)
+    others = [path for path in change.paths if path not in added]
+    lists = []
+    if added:
+        lists.append(f"new: {first_names(change.added, MAX_FILES_OF_CHANGE)}")
+    if others:
+        label = "changed: " if added else ""
+        lists.append(label + first_names(others, MAX_FILES_OF_CHANGE))
+    files = f" ({'; '.join(lists)})" if lists else ""
+    return f"- {change.title}{files}"

@@ -49,8 +49,8 @@ def test_a_change_waits_for_half_of_a_short_run(last_end, batches):
 def test_the_queue_waits_for_the_last_change_of_its_job_after_sending_it_back(seconds, others, batches):
     goals = [Goal("red", 0, [Trait.BROKEN, Trait.SOUND]), Goal("sound", 0.1, [Trait.SOUND]), *others]
     job = GateJob(Project(Random(0), seconds=seconds), {"base": Trait.SOUND}, goals).play()
-    until_blame = [2, 1, 0, 1]
-    assert [request.prefix for request in job.requests] == [*until_blame, *batches]
+    until_sent_back = [2, 1]
+    assert [request.prefix for request in job.requests] == [*until_sent_back, *batches]
 
 
 def test_a_change_does_not_wait_for_itself_while_its_job_lags(monkeypatch):

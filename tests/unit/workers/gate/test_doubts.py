@@ -20,7 +20,7 @@ def play(goals, base=GREEN, **project) -> GateJob:
 
 @pytest.mark.parametrize("outage", [Outage.INDEX, Outage.CRASH, Outage.ALL_TESTS])
 def test_the_queue_waits_for_the_end_of_an_outage(outage):
-    goals = [Goal("careless", 0, [Trait.BROKEN, Trait.SOUND]), Goal("sound", 0, [Trait.SOUND])]
+    goals = [Goal("careless", 0, [Trait.BROKEN, Trait.BROKEN, Trait.SOUND]), Goal("sound", 0, [Trait.SOUND])]
     job = play(goals, has_report=True, outage=outage, outage_seconds=75)
     assert job.lost_rounds == ["careless"]
     assert job.state.green == 2
@@ -75,7 +75,7 @@ def test_the_long_run_of_a_slow_change_gives_way_to_a_new_change():
 
 
 def test_on_a_red_base_a_repair_does_not_share_its_batch_with_a_new_fault():
-    goals = [Goal("old", 0, [Trait.SOUND]), Goal("careless", 0.1, [Trait.BROKEN, Trait.SOUND])]
+    goals = [Goal("old", 0, [Trait.SOUND]), Goal("careless", 0.1, [Trait.BROKEN, Trait.BROKEN, Trait.SOUND])]
     assert play(goals, {"old": Trait.BROKEN}).lost_rounds == ["careless"]
 
 
@@ -85,5 +85,5 @@ def test_on_a_red_base_a_named_command_that_passes_must_still_pass():
 
 
 def test_a_rejected_change_that_returns_unchanged_gets_one_more_run():
-    job = play([Goal("stubborn", 0, [Trait.BROKEN, Trait.BROKEN, Trait.SOUND])])
+    job = play([Goal("stubborn", 0, [Trait.BROKEN, Trait.BROKEN, Trait.BROKEN, Trait.SOUND])])
     assert [request.prefix for request in job.requests] == [1, 0, 1, 1, 1]

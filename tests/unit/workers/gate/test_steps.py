@@ -73,7 +73,7 @@ def test_the_workspace_shows_the_commands_of_the_running_check() -> None:
 
 def test_the_batch_after_a_culprit_is_smaller() -> None:
     world = fill(GateWorld({"a": b""}), 25, 0)
-    world.drain()
+    world.drain(disputes=False)
     assert [request.prefix for request in world.requests[-2:]] == [8, 16]
 
 
@@ -91,17 +91,17 @@ def test_exactly_the_culprits_are_sent_back(width: int, has_report: bool) -> Non
 
 
 @pytest.mark.parametrize("culprit", range(8))
-@pytest.mark.parametrize(("has_report", "whole_runs"), [(False, 8), (True, 4)])
+@pytest.mark.parametrize(("has_report", "whole_runs"), [(False, 6), (True, 3)])
 def test_the_search_takes_few_whole_runs(culprit: int, has_report: bool, whole_runs: int) -> None:
     world = fill(GateWorld({"a": b""}, has_report=has_report), 8, culprit)
-    world.drain()
+    world.drain(disputes=False)
     assert sum(not request.tests for request in world.requests) <= whole_runs
 
 
 @pytest.mark.parametrize("culprits", [(0, 1), (2, 7), (1, 4, 6), (5, 6, 7)])
 def test_each_of_several_new_failing_tests_costs_four_whole_runs(culprits: tuple[int, ...]) -> None:
     world = fill(GateWorld({"a": b""}, has_report=True), 8, *culprits)
-    world.drain()
+    world.drain(disputes=False)
     assert world.blamed() == {f"t{number}" for number in culprits}
     rest = 2  # the other changes may need two batches, which have shrunk
     assert sum(not request.tests for request in world.requests) <= 4 * len(culprits) + rest

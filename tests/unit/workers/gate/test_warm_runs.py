@@ -4,9 +4,6 @@ from random import Random
 
 import pytest
 
-from codeconvoy.schemas.gate_records import CheckOutcome
-from codeconvoy.workers.gate.evidence import CheckRun, Doubt, Evidence, Standing
-from codeconvoy.workers.gate.search import RunChecks, SendBack, next_move
 from tests.simulation.gate_job import GateJob, Goal
 from tests.simulation.gate_project import Project, Trait
 
@@ -28,31 +25,9 @@ def test_a_red_goal_is_found_with_caches_and_loses_no_round(red):
     assert job.verdicts <= 4
 
 
-@pytest.mark.parametrize("red", range(3))
-def test_caches_that_save_too_little_for_the_search_still_replace_the_runs_for_blame(red):
-    job = play(*three_goals(red, [Trait.BROKEN, Trait.SOUND]), warm_share=0.75)
-    assert [request.prefix for request in job.requests if request.is_warm] == [1, 0]
-    assert job.lost_rounds == []
-
-
-def test_two_slow_warm_runs_do_not_replace_the_last_run_for_blame():
-    head = [CheckRun(CheckOutcome.PASSED, order=2)]
-    alone = [CheckRun(CheckOutcome.FAILED, order=1, was_alone=True)]
-    evidence = Evidence([head, alone], Standing(free={Doubt.CACHE}), is_warm_cheaper=True)
-    assert next_move(evidence) == RunChecks((1,))
-
-
 def test_no_warm_run_is_made_if_it_saves_little():
     job = play(*three_goals(1, [Trait.BROKEN, Trait.SOUND]), warm_share=0.9)
     assert not any(request.is_warm for request in job.requests)
-
-
-def test_warm_runs_that_have_been_made_are_used_although_they_turned_out_to_be_slow():
-    warm_failure = CheckRun(CheckOutcome.FAILED, is_warm=True, order=2)
-    head = [CheckRun(CheckOutcome.PASSED), CheckRun(CheckOutcome.PASSED, is_warm=True, order=3)]
-    alone = [CheckRun(CheckOutcome.FAILED, order=1), warm_failure]
-    evidence = Evidence([head, alone], Standing(free={Doubt.CACHE}), prefers_warm=False)
-    assert next_move(evidence) == SendBack(warm_failure, Doubt.CACHE)
 
 
 def test_a_run_from_scratch_decides_about_a_change_that_comes_again():

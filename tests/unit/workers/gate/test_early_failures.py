@@ -1,0 +1,93 @@
+"""An agent sees a failure before its proof, corrections overtake a proof, and repairs don't collide."""
+
+from random import Random
+
+import pytest
+
+from codeconvoy.workers.gate.backlog import MAX_EARLY_IN_A_ROW, MAX_REPAIR_SECONDS
+from codeconvoy.workers.gate.collisions import Collision
+from tests.simulation.gate_job import GateJob, Goal
+from tests.simulation.gate_project import Outage, Project, Trait
+
+RUN_SECONDS = 50
+DISPUTED = [Trait.BROKEN, Trait.BROKEN, Trait.SOUND]
+
+
+def play(*goals: Goal, **settings: object) -> GateJob:
+    job = GateJob(Project(Random(0), seconds=RUN_SECONDS, **settings), {"base": Trait.SOUND}, goals).play()
+    assert job.problems == []
+    return job
+
+
+def prefixes(job: GateJob) -> list[int]:
+    return [request.prefix for request in job.requests]
+
+
+def migrations(*ends: float) -> list[Goal]:
+    return [Goal(f"migrations/{number}", end, [Trait.NUMBERED]) for number, end in enumerate(ends)]
+
+
+@pytest.mark.parametrize("has_report", [False, True])
+def test_an_agent_sees_its_failure_after_one_run_and_loses_no_round(has_report):
+    job = play(Goal("red", 0, [Trait.BROKEN, Trait.SOUND]), has_report=has_report)
+    assert (prefixes(job), job.shown_early, job.lost_rounds) == ([1, 1], ["red"], [])
+
+
+def test_the_failure_of_a_batch_points_to_its_last_change_once_the_others_have_landed():
+    job = play(Goal("sound", 0, [Trait.SOUND]), Goal("red", 1, [Trait.BROKEN, Trait.SOUND]))
+    assert job.answered_at["red"][0] == job.answered_at["sound"][0]
+
+
+@pytest.mark.parametrize(("second", "proof"), [(Trait.BROKEN, [0, 1]), (Trait.REGRESSES, [1, 0, 1])])
+def test_blame_is_proved_if_the_agent_disputes_it_or_fails_again(second, proof):
+    job = play(Goal("red", 0, [Trait.BROKEN, second, Trait.SOUND]))
+    assert (prefixes(job), job.lost_rounds) == ([1, *proof, 1], ["red"])
+
+
+def test_no_failure_is_shown_early_once_the_check_is_flaky():
+    goals = [Goal("unlucky", 0, [Trait.SOUND]), Goal("red", 500, [Trait.BROKEN, Trait.SOUND])]
+    job = play(*goals, outage=Outage.ONE_TEST, outage_seconds=20)
+    assert (job.shown_early, job.lost_rounds) == (["unlucky"], ["red"])
+
+
+def test_an_outage_costs_only_a_few_agents_a_turn():
+    goals = [Goal(f"new{number}", 0, [Trait.SOUND]) for number in range(6)]
+    job = play(*goals, outage=Outage.CRASH, outage_seconds=9_999)
+    assert (len(job.shown_early), job.lost_rounds) == (MAX_EARLY_IN_A_ROW, [])
+
+
+def test_a_correction_stops_the_proof_against_its_own_change():
+    job = play(Goal("red", 0, DISPUTED, corrected_at=80))
+    assert job.answered_at["red"][1] == pytest.approx(80, abs=2)
+    assert job.lost_rounds == []
+
+
+def test_a_corrected_change_overtakes_the_proof_against_another():
+    job = play(Goal("red", 0, DISPUTED), Goal("corrected", 100, [Trait.SOUND], corrected_at=90))
+    assert job.answered_at["corrected"] == [pytest.approx(100 + RUN_SECONDS, abs=2)]
+    assert job.lost_rounds == ["red"]
+
+
+@pytest.mark.parametrize("has_report", [False, True])
+@pytest.mark.parametrize("ends", [(0, 1, 2), (0, 20, 40), (0, 20, 100), (0, 20, 130), (0, 1, 2, 3, 4, 5)])
+def test_changes_with_the_same_number_are_each_repaired_once(ends, has_report):
+    goals = migrations(*ends)
+    job = play(*goals, has_report=has_report, has_recheck=has_report)
+    assert (job.shown_early, job.lost_rounds) == ([goal.path for goal in goals[1:]], [])
+    assert 0 not in prefixes(job)
+
+
+def test_the_wait_for_a_repair_ends_and_holds_up_no_sound_change(monkeypatch):
+    monkeypatch.setattr("tests.simulation.gate_job.REPAIR_SHARE", 8)
+    job = play(*migrations(0, 1, 2), Goal("sound", 250, [Trait.SOUND]))
+    second, third, sound = (job.answered_at[path][0] for path in ("migrations/1", "migrations/2", "sound"))
+    assert sound < third == pytest.approx(second + MAX_REPAIR_SECONDS, abs=2)
+
+
+@pytest.mark.parametrize(
+    ("folder", "tests", "is_like"),
+    [("db", "ab", True), ("db", "b", False), ("db", "", False), ("web", "a", False)],
+)
+def test_unrelated_failures_are_repaired_side_by_side(folder, tests, is_like):
+    first = Collision(frozenset({"db"}), frozenset("a"))
+    assert first.is_like(Collision(frozenset({folder}), frozenset(tests))) is is_like

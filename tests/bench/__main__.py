@@ -79,6 +79,7 @@ ALL: Mapping[str, Measure] = {
     "large-repository": large_repository.measure,
     "merge": merge_driver.measure,
     "board": board.measure,
+    "result-page": board.measure_result,
 }
 """The benchmarks, in the order in which they run. The tests run most of them at scale 0."""
 WIDTH = 130

@@ -3,11 +3,12 @@
 import statistics
 import time
 import urllib.request
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
+from contextlib import ExitStack
 from functools import partial
 from urllib.parse import urljoin
 
-from playwright.sync_api import Browser, Page, expect
+from playwright.sync_api import Page, expect
 
 from codeconvoy.orchestrator.fleet.client_records import write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet as Connected
@@ -28,6 +29,8 @@ RESULT_FILES = 300
 EVENTS = 9
 IDLE_SECONDS = 20
 AIM_SECONDS = 1.0
+GIVE_UP_MS = 30_000
+JOB: dict[str, object] = {"goal": "Edit", "pipeline": {"generate": ["generator"], "review": [], "test": []}}
 WRITER = (
     '[roles.writer]\nkind = "edit"\nprovider = "agent"\noptions = {{ argv = ["sh", "-c", "seq {} > big"] }}\n'
 )
@@ -47,14 +50,10 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     repo = repository(
         testbed.directory / "repo", {f"src/f{n}.py": b"def f():\n    pass\n" for n in range(count)}
     )
-    job = {
-        "repository": str(repo),
-        "goal": "Edit",
-        "pipeline": {"generate": ["generator"], "review": [], "test": []},
-    }
-    roles = roles_file(100) + WRITER.format(lines) + RENAMER
+    job = JOB | {"repository": str(repo)}
+    roles = roles_file(100) + WRITER.format(lines)
     with testbed.prefix() as prefix, commands(testbed, prefix, roles) as fleet, chromium() as browser:
-        fleet.share(*CORE, "writer", "renamer")
+        fleet.share(*CORE, "writer")
         job_id = fleet.submit(job | {"files": ["src/*.py"], "workspace": "large"})
         with opened(browser, printed_link(fleet.begin("board"))) as page:
             delays = _event_delays(fleet, page, job_id, testbed.count(EVENTS))
@@ -66,7 +65,6 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
         if (ended := fleet.ended(job_id)).status is not JobStatus.SUCCEEDED:
             raise Wrong(f"the job is {ended.status}: {ended.reason}")
         fleet.run_job(job | {"tasks": [{"role": "writer"}], "workspace": "huge"})
-        yield from _open_result(testbed, fleet, browser, job)
 
         board = fleet.begin("board")
         link = printed_link(board)
@@ -86,25 +84,35 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
             yield _aimed("a huge diff opens, folded", seconds, f"one new file of {lines} lines")
 
 
-def _open_result(
-    testbed: BenchTestbed, fleet: ProcessFleet, browser: Browser, job: Mapping[str, object]
-) -> Iterator[Figure]:
+def measure_result(testbed: BenchTestbed) -> Iterator[Figure]:
+    """Open the form and a large result in Chromium. The clock includes the browser."""
     count = testbed.count(RESULT_FILES, 5)
     files = {f"src/m{n}.py": b"# Module %d\n" % n + MODULE for n in range(count)}
-    repo = repository(testbed.directory / "wide", files)
-    job_id = fleet.submit({**job, "repository": str(repo), "tasks": [{"role": "renamer"}]})
-    fleet.ended(job_id)
-    board = fleet.begin("board")
-    with opened(browser, printed_link(board)) as page:
-        for name in ("first", "again"):
+    repo = repository(testbed.directory / "repo", files)
+    roles = roles_file(100) + RENAMER
+    with testbed.prefix() as prefix, commands(testbed, prefix, roles) as fleet, chromium() as browser:
+        fleet.share(*CORE, "renamer")
+        job_id = fleet.submit(JOB | {"repository": str(repo), "tasks": [{"role": "renamer"}]})
+        fleet.ended(job_id)
+        # The form needs a board that runs in a repository.
+        board = Command(repo, ["board"], fleet.environment)
+        with ExitStack() as stack:
+            stack.callback(board.kill)
+            page = stack.enter_context(opened(browser, printed_link(board)))
+            for name in ("first", "again"):
+                page.goto("/")
+                before = cpu_seconds([board.pid])
+                seconds = _open(page, f"/results/{job_id}", "main:has(#result .primary) #diff .added")
+                how = f"{count} files, until their list, the first diffs and Apply are there"
+                how += f"; the board's own CPU time is {cpu_seconds([board.pid]) - before:.2f} s"
+                if (listed := page.locator(".index a").count()) != count:
+                    raise Wrong(f"the result's page lists {listed} of {count} files")
+                yield _aimed(f"a large result opens, {name}", seconds, how)
             page.goto("/")
             before = cpu_seconds([board.pid])
-            seconds = _open(page, f"/results/{job_id}", "main:has(#result .primary) #diff .added")
-            how = f"{count} files, until their list, the first diffs and Apply are there"
-            how += f"; the board's own CPU time is {cpu_seconds([board.pid]) - before:.2f} s"
-            if (listed := page.locator(".index a").count()) != count:
-                raise Wrong(f"the result's page lists {listed} of {count} files")
-            yield _aimed(f"a large result opens, {name}", seconds, how)
+            seconds = _open(page, "/new", "main textarea")
+            how = f"the board's own CPU time is {cpu_seconds([board.pid]) - before:.2f} s"
+            yield _aimed("the form opens", seconds, f"until a goal can be typed; {how}")
 
 
 def _aimed(name: str, seconds: float, how: str) -> Figure:
@@ -121,11 +129,9 @@ def _open(page: Page, path: str, selector: str) -> float:
 def _wait_for(page: Page, condition: str) -> None:
     """Wait in the page, since Playwright's own waits look only every half second after a while."""
     pause = "await new Promise(go => setTimeout(go, 10))"
-    script = (
-        f"async () => {{ for (let n = 0; n < {WAIT_MS // 10}; n++, {pause}) if ({condition}) return true; }}"
-    )
-    if not page.evaluate(script):
-        raise Wrong(f"the page never had {condition}")
+    loop = f"for (const end = Date.now() + {GIVE_UP_MS}; Date.now() < end; {pause})"
+    if not page.evaluate(f"async () => {{ {loop} if ({condition}) return true; }}"):
+        raise Wrong(f"{page.url} never had {condition}. It shows: {page.inner_text('body')[:500]}")
 
 
 def _event_delays(fleet: ProcessFleet, page: Page, job_id: str, events: int) -> list[float]:

@@ -23,6 +23,7 @@ _LEFT_OUT = {
     "gate-campaign",
     "looking",
     "no-fleet",
+    "result-page",
     "standing",
 }
 """The real projects and Django need their registries. The others share a module with one that runs."""

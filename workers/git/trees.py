@@ -71,8 +71,12 @@ def changed_files(
 
 
 def changed_paths(commit: pygit2.Commit) -> set[str]:
-    """Return the paths that a commit has changed. Unlike a diff by libgit2, this reads no equal folders."""
-    paths: set[str] = set()
+    return set(changed_entries(commit))
+
+
+def changed_entries(commit: pygit2.Commit) -> dict[str, Entry | None]:
+    """Return the changed files as a commit has them. Unlike libgit2's diff, this reads no equal folders."""
+    entries: dict[str, Entry | None] = {}
     pending: list[tuple[bytes, Iterable[pygit2.Object], Iterable[pygit2.Object]]]
     parent_tree = commit.parents[0].tree if commit.parent_ids else ()
     pending = [(b"", parent_tree, commit.tree)]
@@ -85,11 +89,13 @@ def changed_paths(commit: pygit2.Commit) -> set[str]:
             present = [item for item in sides if item is not None]
             if len({(item.id, item.filemode) for item in present}) < len(present):
                 continue
-            if not all(isinstance(item, pygit2.Tree) for item in present):
-                paths.add(_text(folder + name))
+            if name in new and not isinstance(new[name], pygit2.Tree):
+                entries[_text(folder + name)] = _entry(new[name].id, new[name].filemode)
+            elif name in old and not isinstance(old[name], pygit2.Tree):
+                entries[_text(folder + name)] = None
             first, second = (item if isinstance(item, pygit2.Tree) else () for item in sides)
             pending.append((folder + name + b"/", first, second))
-    return paths
+    return entries
 
 
 def _side(file: pygit2.DiffFile) -> Entry | None:

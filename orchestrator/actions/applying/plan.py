@@ -14,7 +14,7 @@ from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.merged import touched_paths
 from codeconvoy.workers.git.outgoing import is_uncommitted_work
-from codeconvoy.workers.git.trees import changed_paths, entry_at
+from codeconvoy.workers.git.trees import changed_entries, changed_paths
 from codeconvoy.workers.result.comparison import change_of, compare_result, merge_base_without
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.protocol import Change
@@ -140,7 +140,7 @@ def plan_apply(
     )
     fork = base or str(repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)))
     touched = touched_paths(repo, fork, head, commit)
-    by_job = _foreign_paths(repo, lacking, changes, ledger, touched)
+    by_job = _foreign_paths(lacking, changes, ledger, touched)
     other_jobs = tuple(filter(None, by_job))
     if by_job and undoes and len(undoes) == len(own):
         return replace(plan, must_pick=True)
@@ -195,7 +195,6 @@ def _removes_applied_work(repo: pygit2.Repository, head: str, item: _Incoming, l
 
 
 def _foreign_paths(
-    repo: pygit2.Repository,
     lacking: Sequence[_Incoming],
     changes: JobChanges,
     ledger: ResultLedger,
@@ -209,12 +208,11 @@ def _foreign_paths(
     by_job: dict[str, list[tuple[_Incoming, set[str]]]] = {}
     for item in lacking:
         change = item.change
-        paths = changed_paths(item.commit)
+        entries = changed_entries(item.commit)
+        paths = set(entries)
         job_id = item.trailer.job if item.trailer else ""
         if change is not None and change.number in own:  # a person may have amended it
-            paths -= {
-                path for path, _, after in change.files if entry_at(repo, str(item.commit.id), path) == after
-            }
+            paths -= {path for path, _, after in change.files if entries.get(path) == after}
             job_id = ""
         elif change is not None and is_undo(change):
             paths = set(ledger.kept_paths(change))

@@ -315,8 +315,10 @@ async def _read_versions(
     """Return the versions of each file, from the one before the first own change to the last own one."""
     workspaces = fleet.workspaces()
     wanted: list[SeenFile] = []
-    for path in paths:
-        versions = list(await workspaces.versions(view.name, path))
+    # Concurrent reads share one request to Redis.
+    histories = await asyncio.gather(*(workspaces.versions(view.name, path) for path in paths))
+    for path, history in zip(paths, histories, strict=True):
+        versions = list(history)
         if versions[0].change in own:
             versions.insert(0, SeenFile(path))
         positions = [index for index, version in enumerate(versions) if version.change in own]

@@ -186,7 +186,7 @@ def files_of(place, job_id, status="succeeded"):
 
 def test_a_job_from_the_form_to_the_causes_of_a_line(world, page):
     inspect(page, "overview-empty")
-    page.get_by_role("link", name="New job").click()
+    page.get_by_role("link", name="New goal").click()
     expect(page.get_by_label("Budget in dollars")).to_have_value("50")
     expect(page.get_by_role("group", name="Agents").get_by_label("claude-code")).to_be_checked()
     expect(page.get_by_role("group", name="Agents").get_by_role("checkbox")).to_have_count(4)
@@ -195,14 +195,14 @@ def test_a_job_from_the_form_to_the_causes_of_a_line(world, page):
     inspect(page, "new-job")
 
     page.get_by_label("Goals").fill(" \n---\n")
-    assert click(page, "Start job").response().status == 400
+    assert click(page, "Start").response().status == 400
     expect(page.get_by_role("status")).to_contain_text("Give each agent something to do")
     goals = (
         f"Fix the sum {MARKUP} with {KEY}\nRUN sed -i 's/a - b/a + b  # {MARKUP}/' calc.py\nHOLD sum",
         "Name the module\nRUN sed -i s/Sums/Arithmetic/ calc.py; seq 3000 > numbers.txt",
     )
     page.get_by_label("Goals").fill("\n---\n".join(goals))
-    started = click(page, "Start job")
+    started = click(page, "Start")
     page.get_by_role("navigation", name="Timeline and costs").get_by_role("link").click()
     job_id = shown_job(page)
     assert repeat(page, started)[1]["url"] == f"/results/{job_id}"
@@ -412,7 +412,7 @@ def test_a_job_is_cancelled_and_retried(world, page, place):
     assert sum(isinstance(fact.payload, CancelRequested) for fact in place.fleet.facts(job_id)) == 1
 
     world.model.released["note"].set()
-    retried = click(page, "Retry job")
+    retried = click(page, "Retry")
     retry_id = shown_job(page, job_id)
     assert files_of(place, retry_id)["notes.txt"] == b"one\ntwo\n"
     assert repeat(page, retried)[1]["url"] == f"/jobs/{retry_id}"
@@ -508,12 +508,12 @@ def write_comment(scope, link, text):
 
 
 def start_from_form(page, *goals):
-    press(page, "link", "New job")
+    press(page, "link", "New goal")
     expect(page.get_by_label("Goals")).to_be_focused()
     page.keyboard.insert_text("\n---\n".join(goals))
     for agent in ("claude-code", "script"):
         page.get_by_role("group", name="Agents").get_by_label(agent).press("Space")
-    press(page, "button", "Start job")
+    press(page, "button", "Start")
     page.wait_for_url("**/results/*")
     return page.url.rpartition("/")[2]
 
@@ -580,6 +580,11 @@ def test_two_jobs_are_reviewed_and_applied_by_keyboard(world, page, project):
     assert git(project, "diff", "--name-only", "main", "shop").split() == ["calc.py", "rate"]
     assert not git(project, "status", "-s")
 
+    goals.get_by_role("link", name="Fix the sum", exact=True).click()
+    expect(page.locator("#entries .prompt")).to_have_count(2)
+    expect(page.locator("#work .diff")).to_have_count(2)
+    expect(page.locator("#entries .user strong")).to_have_text(["Comment 1", "Comment 2"])
+
 
 def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     reply = r"SAY Fixed **`add`**, see [the docs](https://example.org/a). ![chart](https://example.org/c.png)"
@@ -601,7 +606,8 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     page.get_by_role("link", name="Review the result").click()
     expect(page.locator("#diff-title")).to_contain_text("4 files changed")
     expect(page.locator("#diff mark")).to_have_text(["-", "+"])
-    expect(page.locator("#diff")).to_contain_text(re.compile("not text.*901 folded lines", re.DOTALL))
+    expect(page.locator("#diff")).to_contain_text("901 folded lines")
+    assert page.request.get(page.locator("#diff img").get_attribute("src")).status == 404, "it is no picture"
     page.get_by_role("link", name="Comment on line 5").click()
     expect(page.locator(".comment-form")).to_contain_text("To claude-code: Fix the sum")
     page.get_by_label("Your comment").fill("RUN echo '# sums' >> calc.py")
@@ -669,7 +675,7 @@ def test_a_deployed_board_takes_goals_with_a_picture_and_lists_the_blocked_agent
     )
     board = place.fleet.begin("board", CONVOY_ALLOW_REPOSITORIES=f"{tmp_path}/*")
     page.goto(printed_link(board))
-    page.get_by_role("link", name="New job").click()
+    page.get_by_role("link", name="New goal").click()
     page.get_by_label("Goals").fill("Deploy it\nRUN printf '## Blocked\\nI lack the password.\\n'")
     page.get_by_role("button", name="Add a goal").click()
     page.keyboard.insert_text("""Use this logo\nRUN cp $(echo "$prompt" | grep -om1 '/[^ `]*logo[.]png') .""")
@@ -679,17 +685,19 @@ def test_a_deployed_board_takes_goals_with_a_picture_and_lists_the_blocked_agent
     page.get_by_label("Remove wrong.png").click()
     expect(page.locator(".attached canvas")).to_have_count(1)
     page.get_by_label("Repository").fill(str(world.project))
-    click(page, "Start job")
+    click(page, "Start")
     expect(page.get_by_role("status")).to_contain_text("does not allow")
     page.get_by_label("Repository").fill(str(shop))
     page.keyboard.press("Escape")
     inspect(page, "new-job-deployed")
-    started = click(page, "Start job").response()
+    started = click(page, "Start").response()
     assert started.ok, started.text()
     page.wait_for_url("**/results/*")
     job = place.fleet.ended(page.url.rpartition("/")[2])
     assert [len(goal.attachments) for goal in job.spec.tasks] == [0, 1]
     assert tree_of(shop, job.published.branch)["logo.png"][1] == picture
+    preview = page.request.get(page.get_by_alt_text("logo.png after the change").get_attribute("src"))
+    assert (preview.headers["content-type"], preview.body()) == ("image/png", picture)
 
     page.goto("/")
     board.kill()

@@ -91,7 +91,7 @@ async def cancel_job(visit: Visit, form: Form) -> ActionResult:
 async def retry_job(visit: Visit, form: Form) -> ActionResult:
     job = await visit.job()
     if (latest := latest_retry(job, await visit.family(job))).job_id != job.job_id:
-        return ActionResult("This job continues it already.", job_url(latest.job_id), leaves_page=True)
+        return ActionResult("It is continued here already.", job_url(latest.job_id), leaves_page=True)
     message = (
         f"The job has {status_with_ci(job)}: nothing is left to do." if job.ended else "The job goes on."
     )
@@ -105,7 +105,7 @@ async def update_result(visit: Visit, form: Form) -> ActionResult:
     continuation = await steer_checked(visit, update)
     if continuation.successor is None and continuation.job.ended:
         return ActionResult("The result is up to date.", result_url(continuation.job_id))
-    return ActionResult("This job updates the result.", result_url(continuation.job_id), leaves_page=True)
+    return ActionResult("Updating the result.", result_url(continuation.job_id), leaves_page=True)
 
 
 async def give_rule(visit: Visit, form: Form) -> ActionResult:
@@ -240,7 +240,7 @@ async def continue_task(visit: Visit, form: Form) -> ActionResult:
     job, state = await visit.task()
     task = state.task
     if (later := continuations(await visit.family(job)).get(task.task_id)) is not None:
-        return ActionResult("This job continues it already.", job_url(later.job_id), leaves_page=True)
+        return ActionResult("It is continued here already.", job_url(later.job_id), leaves_page=True)
     if task.round != form.number("round"):
         return ActionResult("It was continued already.", task_url(task))
     return await _steer(visit, partial(Steering.retry, wanted=task.task_id), "Its agent goes on.")
@@ -309,8 +309,8 @@ async def _steer(visit: Visit, steer: Steer, message: str) -> ActionResult:
     state = continuation.state
     url = job_url(continuation.job_id)
     if continuation.is_in_new_job:
-        subject = "the task" if state else "the unfinished tasks"
-        return ActionResult(f"A new job continues {subject}.", url, leaves_page=True)
+        subject = "the goal" if state else "the unfinished goals"
+        return ActionResult(f"Continuing {subject}.", url, leaves_page=True)
     if continuation.is_repeated:
         message = "This message was sent already."
     return ActionResult(message, task_url(state.task) if state else url)

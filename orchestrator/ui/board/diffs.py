@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.ui.board.highlighting import (
     lex,
 )
 from codeconvoy.orchestrator.ui.board.visit import Paged
+from codeconvoy.schemas.attachments import PICTURE_SUFFIXES
 from codeconvoy.workers.redact import Redact
 
 MAX_FILE_LINES = 400
@@ -31,6 +32,7 @@ MAX_PAGE_CHARS = 200_000
 _FILE = re.compile(r"^(?=diff --git )", re.MULTILINE)
 _NEW_NAME = re.compile(r'^(?:rename to |\+\+\+ (?="?b/))(.+?)\t?$', re.MULTILINE)
 _HUNK = re.compile(r"@@ -(\d+)(?:,\d+)? \+(\d+)")
+_BLOBS = re.compile(r"^index (?P<before>[0-9a-f]+)\.\.(?P<after>[0-9a-f]+)", re.MULTILINE)
 _NOTE = re.compile(
     r"^(new file|deleted file|rename from .+|new mode \d+|Binary file|GIT binary)", re.MULTILINE
 )
@@ -53,6 +55,8 @@ class FileDiff:
     is_binary: bool = False
     generated_as: str = ""
     """`lock file` or `generated` if a program writes the file."""
+    pictures: tuple[tuple[str, str], ...] = ()
+    """For each version of a picture, `before` or `after`, and the start of its blob id."""
 
     @property
     def is_folded(self) -> bool:
@@ -120,6 +124,8 @@ def split_diff(diff: str) -> list[FileDiff]:
         notes = ("binary file" if note in _BINARY_MARKS else note for note in marks)
         file = file_diff(_path_in(head), mark[1:] + rest, ", ".join(notes))
         is_binary = not _BINARY_MARKS.isdisjoint(marks)
+        if is_binary and file.path.lower().endswith(PICTURE_SUFFIXES):
+            file = replace(file, pictures=_versions_in(head))
         files.append(replace(file, is_deleted="deleted file" in marks, is_binary=is_binary))
     return files
 
@@ -196,6 +202,14 @@ def _highlighted_hunk(rows: Sequence[DiffRow], language: str) -> Iterator[DiffRo
         changed |= zip((*old, *new), (*in_old, *in_new), strict=True)
     for index, row in enumerate(rows):
         yield replace(row, html=as_html(tokens[index], changed.get(index, ()))) if index in tokens else row
+
+
+def _versions_in(head: str) -> tuple[tuple[str, str], ...]:
+    """Return the blobs that the file has had at its present path. Git writes zeros for a missing one."""
+    if (blobs := _BLOBS.search(head)) is None:
+        return ()
+    sides = ("after",) if "\nrename from " in head else ("before", "after")
+    return tuple((side, blobs[side]) for side in sides if blobs[side].strip("0"))
 
 
 def _path_in(head: str) -> str:

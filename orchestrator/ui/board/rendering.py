@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.fleet.wording import ago, counted
 from codeconvoy.orchestrator.ui.board import display_text as text
 from codeconvoy.orchestrator.ui.board import urls
-from codeconvoy.orchestrator.ui.board.highlighting import as_html, lex
+from codeconvoy.orchestrator.ui.board.highlighting import as_html, language_of, lex
 from codeconvoy.orchestrator.ui.board.visit import PageView
 from codeconvoy.orchestrator.views import titles
 from codeconvoy.orchestrator.views.jobs.cost import budget_parts, cents, cost_of
@@ -124,6 +124,7 @@ class Renderer:
                 urls.task_url,
                 urls.change_url,
                 urls.file_url,
+                urls.picture_url,
                 urls.conflict_url,
             ),
             *(ago, text.short_duration, text.terminal_text, text.money),
@@ -145,12 +146,14 @@ class Renderer:
             "needs",
             "timeline",
             "diff",
+            "comments",
             "result",
             "result_steps",
             "campaign",
             "job",
         ):
             self._templates.get_template(f"{name}.html")
+        language_of("README")  # the first call compiles the patterns of all file names that Pygments knows
 
     def _markdown(self, source: str) -> Markup:
         html = render_markdown(text.displayed(text.terminal_text(source), self.redact))

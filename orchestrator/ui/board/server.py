@@ -36,6 +36,7 @@ from codeconvoy.orchestrator.ui.board.pages import (
     result,
     task,
 )
+from codeconvoy.orchestrator.ui.board.pictures import PICTURE_ROUTE, read_picture
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.ui.board.review.actions import delete_comment, save_comment, send_comments
 from codeconvoy.orchestrator.ui.board.urls import Query
@@ -113,6 +114,7 @@ class _Board:
         app.router.add_get("/livez", _report_alive)
         app.router.add_get("/in-use", _report_alive)
         app.router.add_static("/static", Path(__file__).with_name("static"))
+        app.router.add_get(PICTURE_ROUTE, self._show_picture)
         for path, view in VIEWS.items():
             app.router.add_get(path, partial(self._show, view))
         for path, action in ACTIONS.items():
@@ -136,7 +138,7 @@ class _Board:
         try:
             return await handler(request)
         except web.HTTPNotFound:
-            missing = NotFound("URL", "there is no such page", "The list of jobs leads to all pages")
+            missing = NotFound("URL", "there is no such page", "The overview leads to all pages")
             return _html(self._renderer.page(_error_view(missing), is_live=False), 404)
 
     @asynccontextmanager
@@ -178,6 +180,14 @@ class _Board:
         rendered = await render()
         problem = describe(rendered.error) if isinstance(rendered.error, Unavailable) else ""
         return _html(self._renderer.page(rendered.view, problem=problem), _status_of(rendered.error))
+
+    async def _show_picture(self, request: web.Request) -> web.Response:
+        try:
+            async with asyncio.timeout(RENDER_SECONDS), self._visit(request) as visit:
+                return await read_picture(visit)
+        except ConvoyError as error:
+            message = displayed(describe(error), self._renderer.redact)
+            return web.Response(status=_status_of(error), text=message)
 
     async def _act(self, action: Action, request: web.Request) -> web.Response:
         """Run an action. The page's script gets JSON; a plain form is redirected."""

@@ -48,11 +48,19 @@ def change_url(workspace: str, number: int) -> str:
 
 
 def file_url(workspace: str, path: str) -> str:
-    return f"/workspaces/{_part(workspace)}/files/{'/'.join(map(_part, path.split('/')))}"
+    return f"/workspaces/{_part(workspace)}/files/{_path(path)}"
+
+
+def picture_url(workspace: str, path: str, blob: str) -> str:
+    return f"/workspaces/{_part(workspace)}/pictures/{_part(blob)}/{_path(path)}"
 
 
 def conflict_url(workspace: str, task_id: str) -> str:
     return f"/workspaces/{_part(workspace)}/conflicts/{_part(task_id)}"
+
+
+def _path(path: str) -> str:
+    return "/".join(map(_part, path.split("/")))
 
 
 def _part(text: str) -> str:

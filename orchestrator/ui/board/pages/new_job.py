@@ -71,7 +71,7 @@ async def show(visit: Visit) -> PageView:
         "max_parallel": MAX_PARALLEL,
         "nonce": uuid.uuid4().hex,
     }
-    return PageView("new_job.html", "New job", values, refresh_seconds=math.inf, follows_logs=False)
+    return PageView("new_job.html", "New goal", values, refresh_seconds=math.inf, follows_logs=False)
 
 
 async def read_allowed(visit: Visit) -> tuple[str, ...]:

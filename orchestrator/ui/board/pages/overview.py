@@ -76,7 +76,7 @@ async def show(visit: Visit) -> PageView:
         "has_older": not shows_all and len(jobs) >= RECENT_JOBS,
     }
     seconds = QUIET_SECONDS if all(job.ended for job in jobs) else CLOCK_SECONDS
-    title = f"({count}) Needs you" if count else "Jobs"
+    title = f"({count}) Needs you" if count else "Overview"
     return PageView("overview.html", title, values, seconds)
 
 

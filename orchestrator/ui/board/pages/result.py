@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from pathlib import PurePath
 from typing import Literal
 
 from codeconvoy.orchestrator.actions.applying.apply import ApplyTarget, find_apply_target, read_tips
@@ -24,6 +23,7 @@ from codeconvoy.orchestrator.views.results.job_result import JobChanges, read_go
 from codeconvoy.orchestrator.views.results.next_step import NextStep, StepKind
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.results.whole_result import whole_result_of
+from codeconvoy.orchestrator.views.titles import repository_title
 from codeconvoy.schemas.applied import NOTHING_APPLIED
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.results import PullRequestLink
@@ -115,7 +115,7 @@ async def show(visit: Visit) -> PageView:
     if len(goals) > GOALS_PER_PAGE:
         goals = sorted(goals, key=lambda goal: (goal.view.state.is_done, not goal.view.caveats))
     paged = Paged.of(len(goals), GOALS_PER_PAGE, visit.number("goals", 1))
-    repository = PurePath(inbox.repository).name.removesuffix(".git")
+    repository = repository_title(inbox.repository)
     notes = (*(note for part in result.parts for note in part.notes), *diff.notes, *result.notes)
     values = {
         "job": job,

@@ -24,10 +24,13 @@ from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
 from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.result.goals import GoalTask
+from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.tasks.command_outputs import read_log
 
 ENTRIES_PER_PAGE = 200
@@ -41,10 +44,15 @@ async def show(visit: Visit) -> PageView:
     fleet = visit.fleet
     task = state.task
     view = await read_view(visit, job)
-    transcript, _ = await fleet.prompts().transcript(task.workspace, task.task_id)
+    family = await visit.family(job) if job.ended or task.continues else ()
+    earlier_turns = _earlier_turns(task, family)
+    transcript = list[TranscriptEntry]()
+    for turn in (*(earlier.state.task for earlier in earlier_turns), task):
+        stored, _ = await fleet.prompts().transcript(turn.workspace, turn.task_id)
+        transcript += stored
     entries = conversation_of(task, transcript, fleet.redact)
     paged = Paged.of(len(entries), ENTRIES_PER_PAGE, visit.number("entries", 1))  # counted from the end
-    continued = continuations(await visit.family(job)) if job.ended else {}
+    continued = continuations(family) if job.ended else {}
     # Drafts and outputs are on `results`, and nothing but that log shows that there are new ones.
     version = (
         task.round,
@@ -75,6 +83,7 @@ async def show(visit: Visit) -> PageView:
         "job": job,
         "state": state,
         "lane": lane,
+        "earlier_turns": earlier_turns,
         "history": sorted(steps, key=lambda step: step[0]),
         "activity": lane.activity,
         "answer": lane.answer,
@@ -104,6 +113,16 @@ async def show(visit: Visit) -> PageView:
     return PageView("task.html", task_title(state), values, refresh_seconds)
 
 
+def _earlier_turns(task: Task, family: Sequence[JobState]) -> list[GoalTask]:
+    """Return the tasks that this one continues, the oldest first."""
+    return [
+        GoalTask(job, job.tasks[task_id])
+        for task_id in reversed(task.continues)
+        for job in family
+        if task_id in job.tasks
+    ]
+
+
 def conversation_of(
     task: Task, transcript: Sequence[TranscriptEntry], redact: Redact
 ) -> list[tuple[str, str, str]]:
@@ -117,9 +136,14 @@ def conversation_of(
             and entry.kind is EntryKind.PROMPT
             and redact(str(pending[0]))[:_QUOTED_CHARS] in entry.text
         ):
-            message = pending.pop(0)
-            entries.append(("user", message.by or "convoy", message.text))
-    return [*entries, *(("user", message.by or "convoy", message.text) for message in pending)]
+            entries.append(_entry_of(pending.pop(0)))
+    return [*entries, *map(_entry_of, pending)]
+
+
+def _entry_of(message: UserMessage) -> tuple[str, str, str]:
+    """Show a review as its author wrote it, without the instructions for the agent."""
+    comments = [f"**Comment {one.number}**\n{one}" for one in message.comments if one.text]
+    return "user", message.by or "convoy", "\n\n".join(comments) or message.text
 
 
 def _is_about(job: JobState, decision: OpenDecision, state: TaskState) -> bool:
@@ -130,7 +154,7 @@ def _is_about(job: JobState, decision: OpenDecision, state: TaskState) -> bool:
 async def _read_diffs(
     visit: Visit, job: JobState, state: TaskState, decision: OpenDecision | None, version: object
 ) -> list[tuple[str, int, Sequence[FileDiff]]]:
-    """Return the diffs of a task's draft and changes: a title, the change's number or 0, and the files."""
+    """Return the diffs of a goal's draft and changes: a title, the change's number or 0, and the files."""
     task = state.task
     diffs = list[tuple[str, int, Sequence[FileDiff]]]()
     # A person decides on what the reviewers saw, which may hold more than the author's draft.
@@ -142,12 +166,14 @@ async def _read_diffs(
         )
         if files:
             diffs.append(("The change under review" if is_review else "Draft", 0, files))
-    if state.changed:
+    if task.continues:
+        changes = await visit.fleet.workspaces().changes(task.workspace)
+    elif state.changed:
         changes = await visit.fleet.workspaces().changes(task.workspace, job.since, state.change)
     else:
         changes = ()
     for change in reversed(changes):
-        if change.task_id == task.task_id:
+        if change.task_id in task_ids(task):
             diffs.append(
                 (f"Change {change.number}", change.number, await read_diff(visit, task.workspace, change))
             )

@@ -14,6 +14,7 @@ import pytest
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.ui.board.background import in_background
 from codeconvoy.orchestrator.ui.board.listening import LINK_FILE, announced, announced_link, listening
+from codeconvoy.orchestrator.ui.board.pictures import PICTURE_ROUTE
 from codeconvoy.orchestrator.ui.board.server import ACTIONS, MAX_REQUEST_BYTES, VIEWS
 from tests.support.processes.command_line import Command
 from tests.support.servers.ports import CLOSED, reserve_port
@@ -51,12 +52,12 @@ def ask(tmp_path_factory):
 
 
 def filled(route):
-    return route.replace("{path:.+}", "a").format(job="j", task="t", workspace="w", change=1)
+    return route.replace("{path:.+}", "a").format(job="j", task="t", workspace="w", change=1, blob="b")
 
 
 @pytest.mark.extended
 def test_every_view_and_action_needs_the_token(ask):
-    for method, routes in (("GET", VIEWS), ("POST", ACTIONS)):
+    for method, routes in (("GET", [*VIEWS, PICTURE_ROUTE]), ("POST", ACTIONS)):
         for path in map(filled, routes):
             assert ask(method, path, Origin=ask.origin)[0] == 401
             assert (

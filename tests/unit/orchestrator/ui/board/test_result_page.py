@@ -108,3 +108,17 @@ def test_separate_workspaces_are_shown_and_applied_together(jobs):
     html, shown = read(jobs, job)
     click_apply(jobs, job, html)
     assert git(jobs.repo, "ls-files").split() == [*shown, "notes"] == ["a", "b", "notes"]
+
+
+@pytest.mark.parametrize(
+    ("path", "blobs", "pictures"),
+    [
+        ("logo.PNG", "0000000..b2b2b20", (("after", "b2b2b20"),)),
+        ("logo.jpg", "a1a1a1a..b2b2b2b 100644", (("before", "a1a1a1a"), ("after", "b2b2b2b"))),
+        ("logo.gif", "a1a1a1a..0000000", (("before", "a1a1a1a"),)),
+        ("logo.zip", "a1a1a1a..b2b2b2b 100644", ()),
+    ],
+)
+def test_a_diff_names_the_versions_of_a_picture(path, blobs, pictures):
+    (file,) = split_diff(f"diff --git a/{path} b/{path}\nindex {blobs}\nBinary files a and b differ\n")
+    assert file.pictures == pictures

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Callable, Collection, Iterable, Sequence
 from enum import StrEnum
-from functools import partial
+from functools import partial, reduce
 
 import msgspec
 
@@ -82,10 +82,12 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
         )
 
     def without(self, resolved: Collection[str]) -> "AgentReport":
-        """Remove these caveats and notes."""
+        """Remove these caveats and notes. A note also describes the work, so its text moves to `did`."""
         caveats = tuple(caveat for caveat in self.caveats if caveat not in resolved)
         notes = tuple(note for note in self.notes if note not in resolved)
-        return msgspec.structs.replace(self, caveats=caveats, notes=notes)
+        earlier = (f"Reported earlier: {note}" for note in self.notes if note in resolved)
+        did = reduce(_continued, earlier, self.did)
+        return msgspec.structs.replace(self, did=did, caveats=caveats, notes=notes)
 
     def for_record(self, clean: Callable[[str], str]) -> "AgentReport":
         """Clean the texts, and only then cut them: half of a secret would not be recognized."""

@@ -71,7 +71,9 @@ def test_the_caveats_of_a_blocked_agents_edits_stay():
 def test_plain_messages_are_kept_whole_and_can_be_resolved():
     plain = ("No migration yet.\n\nCOMMIT: Add it", "Fixed the import.")
     assert after(*plain) == AgentReport(notes=("No migration yet.", "Fixed the import."))
-    assert after(*plain, "## Resolved\n1").notes == ("Fixed the import.",)
+    assert after(*plain, "Wrote it.\n## Resolved\n1") == AgentReport(
+        did="Reported earlier: No migration yet.\n\nWrote it.", notes=("Fixed the import.",)
+    )
 
 
 def test_a_report_outlasts_the_reply_to_news_in_the_same_turn():

@@ -7,6 +7,7 @@ only the first is there counts at the estimate in it, which a long call raises f
 
 import math
 from collections.abc import Iterable, Mapping, Sequence
+from decimal import Decimal
 from typing import NamedTuple
 
 import msgspec
@@ -218,7 +219,14 @@ def cap_uses(amounts: Amounts, budget: Budget) -> list[CapUse]:
 
 
 def dollars(usd: float) -> str:
-    """Format money as $1.20 or $0.00042, so that a small amount is not rounded to zero."""
+    """Format money in whole cents, as $1.20. Less than a cent is not rounded to zero: $0.00042."""
+    if 0 < usd < 0.01:
+        return f"${Decimal(f'{usd:.2g}'):f}"
+    return f"${usd:,.2f}"
+
+
+def precise_dollars(usd: float) -> str:
+    """Format money with at least three digits, for reasons that old logs must keep."""
     if usd >= 1 or round(usd, 2) == usd:
         return f"${usd:,.2f}"
     return f"${usd:.3g}"

@@ -21,7 +21,7 @@ from codeconvoy.orchestrator.ui.board import urls
 from codeconvoy.orchestrator.ui.board.highlighting import as_html, language_of, lex
 from codeconvoy.orchestrator.ui.board.visit import PageView
 from codeconvoy.orchestrator.views import titles
-from codeconvoy.orchestrator.views.jobs.cost import budget_parts, cents, cost_of
+from codeconvoy.orchestrator.views.jobs.cost import budget_parts, cost_of
 from codeconvoy.orchestrator.views.jobs.goals import progress
 from codeconvoy.orchestrator.views.results.result_goals import most_urgent
 from codeconvoy.schemas.budget import dollars
@@ -128,7 +128,7 @@ class Renderer:
                 urls.conflict_url,
             ),
             *(ago, text.short_duration, text.terminal_text, text.money),
-            *(counted, dollars, budget_parts, cents, cost_of, short_form, describe_findings, kind_of),
+            *(counted, dollars, budget_parts, cost_of, short_form, describe_findings, kind_of),
             *(titles.first_line, titles.task_title, titles.job_title, titles.reason_of),
             most_urgent,
             urls.group_url,

@@ -35,26 +35,19 @@ def cost_line(view: JobView) -> str:
 
 
 def spending(view: JobView) -> str:
-    """Describe what a job has spent so far, such as `$3.76 of $20`; empty if nothing is known."""
+    """Describe what a job has spent so far, such as `$3.76 of $20.00`; empty if nothing is known."""
     job = view.job
     if job.spec is None or not has_ledger(job):
         if usd := view.usd:
-            return cents(usd)
+            return dollars(usd)
         return ""
     if not job.spec.budget.usd:
         caps = of_budget(job.ledger.spent, job.spec.budget)
         usd = job.ledger.spent.usd
         if usd and not limits_money(job.spec.budget):
-            return f"{caps}, {cents(usd)}"
+            return f"{caps}, {dollars(usd)}"
         return caps
-    return f"{cents(job.ledger.spent.usd)} of {dollars(job.spec.budget.usd).removesuffix('.00')}"
-
-
-def cents(usd: float) -> str:
-    """Format money in whole cents, so that amounts line up."""
-    if 0 < usd < 0.005:
-        return "<$0.01"
-    return f"${usd:,.2f}"
+    return f"{dollars(job.ledger.spent.usd)} of {dollars(job.spec.budget.usd)}"
 
 
 def cost_of(usage: Usage) -> str:

@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.views.jobs.gate import (
 )
 from codeconvoy.orchestrator.views.needs_person.decisions import open_decisions
 from codeconvoy.orchestrator.views.titles import label_of, reply_command
+from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.life_cycle.preflight import is_preflight
 from codeconvoy.schemas.job.reviews.voting import awaits_vote
 from codeconvoy.schemas.job.scheduling.needs import unmet_needs
@@ -329,7 +330,7 @@ def describe_activity(state: TaskState, activity: Activity) -> str:
     # The checkout of a reviewer or a tester has the author's edits from the start.
     files = f"{counted(len(activity.files), 'file')} {'in the change' if state.author else 'edited'}"
     tokens = f", {activity.tokens:,} tokens" if activity.tokens else ""
-    spent = f", ${activity.cost_usd:.2f}" if activity.cost_usd else tokens
+    spent = f", {dollars(activity.cost_usd)}" if activity.cost_usd else tokens
     step = f": {short_line(activity.step)}" if activity.step else ""
     if activity.repeats:
         step = f": {describe_loop(activity)}"

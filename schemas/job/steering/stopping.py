@@ -6,7 +6,7 @@ landed first, the task is done. Otherwise it ends as cancelled, and its unit fai
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.budget import NANO, Amounts, dollars
+from codeconvoy.schemas.budget import NANO, Amounts, precise_dollars
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.reviews.before_landing import advance_held
@@ -130,7 +130,9 @@ def with_cost_stop(step: Step, state: TaskState) -> TaskState:
     limit = step.spec.budget.task_usd
     if state.is_stopped or not 0 < limit <= spent:
         return state
-    return _marked(state, f"stopped after {dollars(spent)}, since a task may cost {dollars(limit)}")
+    return _marked(
+        state, f"stopped after {precise_dollars(spent)}, since a task may cost {precise_dollars(limit)}"
+    )
 
 
 def stop_if_over_limit(step: Step, task_id: str, round_: int) -> None:

@@ -25,10 +25,10 @@ from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
 from codeconvoy.orchestrator.views.jobs.as_json import goal_json, job_json
-from codeconvoy.orchestrator.views.jobs.cost import cents
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_views
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
+from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import parse_label
@@ -165,7 +165,7 @@ def _row(view: JobView, goals: Sequence[GoalView], id_length: int) -> tuple[str,
         str(view.status),
         fitted(progress(goals) or "–", _MAX_COUNT_WIDTH).rstrip(),
         clock(view.elapsed_seconds(now_ms())),
-        cents(view.usd) if view.usd else "–",
+        dollars(view.usd) if view.usd else "–",
         one_line(short_goal(goal_of(job.spec))) if job.spec else "",
     )
 

@@ -5,7 +5,6 @@ from itertools import groupby
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration, plain, short_line
 from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
-from codeconvoy.orchestrator.views.jobs.cost import cents
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.campaign_records import ACCEPTED_FILE
 from codeconvoy.schemas.findings import describe_findings
@@ -27,7 +26,7 @@ def outlook(campaign: CampaignView) -> list[str]:
     if campaign.usd_per_problem:
         parts.append(f"{dollars(campaign.usd_per_problem)} a problem")
     if (forecast := campaign.forecast) is not None:
-        money = f"{cents(forecast.usd)} and " if forecast.usd else ""
+        money = f"{dollars(forecast.usd)} and " if forecast.usd else ""
         parts.append(f"about {money}{duration(forecast.seconds)} for the rest")
     if campaign.resisting:
         parts.append(f"{campaign.resisting:,} resisting")

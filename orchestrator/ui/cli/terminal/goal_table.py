@@ -8,8 +8,8 @@ from rich.text import Text
 
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, fitted_distinctly, one_line
-from codeconvoy.orchestrator.views.jobs.cost import cents
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, ResultState
+from codeconvoy.schemas.budget import dollars
 
 MARKS = {
     GoalState.NEEDS_YOU: ("?", "bold yellow"),
@@ -78,7 +78,7 @@ def _table(goals: Sequence[GoalView], width: int, chosen: str, is_live: bool) ->
     titles = [one_line(goal.title) for goal in goals]
     roles = [one_line(goal.role) for goal in goals]
     phrases = ["paused" if goal.is_paused else one_line(goal.phrase) for goal in goals]
-    costs = [cents(usd) if (usd := goal.usd) else "" for goal in goals]
+    costs = [dollars(usd) if (usd := goal.usd) else "" for goal in goals]
     has_roles = width >= _WIDTH_FOR_ROLES and len(set(roles)) > 1
     role_width = min(_MAX_ROLE_WIDTH, max(map(cell_len, roles))) if has_roles else 0
     cost_width = max(map(len, costs))

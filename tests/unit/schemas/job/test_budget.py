@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.schemas import budget
-from codeconvoy.schemas.budget import Amounts, Ledger, OpenCall
+from codeconvoy.schemas.budget import Amounts, Ledger, OpenCall, dollars
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus
 from codeconvoy.schemas.job_spec import Budget
@@ -167,3 +167,8 @@ def test_git_may_still_be_asked_again_at_the_end() -> None:
     world.closes()
     world.void(world.one(PublishWork)[0], "busy", is_retryable=True)
     assert world.one(PublishWork)[0].round == 2
+
+
+def test_money_is_in_whole_cents_unless_it_is_less_than_one() -> None:
+    shown = [dollars(usd) for usd in (0, 0.000042, 0.00999, 0.0312, 0.1004, 0.9999, 1200)]
+    assert shown == ["$0.00", "$0.000042", "$0.01", "$0.03", "$0.10", "$1.00", "$1,200.00"]

@@ -274,7 +274,7 @@ def test_what_is_spent_is_shown_beside_the_budget() -> None:
     assert told["spent"] == {"usd": 1.1, "tokens": 110, "seconds": 2.5, "calls": 2, "assumed_usd": 0}
     assert msgspec.to_builtins(told["budget"]) == {"usd": 5.0, "tokens": 1_000, "seconds": 0, "task_usd": 0.0}
     shown = "$0.10 of $5.00, 10 of 1,000 tokens, $1.00 assumed for 1 unfinished call"
-    assert spending(JobView(world.state)) == "$0.10 of $5"
+    assert spending(JobView(world.state)) == "$0.10 of $5.00"
     assert dict(summary(JobView(world.state), 0))["spent"] == f"{shown}, in 2 calls"
 
 

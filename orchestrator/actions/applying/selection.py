@@ -152,7 +152,7 @@ async def _prepare_again(fleet: Fleet, job: JobState, state: TaskState, director
         raise BadInput("job", f"the commits of “{goal.title}” are gone", remedy)
     if not kept:
         command = f"git cherry-pick {' '.join(str(commit.id)[:12] for commit in commits)}"
-        raise BadInput("job", f"“{goal.title}” was undone", f"To get it after all: {command}")
+        raise BadInput("job", f"“{goal.title}” was dropped", f"To get it after all: {command}")
     commits = [
         without_files(repo, commit, {file.path for file in change.files} - ledger.kept_paths(change))
         for commit, (ledger, change) in zip(commits, kept, strict=True)

@@ -143,6 +143,8 @@ class GoalView:
         if self.state is GoalState.LANDED:
             caveats = f" with {counted(len(self.caveats), 'caveat')}" if self.caveats else ""
             return f"{ResultState.READY}{caveats}, {self.detail}"
+        if self.state is GoalState.UNDONE:
+            return self.result.label
         return self.reason
 
     @property
@@ -155,7 +157,7 @@ class GoalView:
     @property
     def label(self) -> str:
         """The state in a word or two for people."""
-        if self.standing is not None or self.state is GoalState.LANDED:
+        if self.standing is not None or self.state in (GoalState.LANDED, GoalState.UNDONE):
             return self.result.label
         if self.state is GoalState.LANDING:
             return "being checked"
@@ -284,7 +286,7 @@ def uncarried_goals(job: JobState, shown: Collection[str]) -> dict[str, GoalView
     """Return the goals that a running job has yet to carry, by id, without those that are `shown` already."""
     if job.ends_as is not None:
         return {}
-    waiting = _Standing(GoalState.WAITING, "waits to be carried onto your branch")
+    waiting = _Standing(GoalState.WAITING, "waits to be updated for your branch")
     goals: dict[str, GoalView] = {}
     for change in job.following.pending:
         if change.continues and change.goal_key not in shown:  # a person's commit continues nothing
@@ -347,7 +349,9 @@ def _after_undo(goal: GoalView) -> GoalView:
         return goal
     if statuses == {UNDONE}:
         return replace(goal, state=GoalState.UNDONE, reason=UNDONE, detail="")
-    return replace(goal, reason=f"{goal.state}, {PARTLY_UNDONE}", detail=PARTLY_UNDONE, is_partly_undone=True)
+    return replace(
+        goal, reason=f"{goal.state}, {PARTLY_UNDONE}", detail="partly dropped", is_partly_undone=True
+    )
 
 
 def _announced(job: JobState, shown: Collection[str]) -> list[GoalView]:
@@ -391,7 +395,7 @@ def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> 
     wait = author.wait
     state = author.state
     if state.task.carried is not None and state.task.role == GIT_ROLE:
-        return _Standing(GoalState.LANDING, "being carried onto your branch")
+        return _Standing(GoalState.LANDING, "being updated for your branch")
     if check := author.observed.checks.get(state.task.task_id):
         return _Standing(GoalState.LANDING, check)
     if wait is not None and not (wait.cause is WaitCause.START and state.reason):

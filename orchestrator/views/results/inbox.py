@@ -106,7 +106,7 @@ class BranchInbox:
 
     @property
     def kept_goals(self) -> list[InboxGoal]:
-        """The goals to show: those that the user has dropped are not advertised."""
+        """The goals that the user has not dropped."""
         return [goal for goal in self.goals if goal.state is not ResultState.DROPPED]
 
     @property

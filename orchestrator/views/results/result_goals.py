@@ -172,7 +172,7 @@ def _settle(
             undone = _undone(followed, workspace, changes, branch)
             if not undone.is_to_take_out and _has_applied_work(attempts, workspaces):
                 return replace(
-                    undone, view=goal.standing_as(ResultState.APPLIED, "applied; follow-up undone")
+                    undone, view=goal.standing_as(ResultState.APPLIED, "applied; follow-up dropped")
                 )
             return undone
         return followed
@@ -235,7 +235,7 @@ def _without_remedy(view: JobView, goal: GoalView, replaced: Collection[str]) ->
     """Mark a stopped goal as dropped or as needing an answer, if a retry is not the next step."""
     job = view.job
     if view.status == UNDONE:
-        return goal.standing_as(ResultState.DROPPED, UNDONE)
+        return goal.standing_as(ResultState.DROPPED)
     if job.job_id in replaced:
         return goal.standing_as(ResultState.DROPPED, "replaced by a later job of its group")
     if job.spec is not None and job.spec.until:  # a campaign hands the problems of a failed task out again
@@ -249,9 +249,9 @@ def _undone(goal: InboxGoal, workspace: ResultLedger, changes: Sequence[Change],
     applied = filter(workspace.is_applied, changes)
     undoes = (undo for change in applied for undo in workspace.reverts_of(change))
     if any(workspace.state_of(undo).is_pending for undo in undoes):
-        view = goal.view.standing_as(ResultState.APPLIED, f"undone, but still on {branch}")
+        view = goal.view.standing_as(ResultState.APPLIED, f"dropped, but still on {branch}")
         return replace(goal, view=view, is_to_take_out=True)
-    return replace(goal, view=goal.view.standing_as(ResultState.DROPPED, UNDONE))
+    return replace(goal, view=goal.view.standing_as(ResultState.DROPPED))
 
 
 def _on_branch(

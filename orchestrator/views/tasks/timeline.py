@@ -4,7 +4,7 @@ from collections import defaultdict
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
-from codeconvoy.orchestrator.views.tasks.waiting import NO_WORKER_YET, Phase, wait_of
+from codeconvoy.orchestrator.views.tasks.waiting import Phase, wait_of
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.job.cost import has_ledger, round_cost
@@ -39,7 +39,7 @@ class PhaseSpan:
         """Split a span of work into the wait for a worker and the work itself."""
         if began - self.start < SHORTEST_WAIT_MS:
             return (self,)
-        wait = replace(self, phase=Phase.WAITING, why=self.why or NO_WORKER_YET, end=began)
+        wait = replace(self, phase=Phase.WAITING, why=self.why or "until its agent started", end=began)
         return wait, replace(self, why="", start=began)
 
 

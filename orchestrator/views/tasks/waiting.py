@@ -30,7 +30,7 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.coding.turns.activities import Activity
 
-NO_WORKER_YET = "waits for a worker to start it"
+NO_WORKER_YET = "waits for its agent to start"
 FIRST_CHECK_SECONDS = 300.0
 """The time that a check may take without looking slow, while its usual time is unknown."""
 USUAL_FACTOR = 2
@@ -130,7 +130,7 @@ _WAITS: Mapping[TaskStatus, Wait] = {
     TaskStatus.QUEUED: Wait(WaitCause.GATE, phase=Phase.GATE),
     TaskStatus.HELD: Wait(WaitCause.REVIEW, phase=Phase.REVIEW),
     TaskStatus.LAST_CALL: Wait(WaitCause.STOP, "its deadline has passed"),
-    TaskStatus.VOIDED: Wait(WaitCause.STOP, "its round is being stopped"),
+    TaskStatus.VOIDED: Wait(WaitCause.STOP, "its agent is being stopped"),
     TaskStatus.ASKING: Wait(WaitCause.ANSWER, "asks a question", Phase.PERSON),
     TaskStatus.HUMAN: Wait(WaitCause.RESOLUTION, "has a conflict", Phase.PERSON),
 }

@@ -120,7 +120,7 @@ def _print_diff(diff: JobDiff, *, is_for_reader: bool, stat: bool) -> None:
         print_note(draft.note)
         _print_patch(draft.patch, stat=stat)
     if not (diff.files or diff.is_undone or diff.drafts):
-        subject = f"Task {diff.task_id[:SHORT_ID]}" if diff.task_id else f"Job {diff.job.job_id[:SHORT_ID]}"
+        subject = f"Goal {diff.task_id[:SHORT_ID]}" if diff.task_id else f"Job {diff.job.job_id[:SHORT_ID]}"
         print_note(f"{subject} has changed nothing")
     for note in diff.notes:
         print_note(note)

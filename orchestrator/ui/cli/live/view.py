@@ -173,7 +173,7 @@ class LiveView(FullScreenView):
                 if isinstance(news, TranscriptEntry):
                     page.texts.append(Text(plain(news.text), _ENTRY_STYLES.get(news.kind, "")))
                 elif not news.status.is_open:
-                    page.texts.append(Text(f"The task has ended: {news.status}", "bold"))
+                    page.texts.append(Text(f"Its work has ended: {news.status}", "bold"))
                 self._changed()
         except (ConvoyError, RedisError) as error:
             page.texts.append(Text(plain(f"The transcript can't be read now: {error}"), "red"))

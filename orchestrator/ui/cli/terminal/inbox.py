@@ -66,6 +66,7 @@ def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
     for view in inbox.open_views or inbox.views[-1:]:
         url = urls.get(view.job.spec.workspace) if view.job.spec else None
         job_rows[url] += _job_rows(view, now)
+    yield from _dropped_rows(inbox)
     yield from job_rows[None]
     if inbox.problem:
         yield "problem", one_line(inbox.problem)
@@ -83,6 +84,15 @@ def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
         yield "pr", one_line(inbox.pull_request.url)
     yield from (("note", one_line(note)) for note in (*inbox.presumptions, *_lost_branch_notes(inbox)))
     yield from next_rows(inbox)
+
+
+def _dropped_rows(inbox: BranchInbox) -> Iterator[tuple[str, str]]:
+    """Name the dropped goals. A closed pull request names its own, and a campaign hands its own out again."""
+    dropped = (
+        goal for goal in inbox.goals if goal.state is ResultState.DROPPED and not goal.view.closed_pull
+    )
+    if titles := [goal.title for goal in dropped if goal.job.spec and not goal.job.spec.until]:
+        yield "dropped", one_line(quoted_titles(titles))
 
 
 def _job_rows(view: JobView, now: int) -> Iterator[tuple[str, str]]:

@@ -24,7 +24,7 @@ _LEAST_BRANCH_WIDTH = 12
 _JOB_STEPS = {
     "import": "reading the repository",
     "preflight": "trying your commands before any agent starts",
-    "plan": "an agent splits the goal into tasks",
+    "plan": "an agent splits the goal into smaller ones",
     "setup": "looking for settings",
     "check": "running the final check",
     "publish": "writing the branch",

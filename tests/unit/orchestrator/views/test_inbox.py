@@ -129,9 +129,13 @@ def test_an_undone_goal_is_shown_for_as_long_as_the_branch_has_it(jobs):
     branch, _ = jobs.run("a.txt", "1\n")
     git(jobs.repo, "merge", branch)
     drop(jobs, "a.txt")
-    assert [goal.detail for goal in inbox_of(jobs).goals] == ["undone, but still on main"]
+    assert [goal.detail for goal in inbox_of(jobs).goals] == ["dropped, but still on main"]
     assert inbox_of(jobs).next_step.command == "convoy apply"
     git(jobs.repo, "merge", branch)
+    inbox = inbox_of(jobs)
+    assert [goal.detail for goal in inbox.goals] == ["dropped"]
+    assert [(goal.label, goal.phrase) for goal in goals_of(inbox.views[0])] == [("dropped", "dropped")]
+    assert inbox_lines(inbox, 0, 80, 24, can_review=False)[1].plain == "dropped   “a.txt”"
     assert states(jobs) == {}
 
 

@@ -3,7 +3,6 @@
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.views.tasks.timeline import Timeline
-from codeconvoy.orchestrator.views.tasks.waiting import NO_WORKER_YET
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.events import Strategy, Usage
@@ -89,7 +88,7 @@ def test_a_held_change_is_paid_for_once():
     found = histories(world)
     assert (found[author.task_id].usd, found[tester.task_id].usd) == (1.0, 0.5)
     assert [span[:2] for span in spans(found[author.task_id])] == [
-        ("waiting", NO_WORKER_YET),
+        ("waiting", "until its agent started"),
         ("working", ""),
         ("in review", ""),
         ("merging", ""),

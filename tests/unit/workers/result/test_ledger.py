@@ -292,7 +292,7 @@ def test_the_advice_for_an_undone_goal_brings_it_back(repo, jobs):
     jobs.apply()
     jobs.undo(goal_id)
     jobs.apply()
-    with pytest.raises(BadInput, match="was undone") as refused:
+    with pytest.raises(BadInput, match="was dropped") as refused:
         jobs.apply(goal_id)
     git(repo, *refused.value.remedy.partition("git ")[2].split())
     assert added(repo) == {"a"}

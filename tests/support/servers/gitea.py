@@ -49,6 +49,11 @@ ENABLED = {has_actions}
 [log]
 LEVEL = Warn
 """
+_REQUEST_LOG = """logger.access.MODE = requests
+[log.requests]
+MODE = console
+LEVEL = Info
+"""
 
 
 class Person:
@@ -90,16 +95,15 @@ class Person:
 
 
 @contextmanager
-def gitea(*, has_actions: bool = False) -> Iterator[Person]:
-    """Run a Gitea, and yield its administrator."""
+def gitea(*, has_actions: bool = False, request_log: Path | None = None) -> Iterator[Person]:
+    """Run a Gitea, and yield its administrator. `request_log` gets its output, with each request."""
     program = shutil.which("gitea") or shutil.which("gitea", path=ROOT / "build" / "tools")
     assert program, "gitea is not installed: run `make programs`"
     with TemporaryDirectory(prefix="convoy-gitea-", ignore_cleanup_errors=True) as name:
         home = Path(name)
         port = reserve_port()
-        (home / "app.ini").write_text(
-            _SETTINGS.format(port=port, page_size=PAGE_SIZE, has_actions=has_actions)
-        )
+        settings = _SETTINGS.format(port=port, page_size=PAGE_SIZE, has_actions=has_actions)
+        (home / "app.ini").write_text(settings + _REQUEST_LOG if request_log else settings)
         argv = [
             "env",
             f"HOME={home}",
@@ -116,7 +120,7 @@ def gitea(*, has_actions: bool = False) -> Iterator[Person]:
                 os.chown(path, UID, UID)
             argv = [sys.executable, "-m", "tests.support.runner.ordinary_user", *argv]
         environment = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT)}
-        log = home / "output.log"
+        log = request_log or home / "output.log"
         account = ("--username", "root", "--password", PASSWORD, "--email", "root@example.invalid", "--admin")
         with log.open("wb") as output:
             options: dict[str, Any] = {"env": environment, "cwd": home, "stdout": output, "stderr": output}

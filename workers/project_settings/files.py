@@ -2,12 +2,14 @@
 
 import os
 import posixpath
+import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Self
 
 import pygit2
+from cachetools import LRUCache, cached
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Entry, Mode
@@ -25,6 +27,7 @@ from codeconvoy.workers.project_settings.defaults import (
     read_defaults,
 )
 
+_KEPT_COMMITS = 64
 _SPARSE = "core.sparseCheckout"
 
 
@@ -48,7 +51,7 @@ class SettingsFiles:
         for commit in commits:
             if not any(contains(repo, head, commit) for head in heads):
                 heads = [*(head for head in heads if not contains(repo, commit, head)), commit]
-        files = _list_files(repo, heads[0])
+        files = dict(_list_files(repo, heads[0]))
         for count, head in enumerate(heads[1:], 1):
             fork = repo.merge_base_many([pygit2.Oid(hex=one) for one in (head, *heads[:count])])
             before = _list_files(repo, str(fork)) if fork else {}
@@ -129,7 +132,9 @@ def file_in(folder: str) -> str:
     return posixpath.join(folder, FILE_NAME)
 
 
-def _list_files(repo: pygit2.Repository, commit: str) -> dict[str, Entry]:
+@cached(LRUCache(_KEPT_COMMITS), key=lambda repo, commit: (repo.path, commit), lock=threading.Lock())
+def _list_files(repo: pygit2.Repository, commit: str) -> Mapping[str, Entry]:
+    """Walk a commit, given by its id. An import needs the result before and after it enters a workspace."""
     files = {}
     for folder, tree in _walk(repo, commit):
         if FILE_NAME in tree and (entry := entry_at(repo, commit, file_in(folder))):

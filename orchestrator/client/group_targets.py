@@ -50,6 +50,7 @@ from codeconvoy.schemas.project_setup import SetupRequest
 from codeconvoy.workers.ecosystems.catalog import lock_files_above
 from codeconvoy.workers.git.forge.base_branch import fetch_base
 from codeconvoy.workers.git.forge.servers import open_servers
+from codeconvoy.workers.git.listings import sharing_listings
 from codeconvoy.workers.git.push import check_push
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults, find_defaults
@@ -139,6 +140,7 @@ class TargetPlanner:
             for identity in identities_of(spec, wanted, cache)
         }
 
+    @sharing_listings()
     def _try(self, target: str) -> _Planned:
         def warn(note: str) -> None:
             self.control.on_note(f"{target}: {note}")

@@ -29,6 +29,7 @@ _MAX_ERROR_CHARS = 9_000
 _NO_REPOSITORY = Path(os.devnull)
 """A git directory that keeps git from reading the settings of a repository around the working directory."""
 _CONNECTING = ("ls-remote", "fetch", "push")
+_HEADS = "refs/heads/"
 _SSH = "ssh -oBatchMode=yes"
 _OFF = {
     "core.hooksPath": os.devnull,
@@ -117,6 +118,26 @@ class Route(NamedTuple):
 
     url: str
     config: Mapping[str, str] | None = None
+
+
+class Listing(NamedTuple):
+    """The refs of a remote repository at one moment."""
+
+    refs: dict[str, str]
+    """The object of each ref, `HEAD` included."""
+    head: str
+    """The full name of the branch that `HEAD` points to; empty if it points to none."""
+
+    @classmethod
+    def parse(cls, output: str) -> "Listing":
+        """Read the output of `git ls-remote --symref`."""
+        refs = {name: oid for oid, name in re.findall(r"(?m)^(\w+)\t([^^\n]+)$", output)}
+        head = re.search(r"(?m)^ref: (\S+)\tHEAD$", output)
+        return cls(refs, head[1] if head else "")
+
+    @property
+    def branches(self) -> dict[str, str]:
+        return {name.removeprefix(_HEADS): oid for name, oid in self.refs.items() if name.startswith(_HEADS)}
 
 
 def git(
@@ -296,22 +317,21 @@ def default_branch(
     listed = git(
         _NO_REPOSITORY, ["ls-remote", "--symref", "--", url, "HEAD"], config=config, deadline=deadline
     )
-    match = re.search(r"(?m)^ref: (\S+)\tHEAD$", listed)
-    if match:
-        return match[1]
-    return ""
+    return Listing.parse(listed).head
 
 
-def remote_refs(url: str, config: Mapping[str, str] | None = None) -> dict[str, str]:
-    """Return every ref of a remote repository, `HEAD` included, with the object it points to.
+def remote_refs(url: str, config: Mapping[str, str] | None = None) -> Listing:
+    """List every ref of a remote repository.
 
     Raises:
         GitFailed: git could not list them.
         Unavailable: there is no git, or the remote did not answer in a minute.
     """
-    listed = git(_NO_REPOSITORY, ["ls-remote", "--", url], config=config, deadline=_LS_REMOTE_SECONDS)
-    pairs = (line.split("\t", 1) for line in listed.splitlines() if "\t" in line)
-    return {name: oid for oid, name in pairs}
+    ask = partial(git, _NO_REPOSITORY, ["ls-remote", "--symref", "--", url], deadline=_LS_REMOTE_SECONDS)
+    # Version 2 takes a second request, in which a client can filter the refs. All of them are wanted here.
+    listed = ask(config={**(config or {}), "protocol.version": "0"})
+    # git lists nothing if the server answers in version 2 all the same.
+    return Listing.parse(listed or ask(config=config))
 
 
 def _failure(run: TracedRun) -> GitFailed:

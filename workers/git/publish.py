@@ -13,6 +13,7 @@ import pygit2
 from codeconvoy.schemas.errors import BadInput, CheckedOut
 from codeconvoy.workers.disk_space import raise_if_full
 from codeconvoy.workers.git.linked_worktrees import common_directory
+from codeconvoy.workers.git.listings import shared_listing
 from codeconvoy.workers.git.push import push
 from codeconvoy.workers.git.source import Remote, Source, refresh, remote_refs_of
 from codeconvoy.workers.git.trailers import parse, text_of
@@ -59,6 +60,18 @@ def branch_tip(source: Source, branch: str) -> str | None:
     if reference is None:
         return None
     return str(reference.peel(pygit2.Commit).id)
+
+
+def confirm_tip(source: Source, branch: str, expected: str | None) -> str | None:
+    """Do what `branch_tip` does, without asking a remote whose listing in this step has the `expected` tip.
+
+    Any other tip is read again, since the listing may be older than the expectation.
+    """
+    if isinstance(source.location, Remote):
+        listing = shared_listing(source.location.url)
+        if listing is not None and listing.branches.get(branch) == expected:
+            return expected
+    return branch_tip(source, branch)
 
 
 def move_branch(source: Source, branch: str, current: str | None, tip: str) -> bool:

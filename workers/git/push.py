@@ -12,7 +12,8 @@ import pygit2
 from codeconvoy.schemas.errors import CheckedOut, Unreachable
 from codeconvoy.workers.git.command import GitFailed, git
 from codeconvoy.workers.git.host_reply import HostReply
-from codeconvoy.workers.git.source import Remote, Source, remote_refs_of
+from codeconvoy.workers.git.listings import forget_listings
+from codeconvoy.workers.git.source import Remote, Source, record_push, remote_refs_of
 
 PUSH = ("push", "--quiet", "--porcelain", "--no-verify", "--no-follow-tags", "--recurse-submodules=no")
 _DRY_RUN_SECONDS = 60.0
@@ -49,6 +50,7 @@ def push(source: Source, url: str, branch: str, current: str | None, tip: str) -
     """
     name = f"refs/heads/{branch}"
     mirror = Path(source.repo.path)
+    forget_listings()
     try:
         git(mirror, push_arguments(url, branch, current, tip))
     except GitFailed as failed:
@@ -63,6 +65,7 @@ def push(source: Source, url: str, branch: str, current: str | None, tip: str) -
         reason = f"the push of {branch!a} is refused:\n{failed.output}\n"
         reason += f"The commits are on host {socket.gethostname()}: `{fetch}`"
         raise failed.refusal("push", reason, "Remove the cause, then run `convoy publish`") from failed
+    record_push(source, branch, tip)
     return True
 
 

@@ -33,6 +33,7 @@ from codeconvoy.schemas.errors import (
 from codeconvoy.workers.git.command import (
     DEADLINE_SECONDS,
     GitFailed,
+    Listing,
     Route,
     default_branch,
     git,
@@ -41,6 +42,7 @@ from codeconvoy.workers.git.command import (
 )
 from codeconvoy.workers.git.host_reply import HostReply
 from codeconvoy.workers.git.linked_worktrees import common_directory
+from codeconvoy.workers.git.listings import forget_listings, share_listing, shared_listing
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 MAX_CHARS = 4_096
@@ -67,7 +69,7 @@ _TAKEN = "refs/convoy/taken"
 """The local ref for fetched commits that a branch once held."""
 _LEFT_SECONDS = 60.0
 """The age at which a lock file counts as left by a killed git. git holds its locks only briefly."""
-_MIRROR = ("+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*")
+_MIRRORED = ("refs/heads/", "refs/tags/")
 _BORROWED = WeakKeyDictionary[pygit2.Repository, set[Path]]()
 
 
@@ -218,6 +220,8 @@ def _head_name(source: Source) -> str:
         if source.opened.head_is_detached:
             return source.commit
         return source.opened.head.name
+    if listing := shared_listing(source.location.url):
+        return listing.head or "HEAD"
     try:
         return default_branch(*_route_to(source.location.url)) or "HEAD"
     except GitFailed as failed:
@@ -257,7 +261,14 @@ def refresh(source: Source) -> None:
     if isinstance(source.location, Remote):
         mirror = Path(source.repo.path)
         with _locked(mirror.with_suffix(".lock")):
-            _fetch(mirror, source.location.url, remote_refs_of(source.location.url))
+            _update(mirror, source.location.url, _list(source.location.url))
+
+
+def record_push(source: Source, branch: str, tip: str) -> None:
+    """Move a mirror's branch as a push has moved the remote's. If that fails, the next fetch does it."""
+    lock = Path(source.repo.path).with_suffix(".lock")
+    with contextlib.suppress(GitUnavailable, pygit2.GitError, ValueError, OSError), _locked(lock):
+        source.repo.create_reference_direct(f"refs/heads/{branch}", pygit2.Oid(hex=tip), True)
 
 
 def fetch_commits(source: Source, commits: Sequence[str]) -> None:
@@ -297,10 +308,17 @@ def remote_refs_of(url: str) -> dict[str, str]:
         BadInput: there is no repository at the URL.
         Unavailable: the remote can't be reached.
     """
+    return _list(url).refs
+
+
+def _list(url: str) -> Listing:
     try:
-        return remote_refs(*_route_to(url))
+        listing = remote_refs(*_route_to(url))
     except GitFailed as failed:
         raise explained(failed) from failed
+    if shared_listing(url) not in (None, listing):
+        forget_listings()
+    return listing
 
 
 def _route_to(url: str) -> Route:
@@ -431,13 +449,14 @@ def _open_mirror(url: str, ref: str, cache: Path) -> tuple[pygit2.Repository, st
     """Return the mirror of a URL, made or brought up to date, and what the ref names in it."""
     mirror = mirror_of(url, cache)
     mirror.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    refs = remote_refs_of(url)
+    listing = shared_listing(url) or _list(url)
+    refs = listing.refs
     if not refs:
         raise BadInput("repository", "it has no commits", "Push a first commit to it")
     with _locked(mirror.with_suffix(".lock")):
         _make_whole(mirror)
         os.utime(mirror)  # unused mirrors are removed
-        _fetch(mirror, url, refs)
+        _update(mirror, url, listing)
         repo = pygit2.Repository(str(mirror), RepositoryOpenFlag.BARE)
         commit = _resolve(repo, ref)
         if commit is None and (ref in refs or re.fullmatch(r"[0-9a-f]{40}", ref)):
@@ -450,13 +469,40 @@ def _open_mirror(url: str, ref: str, cache: Path) -> tuple[pygit2.Repository, st
 FETCH = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-recurse-submodules", "--no-auto-gc")
 
 
-def _fetch(mirror: Path, url: str, refs: dict[str, str]) -> None:
-    route = _route_to(url)
+def _update(mirror: Path, url: str, listing: Listing) -> None:
+    """Fetch if a mirror differs from a listing. The step shares only a listing that its mirror matches."""
+    if not _matches(mirror, listing):
+        if listing is shared_listing(url):  # another process has seen newer refs
+            listing = _list(url)
+        _fetch(mirror, url, listing)
+        if not _matches(mirror, listing):
+            forget_listings()
+            return
+    share_listing(url, listing)
+
+
+def _matches(mirror: Path, listing: Listing) -> bool:
+    """Return whether a mirror has exactly the listed branches and tags, and the listed `HEAD`."""
+    wanted = {name: oid for name, oid in listing.refs.items() if name == "HEAD" or name.startswith(_MIRRORED)}
     try:
-        _write(mirror, "fetch", "--prune", *FETCH, "--", route.url, *_MIRROR, config=route.config)
-        if head := refs.get("HEAD"):
-            # Detached, so that HEAD~2 means the remote's, and so that no branch is "checked out".
+        repo = pygit2.Repository(str(mirror), RepositoryOpenFlag.BARE)
+        names = {*wanted, *(name for name in repo.references if name.startswith(_MIRRORED))}
+        held = {name: str(repo.references[name].target) for name in names}
+        return held == wanted and all(oid in repo for oid in held.values())
+    except (KeyError, ValueError, pygit2.GitError):  # a ref is missing, or its name is not UTF-8
+        return False
+
+
+def _fetch(mirror: Path, url: str, listing: Listing) -> None:
+    route = _route_to(url)
+    head = listing.refs.get("HEAD")
+    refspecs = [f"+{prefix}*:{prefix}*" for prefix in _MIRRORED]
+    try:
+        _write(mirror, "fetch", "--prune", *FETCH, "--", route.url, *refspecs, config=route.config)
+        if head and head not in listing.branches.values():
             _write(mirror, "fetch", *FETCH, "--", route.url, "+HEAD:refs/convoy/head", config=route.config)
+        if head:
+            # Detached, so that HEAD~2 means the remote's, and so that no branch is "checked out".
             _write(mirror, "update-ref", "--no-deref", "HEAD", head)
     except GitFailed as failed:
         raise explained(failed) from failed

@@ -16,14 +16,15 @@ from typing import NamedTuple
 import pygit2
 
 from codeconvoy.schemas.errors import BadInput, GitUnavailable, Unreachable
-from codeconvoy.workers.git.command import GitFailed, git, scratch_repository
+from codeconvoy.workers.git.command import GitFailed, Listing, git, scratch_repository
 from codeconvoy.workers.git.history_cache import is_partial
 from codeconvoy.workers.git.host_reply import HostReply
 from codeconvoy.workers.git.linked_worktrees import common_directory
+from codeconvoy.workers.git.listings import shared_listing
 from codeconvoy.workers.git.push import dry_run_arguments, push_arguments
 from codeconvoy.workers.git.remote_access import Transport
 from codeconvoy.workers.git.remotes import without_login
-from codeconvoy.workers.git.source import FETCH, Source
+from codeconvoy.workers.git.source import FETCH, Remote, Source
 from codeconvoy.workers.redact import Redactor, url_secrets
 from codeconvoy.workers.token_command import RenewedToken
 
@@ -63,8 +64,7 @@ class GitServer:
             BadInput: the server refuses.
             Unavailable: it can't be reached.
         """
-        listed = self._git(source, "reading", ["ls-remote", "--heads", "--", self.url], _ASK_SECONDS)
-        return {name: oid for oid, name in re.findall(r"(?m)^(\w+)\trefs/heads/(.+)$", listed)}
+        return self._list(source, "--heads", "--", self.url).branches
 
     def default_branch(self, source: Source) -> str:
         """Return the name of the branch that the server's `HEAD` points to.
@@ -72,11 +72,16 @@ class GitServer:
         Raises:
             BadInput, Unavailable: as `branches`, or it points to none.
         """
-        listed = self._git(source, "reading", ["ls-remote", "--symref", "--", self.url, "HEAD"], _ASK_SECONDS)
-        if match := re.search(r"(?m)^ref: refs/heads/(\S+)\tHEAD$", listed):
-            return match[1]
+        head = self._list(source, "--symref", "--", self.url, "HEAD").head
+        if head.startswith("refs/heads/"):
+            return head.removeprefix("refs/heads/")
         reason = f"{without_login(self.url)} has no default branch"
         raise BadInput("pull_request.base", reason, "Name one: --pr-base BRANCH")
+
+    def _list(self, source: Source, *arguments: str) -> Listing:
+        if source.location == Remote(self.url) and (listing := shared_listing(self.url)):
+            return listing
+        return Listing.parse(self._git(source, "reading", ["ls-remote", *arguments], _ASK_SECONDS))
 
     def fetch_base(self, source: Source, base: str, branches: Mapping[str, str]) -> str:
         """Fetch the base of a pull request, which must be among the server's `branches`. Return its tip.

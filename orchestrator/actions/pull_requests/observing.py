@@ -17,6 +17,7 @@ from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.forge.base_branch import fetch_base
 from codeconvoy.workers.git.forge.protocol import Forge, ForgeCheck, PullRequest
 from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.listings import sharing_listings
 from codeconvoy.workers.git.merged import conflicting_paths
 from codeconvoy.workers.git.source import open_source
 
@@ -53,6 +54,7 @@ class ObservedPull:
     """The forge does not show the retest's status on the head."""
 
 
+@sharing_listings()
 def fetch_tips(
     workspace: Base,
     settings: PullRequestSpec,

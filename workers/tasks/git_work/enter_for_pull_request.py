@@ -13,7 +13,6 @@ from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.forge.base_branch import fetch_base
 from codeconvoy.workers.git.incoming import contains
-from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.remotes import branch_on_server
 from codeconvoy.workers.git.source import Source, open_source, ref_name, ref_tip
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
@@ -26,6 +25,7 @@ from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_wor
 from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote
 from codeconvoy.workers.tasks.git_work.removed_work import take_out_removed_work
+from codeconvoy.workers.tasks.git_work.result_branch import read_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 
 _STEM_CHARS = 80
@@ -91,7 +91,7 @@ async def enter_for_pull_request(
         entered = await _enter_named(remote, task, work, asked)
     view = entered.view
     await remote.pull(view)  # the remote may have a branch of that name with other commits
-    tip = await asyncio.to_thread(branch_tip, remote.source, view.base.branch)
+    _, tip = await read_branch(remote.access, view.name, remote.source)
     for commit in dict.fromkeys(filter(None, (entered.commit, tip))):
         await remote.check_branch(view, commit)
     # Only the remote's base counts: a goal that was tried and reverted in a clone stays in the pull request.

@@ -22,7 +22,7 @@ from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.incoming import Lineage, contains
-from codeconvoy.workers.git.publish import branch_tip, check_name_free, check_not_checked_out
+from codeconvoy.workers.git.publish import check_name_free, check_not_checked_out, confirm_tip
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trailers import of_commit
 from codeconvoy.workers.git.trees import files_of
@@ -231,7 +231,7 @@ def _check_new_branch(source: Source, workspace: str, base: Base) -> None:
         raise BadInput(
             "branch", used.reason, "Choose another branch, or check out another one there"
         ) from used
-    tip = branch_tip(source, base.branch)
+    tip = confirm_tip(source, base.branch, None)
     # Commits of a workspace of this name may be those of a job that has just opened it.
     trailers = of_commit(source.repo[tip].peel(pygit2.Commit)) if tip else None
     if trailers is not None and trailers.workspace != workspace:

@@ -25,6 +25,7 @@ from codeconvoy.schemas.tasks import CarryWork, FollowWork, ImportWork, PublishW
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.forge.api import SERVICE
 from codeconvoy.workers.git.host_pause import HostPause
+from codeconvoy.workers.git.listings import sharing_listings
 from codeconvoy.workers.runtime.projection.job_index import by_host, by_repository
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.snapshots.snapshots import Snapshots
@@ -74,7 +75,8 @@ class GitTasks(Executor):
                 return await self._with_remedy(task, revert(self._access, task, work))
             case PublishWork():
                 view = await self._access.workspaces.view(task.workspace)
-                with await self._obeying_host(task, work, view.base.repository if view else ""):
+                repository = view.base.repository if view else ""
+                with await self._obeying_host(task, work, repository), sharing_listings():
                     return await self._publish(task, work)
         raise AgentError(f"role git can't do {type(work).__name__}")
 
@@ -91,7 +93,7 @@ class GitTasks(Executor):
 
     async def _import(self, task: Task, work: ImportWork) -> ProposalPayload:
         try:
-            with await self._obeying_host(task, work, work.repository):
+            with await self._obeying_host(task, work, work.repository), sharing_listings():
                 return await self._with_remedy(
                     task, import_files(self._access, task, work, self._environment)
                 )

@@ -9,6 +9,7 @@ from codeconvoy.schemas.proposals import ChangesApplied
 from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.listings import forget_listings
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
@@ -28,6 +29,7 @@ async def has_missed_merge(remote: PullRequestRemote, view: WorkspaceView) -> bo
     pull = await remote.find(view)
     if pull is None or pull.state is not PullRequestState.MERGED:
         return False
+    forget_listings()  # the merge may be newer
     if merged and merged in source.repo:
         # The last push may have come too late. A later commit is no evidence: it may be the branch's tip.
         if pull.commit and contains(source.repo, merged, pull.commit):

@@ -186,10 +186,12 @@ class PullRequestRemote(PullRequestServers):
             BadInput: the remote refuses, or its branch has commits that would be lost.
             Unavailable: it can't be reached.
         """
+        if not self.is_local:
+            return tip, ""
         repo = self.source.repo
         branch = view.base.branch
         current = await self.pushed(view)
-        if not self.is_local or current == tip:
+        if current == tip:
             return tip, ""
         if current is not None and not contains(repo, tip, current):
             if contains(repo, current, tip) and contains(

@@ -14,7 +14,7 @@ from codeconvoy.schemas.results import Published
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.git.incoming import Differences, Lineage, contains
 from codeconvoy.workers.git.merged import is_merged
-from codeconvoy.workers.git.publish import branch_tip
+from codeconvoy.workers.git.publish import confirm_tip
 from codeconvoy.workers.git.source import Source, ref_tip
 from codeconvoy.workers.git.trees import changed_files, files_of
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
@@ -33,7 +33,8 @@ async def read_branch(access: WorkspaceAccess, name: str, source: Source) -> tup
     """
     view = await access.view(name)
     for _ in range(_TRIES):
-        tip = await asyncio.to_thread(branch_tip, source, view.base.branch)
+        published = view.published.commit if view.published else None
+        tip = await asyncio.to_thread(confirm_tip, source, view.base.branch, published)
         before = view
         view = await access.view(name)
         if view.published == before.published:

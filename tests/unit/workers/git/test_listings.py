@@ -1,0 +1,98 @@
+"""A step lists a remote's refs once, and again after any sign that they have changed."""
+
+import pytest
+
+from codeconvoy.workers.git import command, source
+from codeconvoy.workers.git.listings import sharing_listings
+from codeconvoy.workers.git.publish import confirm_tip, move_branch
+from codeconvoy.workers.git.source import Remote, open_source, ref_name, ref_tip
+from codeconvoy.workers.git.transfer import GitServer
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.git_world import GitWorld
+
+
+@pytest.fixture
+def remote(tmp_path, monkeypatch):
+    """A repository that only the `git` command reaches."""
+    monkeypatch.setattr(source, "locate", Remote)
+    return repository(tmp_path / "remote", {"a.py": b"a\n"})
+
+
+@pytest.fixture
+def connections(monkeypatch):
+    made = []
+    run_program = command.run_program
+
+    def record(argv, *arguments, **options):
+        made.extend(word for word in argv if word in ("ls-remote", "fetch", "push"))
+        return run_program(argv, *arguments, **options)
+
+    monkeypatch.setattr(command, "run_program", record)
+    return made
+
+
+def opened(remote):
+    return open_source(str(remote), "HEAD", remote.parent / "cache")
+
+
+def test_a_task_lists_once_and_fetches_only_what_others_have_pushed(remote, connections):
+    world = GitWorld(remote)
+    world.imported("*.py")
+    assert connections == ["ls-remote", "fetch", "push"]
+    for content in (b"1\n", b"2\n"):
+        connections.clear()
+        world.edit({"a.py": content})
+        world.publish()
+        assert connections == ["ls-remote", "push"]
+    theirs = commit(remote, {"b.py": b"b\n"})
+    assert world.imported("*.py").commit == theirs
+
+
+def test_the_base_of_a_pull_request_comes_from_the_same_listing(remote, connections):
+    git(remote, "tag", "--annotate", "-m", "First", "v1")
+    server = GitServer(str(remote))
+    with sharing_listings():
+        mirror = opened(remote)
+        assert ref_name(opened(remote), "HEAD") == server.default_branch(mirror) == "main"
+        assert server.branches(mirror) == {"main": mirror.commit}
+    assert connections == ["ls-remote", "fetch"]
+
+
+def test_a_mirror_follows_refs_that_bring_no_commit(remote):
+    tip = opened(remote).commit
+    for kind in ("branch", "tag"):
+        git(remote, kind, "other")
+        assert ref_tip(opened(remote), "other") == tip
+        git(remote, kind, "--delete", "other")
+        assert ref_tip(opened(remote), "other") is None
+
+
+def test_a_head_that_is_on_no_branch_is_fetched(remote):
+    git(remote, "switch", "--detach")
+    assert commit(remote, {"b.py": b"b\n"}) == opened(remote).commit
+
+
+def test_a_publication_after_the_listing_is_not_taken_for_a_deleted_branch(remote):
+    with sharing_listings():
+        mirror = opened(remote)
+        git(remote, "branch", "out")
+        assert confirm_tip(mirror, "out", mirror.commit) == mirror.commit
+        assert confirm_tip(mirror, "out", None) == mirror.commit
+
+
+def test_a_push_of_a_person_after_the_listing_is_kept(remote):
+    with sharing_listings():
+        mirror = opened(remote)
+        theirs = commit(remote, {"b.py": b"b\n"})
+        git(remote, "branch", "out")
+        assert not move_branch(mirror, "out", None, mirror.commit)
+        assert confirm_tip(mirror, "out", None) == theirs
+
+
+def test_a_step_never_takes_back_what_another_has_fetched(remote):
+    with sharing_listings():
+        opened(remote)
+        newer = commit(remote, {"b.py": b"b\n"})
+        with sharing_listings():
+            opened(remote)
+        assert opened(remote).commit == newer

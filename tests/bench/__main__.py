@@ -73,6 +73,7 @@ ALL: Mapping[str, Measure] = {
     "django-migrations": partial(ordinary_job.measure, has_migrations=True),
     "start": overhead.measure_start,
     "standing": overhead.measure_standing,
+    "waiting": overhead.measure_waiting,
     "landing": landing.measure,
     "pipeline": pipeline.measure,
     "projection": projection.measure,

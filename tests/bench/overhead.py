@@ -1,4 +1,4 @@
-"""The fixed costs on a laptop: a run without a fleet, the same run on a standing fleet, and an idle fleet.
+"""The fixed costs on a laptop: a run without a fleet, the same run on a standing fleet, and waiting.
 
 The job is one goal in a repository of ten files, for an agent that appends a line and ends. CPU time and
 memory include Kafka, Redis and the command itself.
@@ -7,6 +7,8 @@ memory include Kafka, Redis and the command itself.
 import json
 import time
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
@@ -14,8 +16,8 @@ from typing import NamedTuple
 import psutil
 
 from tests.bench.figures import Figure, Wrong
-from tests.bench.testbed import BenchTestbed, descendants_cpu
-from tests.bench.user import CONVOY, User
+from tests.bench.testbed import BenchTestbed, descendants_cpu, wait_for
+from tests.bench.user import CONVOY, START_SECONDS, User
 from tests.support.samples.git_repos import repository, tree_of
 
 ROUNDS = 3
@@ -29,6 +31,17 @@ ROLES = """
 kind = "edit"
 provider = "agent"
 options.argv = ["sh", "-c", "echo '# edited' >> module_0.py"]
+"""
+WAITING_AIM = 10.0
+"""Percent of one core."""
+WAITING_AGENTS = 3
+WAITING_FILES = {f"module_{number}.py": b"value = 1\n" for number in range(500)}
+SLEEP = ["sleep", "600"]
+SLEEPING_ROLES = f"""
+[roles.sleeping]
+kind = "edit"
+provider = "agent"
+options.argv = ["sh", "-c", "{" ".join(SLEEP)}; echo done > $(mktemp result-XXXXXX)"]
 """
 
 
@@ -73,6 +86,40 @@ def measure_standing(testbed: BenchTestbed) -> Iterator[Figure]:
     how = f"one role besides the service roles; over {seconds} s, after those jobs"
     yield Figure("idle fleet, CPU", idle, "s/min", "aim", IDLE_AIM, 1.0, at_most=True, how=how)
     yield Figure("idle fleet, memory", memory / 2**20, "MB", how="shared pages count once (PSS)")
+
+
+def measure_waiting(testbed: BenchTestbed) -> Iterator[Figure]:
+    """Measure `convoy run` at a terminal, with its own fleet, while its agents sleep."""
+    user = User(testbed.directory, SLEEPING_ROLES)
+    user.environment["TERM"] = "xterm"
+    repo = repository(testbed.directory / "repository", WAITING_FILES)
+    goals = [f"Goal {number}" for number in range(WAITING_AGENTS)]
+    seconds = testbed.count(IDLE_SECONDS, 2)
+    with user.lingering(repo), ThreadPoolExecutor() as threads:
+        run = threads.submit(
+            user.run_at_terminal, repo, "run", "--agent", "sleeping", "--check", "true", *goals
+        )
+        wait_for(lambda: run.done() or len(_sleepers()) == len(goals), "the agents sleep", START_SECONDS, 0.5)
+        time.sleep(testbed.count(SETTLE_SECONDS, 0))
+        before = descendants_cpu()
+        time.sleep(seconds)
+        share = 100 * (descendants_cpu() - before) / seconds
+        for sleeper in _sleepers():
+            sleeper.terminate()
+        run.result()
+    how = f"{len(goals)} agents, the live view, Kafka and Redis; over {seconds} s"
+    yield Figure(
+        "waiting for agents, CPU", share, "% of a core", "aim", WAITING_AIM, 1.0, at_most=True, how=how
+    )
+
+
+def _sleepers() -> list[psutil.Process]:
+    sleepers = []
+    for process in psutil.Process().children(recursive=True):
+        with suppress(psutil.Error):  # it has just ended
+            if process.cmdline() == SLEEP:
+                sleepers.append(process)
+    return sleepers
 
 
 def _run(user: User, path: Path) -> Cost:

@@ -26,6 +26,7 @@ _LEFT_OUT = {
     "pull-requests",  # it starts a Gitea and a Kafka of its own
     "result-page",
     "standing",
+    "waiting",
 }
 """The real projects and Django need their registries. Most others share a module with one that runs."""
 NAMES = [pytest.param(name, marks=_NEEDS.get(name, ())) for name in ALL if name not in _LEFT_OUT]

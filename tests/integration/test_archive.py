@@ -21,6 +21,7 @@ from codeconvoy.orchestrator.views.results.job_result import read_job_diff
 from codeconvoy.orchestrator.views.results.whole_result import read_whole_result
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import AgentError, BadInput, ReadDenied, Unavailable
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.topics import Topics
@@ -140,6 +141,8 @@ def test_an_old_job_is_found_and_shown_without_returning_to_redis(fleet, old, ru
         assert b"+old" in (await read_job_diff(fleet, old)).patch
         assert "old" in await fleet.workspaces().names()
         assert old not in await fleet.jobs().recent()
+        assert await fleet.jobs().refreshed(old) is old
+        assert await fleet.jobs().refreshed(JobState(job_id=old.job_id)) == old
         assert not await fleet.hot_fields(old)
 
     runner.run(story())

@@ -262,10 +262,12 @@ async def follow(
     """
     projection = fleet.jobs()
     timelines = Timelines(fleet) if is_live else None
+    job: JobState | None = None
 
     async def read() -> JobView | None:
-        nonlocal on_pilot
-        if (job := await projection.job(job_id)) is None:
+        nonlocal job, on_pilot
+        job = await (projection.job(job_id) if job is None else projection.refreshed(job))
+        if job is None:
             return None
         if on_pilot is not None and job.campaign.pilot is Pilot.WAITING and job.ends_as is None:
             await on_pilot(job)

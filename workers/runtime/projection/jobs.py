@@ -43,6 +43,14 @@ class StoredJobs(Jobs):
         return None
 
     @override
+    async def refreshed(self, known: JobState) -> JobState | None:
+        (raw,) = await self._reading(known.job_id)([job_states.job_field(known.job_id)])
+        known_header = job_states.JobHeader(known.facts, known.status, known.updated_at)
+        if raw is not None and job_states.header_in(raw) == known_header:
+            return known
+        return await self.job(known.job_id)
+
+    @override
     async def jobs(self) -> Sequence[JobState]:
         return await self.load(await self.summaries())
 

@@ -253,6 +253,10 @@ class Jobs(Protocol):
         """Return a job, or None if the projection does not know it yet."""
         ...
 
+    async def refreshed(self, known: JobState) -> JobState | None:
+        """Return a job as it is now. If it has no new fact, that takes one small read."""
+        ...
+
     async def jobs(self) -> Sequence[JobState]:
         """Return all jobs, the latest first. That reads all history: `job_search` has cheaper ways."""
         ...

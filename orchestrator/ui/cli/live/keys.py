@@ -5,12 +5,15 @@ import signal
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial, singledispatch
+from itertools import groupby
+from operator import itemgetter
 
+from cachetools import LRUCache, cached
 from prompt_toolkit.application import Application, get_app
 from prompt_toolkit.buffer import Buffer
 from prompt_toolkit.document import Document
 from prompt_toolkit.filters import Condition
-from prompt_toolkit.formatted_text import ANSI
+from prompt_toolkit.formatted_text import ANSI, StyleAndTextTuples, fragment_list_to_text, to_formatted_text
 from prompt_toolkit.input import Input
 from prompt_toolkit.key_binding import KeyBindings, KeyPressEvent
 from prompt_toolkit.layout import BufferControl, FormattedTextControl, HSplit, Layout, Window
@@ -27,6 +30,8 @@ from codeconvoy.orchestrator.ui.cli.live.view import LiveView
 INPUT_ROWS = 4
 ESCAPE_SECONDS = 0.05
 """How long Esc may be the start of another key's sequence."""
+_CACHED_LINES = 500
+"""More than a screen holds. Most lines are the same in the next frame."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,17 +161,24 @@ def application(
     typed = Buffer(read_only=~is_typing, on_text_changed=lambda buffer: setattr(view, "draft", buffer.text))
     keys = (*_own_keys(view), *_keys_of_dialogs(view, typed))
 
-    def formatted(lines: list[Text]) -> ANSI:
+    @cached(LRUCache(_CACHED_LINES), key=lambda line: (line.plain, line.style, *line.spans))
+    def fragments_of(line: Text) -> StyleAndTextTuples:
         with view.console.capture() as capture:
-            view.console.print(Text("\n").join(view.printable(lines)), end="", soft_wrap=True)
-        return ANSI(capture.get())
+            view.console.print(*view.printable([line]), end="", soft_wrap=True)
+        characters = to_formatted_text(ANSI(capture.get()))
+        return [
+            (style, fragment_list_to_text(list(run))) for style, run in groupby(characters, itemgetter(0))
+        ]
+
+    def formatted(lines: list[Text]) -> StyleAndTextTuples:
+        return [fragment for line in lines for fragment in (("", "\n"), *fragments_of(line))][1:]
 
     def footer() -> list[Text]:
         is_confirming = view.prompt is not None and view.prompt.is_confirmation
         above = Text(view.prompt.label, "bold yellow") if view.prompt and is_confirming else view.message
         return [above, *_hints(keys, output.get_size().columns)]
 
-    def body() -> ANSI:
+    def body() -> StyleAndTextTuples:
         rows, columns = output.get_size()
         input_rows = INPUT_ROWS if is_typing() else 0
         return formatted(view.lines(columns, max(1, rows - len(footer()) - input_rows)))

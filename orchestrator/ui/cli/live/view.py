@@ -50,6 +50,7 @@ class LiveView(FullScreenView):
         self._notes = list(notes)
         self._job: JobView | None = None
         self._version: object = None
+        self._frame: object = None
         self._chosen = ""
         self._following: asyncio.Task[None] | None = None
 
@@ -64,7 +65,11 @@ class LiveView(FullScreenView):
         self._job = job
         if not job.job.ended:
             self.has_content.set()
-        self._changed()
+        # Drawing costs far more than a poll, and while agents think, only the clock moves.
+        frame = version, int(job.elapsed_seconds(now_ms())), self.output.tell()
+        if frame != self._frame:
+            self._frame = frame
+            self._changed()
 
     @override
     def lines(self, width: int, height: int) -> list[Text]:
@@ -150,6 +155,7 @@ class LiveView(FullScreenView):
         """Show a text from its start, unless the user is busy with another."""
         if self.page is None and self.prompt is None:
             self.page = Page(title, [text], follows=False)
+            self._changed()
 
     @override
     def go_back(self) -> None:

@@ -3,7 +3,7 @@
 import asyncio
 import io
 import re
-from unittest.mock import create_autospec
+from unittest.mock import Mock, create_autospec
 
 import pytest
 from prompt_toolkit.input import create_pipe_input
@@ -58,6 +58,21 @@ def press(view, keys):
 
 def shown(view):
     return "\n".join(line.plain for line in view.lines(80, 22))
+
+
+def test_the_screen_is_drawn_again_only_if_its_clock_a_note_or_the_job_has_changed(view, monkeypatch):
+    job = five_goals()
+
+    def is_drawn(job, elapsed_ms):
+        monkeypatch.setattr(f"{LiveView.__module__}.now_ms", lambda: job.job.submitted_at + elapsed_ms)
+        with view.shown(redraw := Mock()):
+            view.show(job)
+        return redraw.called
+
+    assert [is_drawn(job, elapsed) for elapsed in (1_000, 1_200, 1_999, 2_000)] == [True, False, False, True]
+    view.output.write("Warning: the disk is full\n")
+    assert is_drawn(job, 2_200)
+    assert is_drawn(hostile_text(), 2_400)
 
 
 def test_an_answer_goes_to_the_question_that_was_shown_and_its_letters_are_no_keys(view):

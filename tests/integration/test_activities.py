@@ -1,11 +1,29 @@
-"""The gate learns from Redis whether agents are in the check after their turn."""
+"""The activities of agents in Redis."""
 
 import asyncio
 import uuid
+from unittest.mock import AsyncMock
 
 from redis.asyncio import Redis
 
 from codeconvoy.workers.coding.turns.activities import Activity, RedisActivities
+
+
+def test_an_unchanged_activity_is_written_again_after_a_failure_or_an_end():
+    redis = AsyncMock()
+    redis.set.side_effect = [OSError(), True, True, True]
+    activities = RedisActivities(redis, "")
+
+    async def writes_after(step):
+        await activities.write("task", Activity(step=step))
+        return redis.set.await_count
+
+    async def story():
+        assert [await writes_after(step) for step in ("read", "read", "read", "edit")] == [1, 2, 2, 3]
+        await activities.clear("task")
+        assert await writes_after("edit") == 4
+
+    asyncio.run(story())
 
 
 def test_tasks_are_checking_only_if_each_of_them_is(redis_server):

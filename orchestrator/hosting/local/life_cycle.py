@@ -65,6 +65,8 @@ from codeconvoy.workers.runtime.projection.job_projector import JOBS
 
 _POLL_SECONDS = 0.05
 _IDLE_POLL_SECONDS = 0.5
+_NEEDS_SECONDS = 10.0
+"""The needs of jobs are read this often even if nothing has changed, since the last look may have failed."""
 _LIST_SECONDS = 10.0
 _RECOVER_SECONDS = 60.0
 """How long an unhealthy process may take to recover, before a waiting command fails with its problems."""
@@ -127,6 +129,7 @@ class LocalFleet:
         self._authors: set[Child] = set()
         """The workers that were started for fixes and for earlier goals."""
         self._lingers_until = 0.0
+        self._needs_version: object = None
         self._all_ended_at: list[int] | None = None
         """The offsets of the projection of jobs at which no job was open."""
         self._fleet: Fleet | None = None
@@ -300,8 +303,20 @@ class LocalFleet:
         async with self._changing:
             if self._fleet is None or self._upkeep is None or (request := self._git_request) is None:
                 return
-            await self._upkeep.refresh(self._fleet)
-            await self._provide_authors(self._fleet, self._upkeep, request)
+            if self._upkeep.keeps_fleet(now_ms()) or await self._may_have_new_needs(self._fleet):
+                await self._upkeep.refresh(self._fleet)
+                await self._provide_authors(self._fleet, self._upkeep, request)
+
+    async def _may_have_new_needs(self, fleet: Fleet) -> bool:
+        """Return whether a job, a command or a worker has changed since the last call, or a look is due."""
+        try:
+            offsets = await _projected_offsets(fleet)
+        except Unavailable:
+            return True
+        refusals = {role: child.refusal for role, child in self._children.items()}
+        before = self._needs_version
+        self._needs_version = offsets, refusals, self._requests, time.monotonic() // _NEEDS_SECONDS
+        return self._needs_version != before
 
     async def _provide_authors(self, fleet: Fleet, upkeep: UpkeepNeeds, git_request: FleetRequest) -> None:
         refusals = {role: child.refusal for role, child in self._children.items() if child.refusal}
@@ -430,10 +445,9 @@ class LocalFleet:
     async def _may_have_open_job(self) -> bool:
         if (fleet := self._fleet) is None:
             return True
-        no_fields = dict.fromkeys(range(fleet.topics.partitions), ())
         try:
             async with asyncio.timeout(_LIST_SECONDS):
-                offsets = [state.offset for state in (await fleet.store(JOBS).load_all(no_fields)).values()]
+                offsets = await _projected_offsets(fleet)
                 if offsets == self._all_ended_at:  # a long history takes long to list
                     return False
                 if not all(job.ended for job in await fleet.jobs().recent(ended=0)):
@@ -452,6 +466,11 @@ def _find_failure(children: Sequence[Child], waited_seconds: float) -> tuple[str
         if child.status and child.status.problems and waited_seconds > _RECOVER_SECONDS:
             return "; ".join(child.status.problems), f"See {child.service.log}"
     return None
+
+
+async def _projected_offsets(fleet: Fleet) -> list[int]:
+    no_fields = dict.fromkeys(range(fleet.topics.partitions), ())
+    return [state.offset for state in (await fleet.projection(JOBS).store.load_all(no_fields)).values()]
 
 
 def _is_same_file(first: str, second: Path) -> bool:

@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
+from cachetools import TTLCache
 from redis.asyncio import Redis
 from redis.exceptions import RedisError
 
@@ -18,6 +19,8 @@ if TYPE_CHECKING:  # every command loads this module, and the wording loads all 
     from codeconvoy.workers.coding.wording.first_message import Briefing
 
 KEEP_SECONDS = 60
+RENEW_SECONDS = 5.0
+"""An unchanged activity is written again after this time, since Redis may have lost it."""
 POLL_SECONDS = 0.2
 KEEP_BEGUN_SECONDS = 86_400
 """How long the start of a round is stored. This is longer than the replies of models are kept."""
@@ -62,22 +65,26 @@ class RedisActivities:
         self._redis = redis
         self._prefix = prefix
         self._redact = redact
+        self._written = TTLCache[str, Activity](math.inf, RENEW_SECONDS)
 
     async def write(self, task_id: str, activity: Activity) -> None:
         """Store the activity of a task's agent. If Redis is unavailable, the update is dropped."""
-        activity = msgspec.structs.replace(
+        if self._written.get(task_id) == activity:
+            return
+        self._written.pop(task_id, None)  # a write that fails may still have arrived
+        redacted = msgspec.structs.replace(
             activity,
             step=self._redact(activity.step),
             fault=self._redact(activity.fault),
             checks=tuple(map(self._redact, activity.checks)),
         )
-        try:
-            await self._redis.set(self._key(task_id), msgspec.msgpack.encode(activity), ex=KEEP_SECONDS)
-        except (RedisError, OSError):
-            return
+        with suppress(RedisError, OSError):
+            await self._redis.set(self._key(task_id), msgspec.msgpack.encode(redacted), ex=KEEP_SECONDS)
+            self._written[task_id] = activity
 
     async def clear(self, task_id: str) -> None:
         """Note that the agent of a task has ended. If Redis is unavailable, the entry expires instead."""
+        self._written.pop(task_id, None)
         with suppress(RedisError, OSError):
             await self._redis.delete(self._key(task_id))
 

@@ -8,6 +8,7 @@ import re
 import socket
 import threading
 import time
+from functools import partial
 from unittest.mock import AsyncMock
 
 import pytest
@@ -107,9 +108,26 @@ def test_a_result_made_on_edits_reaches_only_trees_with_these_edits(project):
 
 def test_a_result_made_on_landed_changes_does_not_reach_the_base_commit(project):
     base = project.tree()
+    project.world.edit({"repair": b"landed\n"})
+    project.check("true", "cat repair", inputs=("package.json",))
+    with pytest.raises(AgentError, match="repair"):
+        asyncio.run(project.preparations.get("cat repair", base, inputs=("package.json",)))
+
+
+def test_unchanged_inputs_are_installed_once_for_all_workers_and_without_any_change(project):
+    command = "cat web/a.js > seen"
+    inputs = ("package.json",)
+    base = project.tree()
     project.world.edit({"web/a.js": b"landed\n"})
-    project.prepare("npm ci")
-    assert not asyncio.run(project.preparations.get("npm ci", base)).is_reused
+    trees = [project.tree(), edited(project, {"web/a.js": b"mine\n"}), edited(project, {"b": b"theirs\n"})]
+
+    async def install_side_by_side():
+        new_worker = partial(preparation.Preparations, project.root, project.preparations.policy)
+        return await asyncio.gather(*(new_worker().get(command, tree, inputs=inputs) for tree in trees))
+
+    assert sorted(result.is_reused for result in asyncio.run(install_side_by_side())) == [False, True, True]
+    assert project.check("cat seen", command, base, inputs) == "one"
+    assert len(os.listdir(project.root / "prepared")) == 1
 
 
 def test_a_result_is_not_copied_by_a_program_of_the_checkout(project, monkeypatch):

@@ -4,7 +4,6 @@ import asyncio
 import json
 import os
 import time
-import weakref
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -25,6 +24,7 @@ from codeconvoy.workers.prepared.build_caches import WarmStart
 from codeconvoy.workers.prepared.cache import PreparedCache
 from codeconvoy.workers.prepared.fresh_clone import FreshClone
 from codeconvoy.workers.prepared.inputs import digest, name_differences, select_inputs, versions
+from codeconvoy.workers.prepared.install_lock import install_lock
 from codeconvoy.workers.prepared.prepared import (
     INPUTS,
     Manifest,
@@ -40,7 +40,7 @@ from codeconvoy.workers.sandbox.launcher.places import CHECKOUT, HOME
 from codeconvoy.workers.sandbox.limits import FOR_PREPARE, PREPARED_MEGABYTES
 from codeconvoy.workers.sandbox.policy import STRICT, SandboxPolicy
 from codeconvoy.workers.sandbox.web_contacts import WebContacts
-from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree, read_base
 
 _MEGABYTE = 1024**2
 _EXCERPT_CHARS = 1000
@@ -107,6 +107,7 @@ def outcome_of_prepare(error: AgentError) -> CommandOutcome:
         is_lasting_outage=error.is_lasting_outage,
         prepare_lacks_tool=error.exit_code in NOT_STARTED_STATUSES,
         remedy=error.remedy,
+        excerpt=error.output,
     )
 
 
@@ -171,7 +172,7 @@ class Preparations:
         self.failed_installs = FailedInstalls()
         self.toolchain_builds = ToolchainBuilds(self._cache, policy, self.failed_installs)
         self.cores = Cores(cache / "cores")
-        self._locks = weakref.WeakValueDictionary[str, asyncio.Lock]()
+        self._locks = cache / "installing"
 
     async def get(
         self,
@@ -204,22 +205,39 @@ class Preparations:
         key = self.key(command, tree, directory)
         selected = await asyncio.to_thread(select_inputs, command, inputs, directory, tree)
         run = _Run(command, tree, directory, key, selected, log, fresh)
-        # Agents that start together wait for one run. Checks of different edits don't wait for each other.
-        async with self._locks.setdefault(key + await asyncio.to_thread(tree.commit), asyncio.Lock()):
-            cached = None if fresh else await asyncio.to_thread(self._find, run)
-            if cached is None:
-                explanation = _FRESH_RUN if fresh else await asyncio.to_thread(self._explain, run)
-                await log.announce_prepare(explanation if reuses_downloads else _CONTROL_RUN)
-                older = None
-                if reuses_downloads:
-                    older = await asyncio.to_thread(self._cache.find, key, run.may_use)
-                prepared = await self._make(replace(run, log=CommandLog(log.write)), older)
-                if self.outages is not None and older is None:  # downloads can hide an outage
-                    self.outages.note_pass(command, tree)
-                await asyncio.to_thread(self._cache.remove, key, partial(_is_replaced_by, prepared.manifest))
-                return prepared
-        log.note("[prepare is reused: none of its inputs has changed]")
+        if fresh:
+            return await self._install(run, reuses_downloads)
+        if cached := await self._reuse(run):
+            return cached
+        if on_base := await asyncio.to_thread(_on_base, run, inputs):
+            try:
+                return await self._install_once(on_base, reuses_downloads)
+            except PrepareFailed:
+                log.note("[prepare has failed on the base commit, and is tried with the changes]")
+        return await self._install_once(run, reuses_downloads)
+
+    async def _reuse(self, run: _Run) -> Prepared | None:
+        if cached := await asyncio.to_thread(self._find, run):
+            run.log.note("[prepare is reused: none of its inputs has changed]")
         return cached
+
+    async def _install_once(self, run: _Run, reuses_downloads: bool) -> Prepared:
+        """Install, unless another run makes the same result. Checks of different edits don't wait."""
+        name = digest(run.key, run.inputs, run.workspace, versions(run.tree, run.tree.edited))
+        async with install_lock(self._locks / name, run.log):
+            return await self._reuse(run) or await self._install(run, reuses_downloads)
+
+    async def _install(self, run: _Run, reuses_downloads: bool) -> Prepared:
+        explanation = _FRESH_RUN if run.is_fresh else await asyncio.to_thread(self._explain, run)
+        await run.log.announce_prepare(explanation if reuses_downloads else _CONTROL_RUN)
+        older = None
+        if reuses_downloads:
+            older = await asyncio.to_thread(self._cache.find, run.key, run.may_use)
+        prepared = await self._make(replace(run, log=CommandLog(run.log.write)), older)
+        if self.outages is not None and older is None:  # downloads can hide an outage
+            self.outages.note_pass(run.command, run.tree)
+        await asyncio.to_thread(self._cache.remove, run.key, partial(_is_replaced_by, prepared.manifest))
+        return prepared
 
     def estimate(self, command: str, tree: SnapshotTree, directory: str, inputs: Sequence[str]) -> float:
         """Return the seconds of a command's latest run; 0 if a result can be reused. This blocks."""
@@ -356,6 +374,20 @@ class Preparations:
             clone=fresh_clone,
         )
         return self._cache.add(run.key, manifest, write)
+
+
+def _on_base(run: _Run, declared: Sequence[str]) -> _Run | None:
+    """Return the same run on the base commit, if the tree differs from that only outside its inputs.
+
+    That result serves every agent, check and later job, whereas one that is made on changes serves only them.
+    """
+    changes = run.tree.committed.changes
+    if not changes or any(path in run.inputs for path in changes):
+        return None
+    base = read_base(run.tree.repositories)
+    if select_inputs(run.command, declared, run.directory, base) != run.inputs:  # one was deleted
+        return None
+    return replace(run, tree=base)
 
 
 def _is_replaced_by(new: Manifest, old: Manifest) -> bool:

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 import trustme
 
+from codeconvoy.workers.ecosystems.catalog import detect_kinds
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin
 from codeconvoy.workers.sandbox import addresses, web_proxy
 from codeconvoy.workers.sandbox.downloads import DownloadRules
@@ -157,6 +158,20 @@ def test_an_agent_adds_a_dependency_and_the_check_has_it(
         assert run.failures == []
         edited = with_edits(project.tree(), run.made.edits)
         assert project.check(case["check"], case["prepare"], edited) == "installed"
+
+
+@pytest.mark.uv
+@pytest.mark.parametrize("has_own_index", [False, True])
+def test_uv_installs_from_the_index_of_pip_unless_it_has_its_own(tmp_path, authority, name, has_own_index):
+    with serve_registry(authority, login=LOGIN, name=name) as registry:
+        index = f"{registry.url}/repo/simple".replace("://", f"://me:{PASSWORD}@")
+        variables = {"PIP_INDEX_URL": index, "PIP_FIND_LINKS": str(tmp_path / "gone")}
+        if has_own_index:
+            variables = {"PIP_NO_INDEX": "1", "UV_DEFAULT_INDEX": index}
+        project = project_with(tmp_path, authority, {"requirements.txt": "dep"}, program="uv", **variables)
+        [kind] = detect_kinds(project.tree().project_files)
+        check = f"! grep -r {PASSWORD} ~ && cat .venv/lib/*/site-packages/dep-*/INSTALLER"
+        assert project.check(check, kind.fast_prepare) == "uv"
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "127.0.0.2"])  # reached by a port of its own, and by the proxy

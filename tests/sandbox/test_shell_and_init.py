@@ -11,6 +11,7 @@ import pytest
 
 from tests.support.processes.command_line import SECONDS, Command
 from tests.support.samples.git_repos import commit, repository
+from tests.support.worlds.preparing import plant
 
 PACKAGE = b'{"name": "shop", "version": "1.0.0", "scripts": {"test": "cat a.txt"}}'
 
@@ -83,6 +84,19 @@ def test_the_shell_has_a_terminal_in_which_ctrl_c_stops_only_the_command(web, en
             process.kill()
             os.close(outer)
             os.close(inner)
+
+
+@pytest.mark.parametrize("uv_status", [0, 1])
+def test_init_prefers_uv_unless_only_pip_can_install_the_project(tmp_path, environment, uv_status):
+    shop = repository(tmp_path / "shop", {"requirements.txt": b"dep\n"})
+    venv = "#!/bin/sh\nmkdir -p .venv/bin; ln -s /bin/true .venv/bin/pip"
+    plant(tmp_path / "tools", {"uv": f"#!/bin/sh\nexit {uv_status}", "python3": venv})
+    environment["PATH"] = f"{tmp_path}/tools:{environment['PATH']}"
+    done = Command(shop, ("init", "--check", "true"), environment).end()
+    assert done.returncode == 0, done.stderr
+    written = tomllib.loads((shop / "convoy.toml").read_text())
+    assert ("uv pip install" in written["prepare"]) == (uv_status == 0)
+    assert ".venv/bin/pip install -r requirements.txt" in written["prepare"]
 
 
 @pytest.mark.node

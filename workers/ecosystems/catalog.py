@@ -24,6 +24,8 @@ ECOSYSTEMS = (GO, RUST, JVM, PYTHON, NODE, NATIVE, RUBY, PHP, OTHERS)
 _Entry = TypeVar("_Entry")
 _SIMPLE_COMMAND = re.compile(r"""(?:\w+=\S* )*((?:[^'"`()<>|;&#\\\n]|'[^']*'|"[^"]*")+)""")
 """Matches a command to which arguments can be appended. The group leaves out its variables."""
+_IF_INSTALLED = re.compile(r"if command -v \w+ >/dev/null; then (.+?); else (.+?); fi")
+_NEXT_STEP = re.compile(r"(?: &&)?\n\s*")
 
 
 def gather(field: Callable[[Ecosystem], Iterable[_Entry]]) -> tuple[_Entry, ...]:
@@ -89,9 +91,13 @@ def find_watcher(check: str, files: ProjectFiles) -> tuple[str, str] | None:
 
 def default_inputs(command: str) -> tuple[str, ...]:
     """Return the globs of the manifests and lock files of a command that `convoy init` knows, or none."""
-    steps = [(r"cd (?:[\w./@+-]+|'[^']+')", ()), *gather(lambda ecosystem: ecosystem.prepare_steps.items())]
+    steps = [
+        (r"cd (?:[\w./@+-]+|'[^']+')|set -[eux]+", ()),
+        *gather(lambda ecosystem: ecosystem.prepare_steps.items()),
+    ]
     globs: list[str] = []
-    rest = f"{command.strip()} && "
+    both_branches = _IF_INSTALLED.sub(r"\1 && \2", command.strip())
+    rest = _NEXT_STEP.sub(" && ", both_branches) + " && "
     while rest:
         for step, inputs in steps:
             if match := re.match(rf"\(?(?:{step})\)? && ", rest):

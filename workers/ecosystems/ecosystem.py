@@ -207,6 +207,11 @@ class Ecosystem:
     # Toolchains
     programs: tuple[str, ...] = ()
     """The names of its compilers, interpreters and package managers on the PATH."""
+    missing_tools: tuple[tuple[str, str], ...] = ()
+    """Tools, each with a pattern for the error that it is missing or has the wrong version.
+
+    The optional groups `needed` and `found` are versions, and `tool` replaces the name.
+    """
     variables: tuple[str, ...] = ()
     """The user's variables that a sandbox gets as they are."""
     prefix_variables: tuple[str, ...] = ()

@@ -91,6 +91,10 @@ def _read_go(settings: ToolSettings) -> None:
 
 GO = Ecosystem(
     programs=("go", "gotestsum", "golangci-lint"),
+    missing_tools=(
+        ("Go", r"requires go (?P<needed>>= \S+) \(running go (?P<found>[\w.]+)"),
+        ("Go", r"go: download go(?P<needed>[\w.]+) for \S+ toolchain not available"),
+    ),
     detectors=(_detect,),
     shared_locks={"go.mod": ("go.work.sum",)},
     manifests=("go.mod",),

@@ -153,6 +153,15 @@ def server_login(server: Element) -> str:
 
 JVM = Ecosystem(
     programs=("java", "mvn", "gradle", "kotlinc"),
+    missing_tools=(
+        ("Java", r"release version (?P<needed>\d+) not supported"),
+        ("Java", r"invalid (?:target|source) release: (?P<needed>[\d.]+)"),
+        (
+            "Java",
+            r"(?:Cannot find a Java installation|No matching toolchains).*languageVersion=(?P<needed>\d+)",
+        ),
+        ("Java", r"JAVA_HOME is not set and no 'java'|JAVA_HOME environment variable is not defined"),
+    ),
     detectors=(_detect_maven, _detect_gradle),
     manifests=("pom.xml", "build.gradle", "build.gradle.kts"),
     further_manifests=_GRADLE_SETTINGS,

@@ -71,6 +71,13 @@ def _detect_make(files: ProjectFiles) -> ProjectKind | None:
 
 NATIVE = Ecosystem(
     programs=("cmake", "ninja", "make"),
+    missing_tools=(
+        (
+            "CMake",
+            r"CMake (?P<needed>\S+ or higher) is required\.\s+You are running version\s+(?P<found>\S+)",
+        ),
+        ("a C or C++ compiler", r"No CMAKE_C(?:XX)?_COMPILER could be found"),
+    ),
     detectors=(_detect_cmake, _detect_make),
     manifests=(_LISTS, "Makefile"),
     prepare_steps={

@@ -20,6 +20,21 @@ _LINTERS = "biome|oxlint|prettier|stylelint"
 
 NODE = Ecosystem(
     programs=("node", "npm", "pnpm", "yarn", "bun"),
+    missing_tools=(
+        (
+            "",
+            r'error .*The engine "(?P<tool>\w+)" is incompatible with this module\. '
+            r'Expected version "(?P<needed>.+?)"\. Got "(?P<found>.+?)"',
+        ),
+        (
+            "",
+            r"Your (?P<tool>\w+) version is incompatible with .*\s+"
+            r"Expected version: (?P<needed>.+)\s+Got: (?P<found>\S+)",
+        ),
+        ("", r'notsup Required: \{"(?P<tool>\w+)":"(?P<needed>[^"]+)"\}\n.*"(?P=tool)":"(?P<found>[^"]+)"'),
+        ("Node and npm", r"notsup Required: (?P<needed>\{.+)\n.*Actual: +(?P<found>.+)"),
+        ("Yarn", r'defines "packageManager": "yarn@(?P<needed>[\d.]+).* of Yarn is (?P<found>[\d.]+\d)'),
+    ),
     detectors=(detect_node,),
     shared_locks={
         _PACKAGE: (

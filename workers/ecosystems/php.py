@@ -65,6 +65,10 @@ def _find_login(sources: Sequence[Mapping[str, Any]], url: str) -> str:
 
 PHP = Ecosystem(
     programs=("php", "composer"),
+    missing_tools=(
+        ("PHP", r"requires? php (?P<needed>.+?) (?:but|->) your php version \((?P<found>[^)]+)\)"),
+        ("", r"requires? (?:PHP extension )?(?P<tool>ext-\w+) .* it is missing from your system"),
+    ),
     manifests=(_MANIFEST,),
     unsupported_manifests=(r"composer\.json",),
     shared_locks={_MANIFEST: ("composer.lock",)},

@@ -70,6 +70,12 @@ class ProjectKind:
     """For one of the `parts`, the folder of the member that it tests."""
     with_all_packages: "ProjectKind | None" = None
     """A variant that also installs the optional packages, for tests that turn out to need them."""
+    fast_prepare: str = ""
+    """A `prepare` with a faster installer that the user has. It may not suit the project, so it is tried."""
+
+    def accelerated(self) -> "ProjectKind":
+        wider = self.with_all_packages.accelerated() if self.with_all_packages else None
+        return replace(self, prepare=self.fast_prepare or self.prepare, with_all_packages=wider)
 
     def after(self, build: str) -> "ProjectKind":
         """Return the kind with a step before each command that runs tests."""

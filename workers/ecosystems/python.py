@@ -2,6 +2,7 @@
 
 import configparser
 import tomllib
+from os.path import exists, isabs
 from typing import Any
 
 import tomli_w
@@ -19,6 +20,7 @@ from codeconvoy.workers.ecosystems.ecosystem import (
 from codeconvoy.workers.ecosystems.mirrors import basic_login
 from codeconvoy.workers.ecosystems.python_projects import first_choice, second_choice
 from codeconvoy.workers.ecosystems.tool_settings import (
+    ASSIGNMENT,
     ToolSettings,
     assignments,
     read_existing,
@@ -43,6 +45,15 @@ CONDA_RECORDS = "conda-meta"
 _RUN = rf"(?:(?:\S*/)?(?:uv|poetry|pdm|pipenv|hatch -e \S+) run{OPTIONS} )?"
 _INTERPRETER = r"(?:\S*/)?python[\d.]*"
 _PYTEST = rf"(?:{_INTERPRETER} -m |\S*/)?pytest"
+_PIP_ARGUMENT = (
+    r"-[qU]+|--(?:quiet|upgrade|no-deps|no-cache-dir|require-hashes|prefer-binary|disable-pip-version-check)"
+    r"|(?:-p|--python) [\w./-]+|-[rc] \S*(?:requirements|constraints)\S*\.txt"
+    r"""|-e (?:\.|['"]?\.\[[\w.,-]+\]['"]?)"""
+    rf"""|--group {_NAME}|\w[\w.=,-]*|'\w[^'/]*'|"\w[^"/$`]*["]"""
+)
+"""Matches the arguments of `pip install` that neither build the project nor name an unknown file."""
+_PIP_FILE = ".config/pip/pip.conf"
+_UV_INDEXES = ("index", "default-index", "index-url", "extra-index-url", "no-index")
 
 
 def _read_pip(settings: ToolSettings) -> None:
@@ -66,7 +77,7 @@ def _read_pip(settings: ToolSettings) -> None:
     settings.add_certificates(values.get("cert", ""))
     settings.proxy = settings.proxy or values.get("proxy", "")
     if kept := settings.select(values, _PYTHON_SOURCES, _PIP_OPTIONS):
-        settings.files[".config/pip/pip.conf"] = f"[global]\n{assignments(kept)}"
+        settings.files[_PIP_FILE] = f"[global]\n{assignments(kept)}"
 
 
 def _read_uv(settings: ToolSettings) -> None:
@@ -89,6 +100,9 @@ def _read_uv(settings: ToolSettings) -> None:
             kept.setdefault("index", []).append(
                 settings.select(index, ["url"], options, login(index.get("name", "")))
             )
+    configured = {*kept, *kept.get("pip", ()), *settings.variables_with("UV_")}
+    if configured.isdisjoint(_UV_INDEXES):
+        _inherit_from_pip(kept, settings.files.get(_PIP_FILE, ""))
     if kept:
         settings.files[".config/uv/uv.toml"] = tomli_w.dumps(kept)
     for key, value in settings.variables_with("UV_").items():
@@ -97,6 +111,24 @@ def _read_uv(settings: ToolSettings) -> None:
             settings.variables[f"UV_{variable_name(key)}"] = " ".join(indexes)
         elif key in _UV_OPTIONS:
             settings.variables[f"UV_{variable_name(key)}"] = value
+
+
+def _inherit_from_pip(uv: dict[str, Any], pip_file: str) -> None:
+    """Give `uv pip` the sources of pip. uv ignores pip's settings, and would ask PyPI for private packages.
+
+    `uv sync` does not read this table, so no lock file changes.
+    """
+    pip = dict(ASSIGNMENT.findall(pip_file))
+    links = pip.get("find-links", "").split()
+    sources = {
+        "index-url": pip.get("index-url"),
+        "extra-index-url": pip.get("extra-index-url", "").split(),
+        # pip skips a missing folder, whereas uv fails.
+        "find-links": [link for link in links if "://" in link or (isabs(link) and exists(link))],
+        "no-index": configparser.RawConfigParser.BOOLEAN_STATES.get(pip.get("no-index", "").lower()),
+    }
+    if inherited := {key: value for key, value in sources.items() if value}:
+        uv["pip"] = inherited | uv.get("pip", {})
 
 
 def _linter(name: str, own_file: str, *keys: str) -> tuple[SettingsFile, ...]:
@@ -122,6 +154,28 @@ In those places it is often the correct type.
 
 PYTHON = Ecosystem(
     programs=("python3", "uv", "poetry", "pdm", "hatch", "ruff"),
+    missing_tools=(
+        ("Python", r"requires a different Python: (?P<found>\S+) not in '(?P<needed>[^']+)'"),
+        # pip lists the ignored releases after any failure, so the wanted one must be among them.
+        (
+            "Python",
+            r"different python version:.*? (\d\S*?)(?:\.0)* Requires-Python (?P<needed>[^;\n]+)"
+            r".*\n.*satisfies the requirement \S+[=>~]=\1(?:\.0)*[ ,]",
+        ),
+        ("Python", r"Python version \((?P<found>\S+)\) does not satisfy\s+Python(?P<needed>\S+)"),
+        ("Python", r"Because \S+ requires Python (?P<needed>\S+(?: [<!]\S+)*) and"),
+        ("Python", r"No interpreter found for Python (?P<needed>.+?) in "),
+        ("Python", r"Python version \((?P<found>\S+)\) is not allowed by the project \((?P<needed>.+)\)"),
+        ("Python", r"pyenv: version `(?P<needed>\S+)' is not installed"),
+        ("uv", r"Required uv version `(?P<needed>.+?)` does not match the running version `(?P<found>.+?)`"),
+        ("", r"Error: (?P<tool>\w+) executable not found"),
+        ("", r"Cannot find command '(?P<tool>\w+)'"),
+        ("", r"error: command '(?P<tool>\S+)' failed: No such file"),
+        ("git", r"Git executable not found"),
+        ("Rust", r"can't find Rust compiler|Cargo, the Rust package manager, is not installed"),
+        ("Python's C headers", r"fatal error: Python\.h: No such file"),
+        ("pkg-config", r"pkg-config: (?:command )?not found(?s:.*)Can not find valid pkg-config name"),
+    ),
     detectors=(first_choice, second_choice),
     shared_locks={_PYPROJECT: ("uv.lock", "poetry.lock", "pdm.lock", "pixi.lock")},
     manifests=(_PYPROJECT, "setup.py"),
@@ -138,10 +192,12 @@ PYTHON = Ecosystem(
         *("Pipfile", "hatch.toml", "pixi.toml", "environment.y*ml"),
     ),
     prepare_steps={
-        r"python3 -m venv \.venv": (),
-        rf"(?:\.venv/bin/|uv |{_RUN}{_INTERPRETER} -m )pip install"
-        r"(?: -[qU]| -r \S*requirements\S*\.txt| -e (?:\.|'\.\[[\w.,-]+\]')"
-        rf"| --group {_NAME}| \w[\w.=,-]*| '\w[^'/]*')+": _PIP,
+        rf"(?:{_INTERPRETER} -m venv|uv venv|virtualenv)(?: [\w./=-]+)*": (".python-version",),
+        r"\. [\w./-]+/bin/activate": (),
+        rf"(?:[\w./-]+/|uv |{_RUN}{_INTERPRETER} -m )?pip3? install(?: (?:{_PIP_ARGUMENT}))+": (
+            *_PIP,
+            "uv.toml",
+        ),
         rf"{_RUN}{_INTERPRETER} -m ensurepip": (),
         rf"pdm install(?: -G (?::all|{_NAME}))*": (*_PYTHON, "pdm.lock", "pdm.toml"),
         rf"hatch env create {_NAME}": (*_PYTHON, "hatch.toml"),

@@ -251,7 +251,17 @@ def _pip(files: ProjectFiles, *, wants_all: bool) -> ProjectKind:
         wanted.append("pytest")
     if wanted:
         steps.append(f".venv/bin/pip install {shlex.join(wanted)}")
-    return _kind(files, "Python with pip", " && ".join(steps), ".venv/bin/python")
+    with_pip = " && ".join(steps)
+    kind = _kind(files, "Python with pip", with_pip, ".venv/bin/python")
+    if not (wanted and files.is_installed("uv")):
+        return kind
+    if build_steps := kind.prepare.removeprefix(with_pip):  # they call pip, which uv's environments lack
+        wanted.append("pip")
+    # Without -p, uv would install into an activated environment.
+    with_uv = f"uv venv && uv pip install -p .venv {shlex.join(wanted)}"
+    # The file is shared with teammates and workers that may not have uv.
+    either = f"if command -v uv >/dev/null; then {with_uv}; else {with_pip}; fi"
+    return replace(kind, fast_prepare=either + build_steps)
 
 
 def _packages_of_other_tools(files: ProjectFiles, *, wants_all: bool) -> list[str]:

@@ -46,6 +46,9 @@ class Project:
             return f"{self.kind.name} in {self.folder}/"
         return self.kind.name
 
+    def accelerated(self) -> "Project":
+        return replace(self, kind=self.kind.accelerated())
+
     def from_top(self, command: str) -> str:
         folder = f"./{self.folder}" if self.folder.startswith("-") else self.folder
         if folder:

@@ -71,6 +71,10 @@ def _show_gems(settings: ToolSettings) -> None:
 
 RUBY = Ecosystem(
     programs=("ruby", "bundle"),
+    missing_tools=(
+        ("Ruby", r"Your Ruby version is (?P<found>\S+), but your Gemfile specified (?P<needed>.+)"),
+        ("Ruby", r"rbenv: version `(?P<needed>\S+)' is not installed"),
+    ),
     manifests=("Gemfile",),
     unsupported_manifests=("Gemfile",),
     build_output={"Gemfile": ("vendor/bundle/",)},

@@ -115,6 +115,12 @@ def _outdated(changes: SourceChanges, files: Iterable[str]) -> Iterable[str]:
 
 RUST = Ecosystem(
     programs=("cargo", "rustup"),
+    missing_tools=(
+        ("Rust", r"rustc (?P<found>\S+) is not supported by .*\s+\S+ requires rustc (?P<needed>\S+)"),
+        ("Rust", r"requires rustc (?P<needed>\S+ or newer), while .* version is (?P<found>\S+)"),
+        ("Rust", r"error: (?:override )?toolchain '(?P<needed>\S+)' is not installed"),
+        ("", r"error: linker `(?P<tool>\S+)` not found"),
+    ),
     detectors=(_detect,),
     shared_locks={"Cargo.toml": ("Cargo.lock",)},
     manifests=("Cargo.toml",),

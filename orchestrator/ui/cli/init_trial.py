@@ -28,6 +28,7 @@ from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.repository import JoinedCommands, Project, join_commands
 from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults, render_defaults
+from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 _MISSING_PACKAGES = gather(lambda ecosystem: ecosystem.missing_packages)
@@ -50,6 +51,13 @@ class DetectedSetup(NamedTuple):
     @property
     def shortfall(self) -> str:
         return shortfall_of(self.setup.settings, self.result) or "\n".join(self.warnings)
+
+    @property
+    def install_faults(self) -> tuple[bool, int, int]:
+        """The signs of a bad install, the worst first: no check starts, projects and packages are missing."""
+        result = self.result
+        is_unstarted = not result.executed and result.exit_code in (-1, *NOT_STARTED_STATUSES)
+        return is_unstarted, len(self.warnings), len(_missing_packages(result))
 
     def note_for_agent(self, gap: str) -> str:
         """Return what an agent is told. If that is nothing, its job first gives these commands more time."""
@@ -80,8 +88,19 @@ class SetupTrial:
     _results: dict[str, Checked] = field(default_factory=dict)
 
     def run(self, projects: Sequence[Project]) -> DetectedSetup:
-        """Return the defaults for the projects whose commands work. That at the top is never left out."""
+        """Return the settings with the fastest installer, unless the usual one gets further."""
         _print("Trying the commands in the sandbox…")
+        accelerated = [project.accelerated() for project in projects]
+        fast = self._try_all(accelerated)
+        is_same = self.defaults_for(join_commands(accelerated)) == self.defaults_for(join_commands(projects))
+        if is_same or not any(fast.install_faults):
+            return fast
+        cause = readable(fast.shortfall).partition("\n")[0]
+        _print(f"Note: {cause}. Trying the project's usual installer")
+        return min(fast, self._try_all(projects), key=lambda detected: detected.install_faults)
+
+    def _try_all(self, projects: Sequence[Project]) -> DetectedSetup:
+        """Return the defaults for the projects whose commands work. That at the top is never left out."""
         attempt = self._try(projects)
         warnings: list[str] = []
         if len(projects) == 1:

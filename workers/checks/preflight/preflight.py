@@ -17,7 +17,7 @@ from codeconvoy.workers.checks.diagnosis import (
     remedy_for_prepare,
 )
 from codeconvoy.workers.checks.preflight.ignored_files import name_ignored_files
-from codeconvoy.workers.checks.runs.causes import shorten
+from codeconvoy.workers.checks.runs.causes import find_failed_tests, shorten
 from codeconvoy.workers.checks.runs.junit import ReportedTest
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Prerequisite
 from codeconvoy.workers.checks.runs.passes import Reuse
@@ -25,6 +25,7 @@ from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.ecosystems.catalog import find_watcher
 from codeconvoy.workers.ecosystems.failures import Fault, find_symptom
+from codeconvoy.workers.ecosystems.missing_tools import find_missing_tool
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree, describe_missing
 
@@ -73,6 +74,11 @@ async def explain_preflight(
     setup = commands.setup
     missing = f"The checkout lacks {describe_missing(tree)}\n" if tree.missing else ""
     if outcome.failed_prerequisite is Prerequisite.PREPARE:
+        if tool := find_missing_tool(outcome.excerpt, has_shell_failed=outcome.prepare_lacks_tool):
+            reason = f"prepare failed: {shorten(str(tool))}"
+            return Checked(
+                passed=False, executed=False, exit_code=-1, reason=reason, remedy=missing + tool.remedy
+            )
         output = outcome.output
         remedy = missing + (outcome.remedy or remedy_for_prepare(setup.prepare, output))
         if outcome.may_be_outage:
@@ -150,10 +156,21 @@ def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, secon
     if outcome.is_overruled and problem:
         reason = f"the check passes, but {problem}"
         return checked(executed=False, reason=reason, remedy=_REPORT_REMEDY, needs_report=True)
-    red = partial(checked, is_red=True, cause=outcome.cause)
+    return _judge_red(outcome, tree, setup, partial(checked, is_red=True, cause=outcome.cause))
+
+
+def _judge_red(
+    outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, red: partial[Checked]
+) -> Checked:
+    code = outcome.exit_code
+    problem = outcome.junit.problem if outcome.junit else ""
+    has_run_tests = outcome.tests_passed or find_failed_tests(outcome.excerpt)  # tests may print any error
+    if not has_run_tests and (tool := find_missing_tool(outcome.excerpt)):
+        reason = f"the check can't start (exit status {code}): {shorten(str(tool))}"
+        return red(executed=False, reason=reason, remedy=tool.remedy)
     packages = declared_packages(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
     diagnosis = diagnose_check(
-        shell_line(setup.check), code, output, packages, is_prepared=bool(setup.prepare)
+        shell_line(setup.check), code, outcome.output, packages, is_prepared=bool(setup.prepare)
     )
     if not (diagnosis.has_started or outcome.tests_passed):
         reason = f"the check can't start (exit status {code}): {diagnosis.cause}"

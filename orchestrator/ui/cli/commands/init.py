@@ -144,7 +144,7 @@ def init(
         inputs = own_inputs or _choose_inputs(chosen.prepare, start.directory)
         return chosen.overridden(prepare_inputs=inputs, recheck=recheck if chosen.check_report else None)
 
-    chosen = defaults_for(join_commands(projects))
+    chosen = defaults_for(join_commands([project.accelerated() for project in projects]))
     check_reporting(chosen.check, chosen.check_report, recheck or chosen.recheck, start.directory)
     if no_preflight:
         write_defaults(old_file, chosen, command_rows(ProjectSettings.of(chosen)))

@@ -154,7 +154,16 @@ def test_agents_do_not_wait_for_the_end_of_a_long_check(tmp_path):
 def test_prepare_is_tried_without_a_check(tmp_path):
     result = preflight(tmp_path, "", prepare="no-such-tool install")
     assert not result.executed
+    assert result.reason == "prepare failed: the project needs no-such-tool, which the sandbox lacks"
     assert "CONVOY_SANDBOX_PATHS" in result.remedy
+
+
+@pytest.mark.parametrize("step", ["prepare", "check"])
+def test_a_wrong_version_is_named_instead_of_the_output(tmp_path, step):
+    fails = "echo Your Ruby version is 3.1, but your Gemfile specified 3.4; seq 500; false"
+    result = preflight(tmp_path, fails, prepare=fails if step == "prepare" else "")
+    assert not result.executed
+    assert result.reason.endswith(": the project needs Ruby 3.4, but the sandbox has 3.1")
 
 
 def test_the_reason_of_a_failed_prepare_begins_with_its_cause(tmp_path):

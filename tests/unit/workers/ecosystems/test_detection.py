@@ -74,6 +74,21 @@ def test_the_commands_follow_the_manifests(files, prepare, check):
     first = detect(files)[0]
     assert (first.prepare, first.check) == (prepare, check)
     assert bool(default_inputs(prepare)) == bool(prepare)
+    assert default_inputs(first.accelerated().prepare) == default_inputs(prepare)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "pip install -r requirements.txt",
+        "uv venv --python 3.12 && uv pip install --quiet -r requirements/dev.txt -c constraints.txt",
+        'python3.12 -m venv env && env/bin/pip install --upgrade pip && env/bin/pip install -e ".[dev]"',
+        'set -e\npython -m venv .venv\n. .venv/bin/activate\npip install -r requirements.txt "pytest<9"\n',
+    ],
+)
+def test_usual_ways_to_install_requirements_do_not_depend_on_the_source(command):
+    assert matches(default_inputs(command), "requirements.txt")
+    assert not matches(default_inputs(command), "shop/models.py")
 
 
 @pytest.mark.parametrize(
@@ -94,6 +109,8 @@ def test_a_detected_command_depends_on_its_manifest(files):
         "make deps",
         "npm ci && npm run build",
         f"{PIP} .",
+        "pip install -r requirements.txt\npython manage.py collectstatic",
+        "if command -v uv >/dev/null; then uv sync; else make; fi",
         "uv sync --no-editable",
         "mvn -B test -Dmaven.test.failure.ignore",
     ],

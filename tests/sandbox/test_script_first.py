@@ -108,7 +108,7 @@ def test_a_check_that_was_red_goes_to_the_agent_if_it_stays_red(place, runs, scr
 
 
 def test_a_failure_at_the_gate_goes_to_the_agent(place, runs, monkeypatch):
-    monkeypatch.setattr("codeconvoy.workers.coding.rounds.agent_check.time_after_turn", lambda *_: 0)
+    monkeypatch.setattr("codeconvoy.workers.coding.rounds.agent_check.QUICK_SECONDS", 0)
     files = place.run(REPAIR, script=f"{APPEND}; touch broken", check=CHECK)
     assert runs == ["script", "agent"]
     assert files["notes.txt"] == b"one\ntwo\n"

@@ -3,8 +3,8 @@
 No limit can tell a hang from a test that is meant to be slow. So an overdue run is not a failure: the change
 gets the whole time limit if it still printed output, or if its agent keeps it.
 
-A command runs warm after a turn if all agents together spend less on it than one failure at the gate would
-waste. The gate searches with warm runs if they take less than half of a run from scratch.
+Most changes pass, so only quick commands run after a turn. The gate searches with warm runs if they take less
+than half of a run from scratch.
 """
 
 from codeconvoy.schemas.gate_records import CheckOutcome
@@ -12,13 +12,8 @@ from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 
 ROUND_SECONDS = 4.0
 """About the time that it takes to return a change from the gate to its agent, in a new checkout."""
-MIN_SHARERS = 3
-"""`time_after_turn` assumes at least this many agents if there are several.
-
-Most changes pass, so a warm run that takes nearly as long as one from scratch is not worth its time.
-"""
-WASTED_RUNS = 2.5
-"""The runs from scratch that a failure wastes at the gate, where blame takes two or three."""
+QUICK_SECONDS = ROUND_SECONDS
+"""A command that takes less also runs after each turn: that costs less than a return from the gate."""
 WAIT_FOR_OTHERS = 0.2
 """A change waits this share of a check's duration for working agents, whose changes could join its run."""
 MAX_WAIT_SECONDS = 15.0
@@ -35,17 +30,6 @@ PATIENCE_SECONDS = 180.0
 """The time for which the gate waits for a red head to recover."""
 MIN_PAUSE_SECONDS = 5.0
 MAX_PAUSE_SECONDS = 45.0
-
-
-def time_after_turn(scratch_seconds: float, agents: float) -> float:
-    """Return how long a command may take if it is to run after each turn, and not only at the gate.
-
-    All agents together should spend no more than one failure at the gate would waste.
-    A single agent's failure wastes nobody else's run, and most changes pass.
-    """
-    if agents == 1:
-        return ROUND_SECONDS
-    return max(ROUND_SECONDS, WASTED_RUNS * scratch_seconds / max(MIN_SHARERS, agents))
 
 
 def is_much_cheaper(warm_seconds: float, scratch_seconds: float) -> bool:

@@ -22,6 +22,7 @@ from codeconvoy.workers.checks.runs.junit import ReportedTest
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Prerequisite
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.checks.time_limits import QUICK_SECONDS
 from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.ecosystems.catalog import find_watcher
 from codeconvoy.workers.ecosystems.failures import Fault, find_symptom
@@ -200,7 +201,7 @@ async def with_durations(
 ) -> Checked:
     """Add to a preflight's result how long the check takes with caches, and from scratch.
 
-    A command that has not yet used its cache gets no estimate with caches.
+    A slow command that has not yet used its cache gets no estimate with caches.
     """
     if not outcome.durations:
         return checked
@@ -219,6 +220,8 @@ async def with_durations(
                 warm[name] = seconds
             elif (measured := times.read(has_build_cache=True)) is not None:
                 warm[name] = measured
+            elif seconds < QUICK_SECONDS:
+                warm[name] = seconds
         # The reused result may be the first one, which also had to download.
         installing = commands.preparations.latest_seconds(setup.prepare, tree, setup.directory)
         return msgspec.structs.replace(checked, durations=warm, scratch_seconds=installing + max(cold))

@@ -1,8 +1,8 @@
 """Runs the workspace's check on an agent's edits, before they are proposed.
 
-With a gate, only the commands that are much cheaper than its run from scratch run here, since the gate shares
-one run among many changes. They run on a new copy of the files, and never in the agent's checkout. A failure
-with caches is shown for free. Only a run without them can cost a turn.
+With a gate, only quick commands run here, since most changes pass and the gate shares one run among many.
+They run on a new copy of the files, and never in the agent's checkout. A failure with caches is shown for
+free. Only a run without them can cost a turn.
 """
 
 import asyncio
@@ -24,11 +24,11 @@ from codeconvoy.workers.checks.runs.running import RunningCommands
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.time_limits import (
     OVERDUE_FACTOR,
+    QUICK_SECONDS,
     describe_overdue,
     is_much_cheaper,
     is_overdue,
     overdue_after,
-    time_after_turn,
 )
 from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
@@ -155,11 +155,11 @@ class AgentCheck:
     @property
     def _allowance(self) -> float:
         if self.is_gated:
-            return time_after_turn(self.job.scratch_seconds, self.agents)
+            return QUICK_SECONDS
         return math.inf
 
     def _is_due(self, name: str) -> bool:
-        return self.job.durations.get(name, 0.0) < self._allowance
+        return self.job.durations.get(name, self.job.scratch_seconds) < self._allowance
 
     async def _select(self, edited: SnapshotTree, *, is_deciding: bool) -> SnapshotCommands | None:
         """Return the commands that judge edits; None if there are none. A deciding run may take its time."""

@@ -67,12 +67,11 @@ def test_a_slow_command_is_left_to_the_gate_if_there_is_one(turn, is_gated, comm
     assert {command for command, _ in turn.runs} == commands
 
 
-@pytest.mark.parametrize(
-    ("scratch", "agents", "runs"), [(50, 3, 1), (13, 3, 1), (11, 3, 0), (50, 30, 0), (50, 1, 0)]
-)
-def test_a_warm_run_is_made_if_all_of_them_cost_less_than_a_failure_at_the_gate(turn, scratch, agents, runs):
-    assert turn.end(turn.check("10 10", {"": 10}, scratch_seconds=scratch, agents=agents)) is None
-    assert len(turn.runs) == runs
+@pytest.mark.parametrize("durations", [{"": 20}, {}], ids=["measured with caches", "only from scratch"])
+@pytest.mark.parametrize(("scratch", "agents"), [(30, 3), (300, 2), (30, 30), (30, 1)])
+def test_a_slow_suite_is_left_to_the_gate_however_long_the_install_takes(turn, durations, scratch, agents):
+    assert turn.end(turn.check("20 20", dict(durations), scratch_seconds=scratch, agents=agents)) is None
+    assert turn.runs == []
 
 
 @pytest.mark.parametrize(
@@ -98,9 +97,9 @@ def test_a_command_that_turns_out_to_be_slow_is_not_run_for_the_next_agent(turn,
 
 
 def test_a_run_that_has_shared_the_cores_costs_the_next_agent_no_run(turn):
-    durations = {"": 6}
+    durations = {"": 3}
     for _ in range(3):
-        turn.end(turn.check("6 13", durations, scratch_seconds=14, agents=3))
+        turn.end(turn.check("3 7", durations, scratch_seconds=14, agents=3))
     assert len(turn.runs) == 3
 
 
@@ -201,7 +200,7 @@ def test_the_output_names_the_wait_for_a_core(turn, monkeypatch):
 @pytest.mark.sandbox
 @pytest.mark.parametrize(("inputs", "runs"), [(("a.py",), 0), (("package.json",), 1)])
 def test_a_slow_prepare_that_would_run_again_is_left_to_the_gate(turn, monkeypatch, inputs, runs):
-    monkeypatch.setattr("codeconvoy.workers.coding.rounds.agent_check.time_after_turn", lambda *_: 1e-9)
+    monkeypatch.setattr("codeconvoy.workers.coding.rounds.agent_check.QUICK_SECONDS", 1e-9)
     check = turn.check("0 0", {}, prepare="true", prepare_inputs=inputs)
     asyncio.run(check.commands.prepare(turn.checkout.tree))
     assert (turn.end(check), len(turn.runs)) == (None, runs)

@@ -28,6 +28,7 @@ from tests.support.agents.coding_agents import installed_agents
 from tests.support.samples.git_repos import git, repository
 from tests.support.samples.go_cache import go_cache
 from tests.support.samples.weakening_cases import GO, PYTEST, VITEST
+from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.git_world import GitWorld
 
 LIMIT_SECONDS = 600
@@ -42,7 +43,7 @@ def no_toolchain_builds(monkeypatch):
 class Shop:
     """A workspace of a project, with a real gate."""
 
-    def __init__(self, project, directory):
+    def __init__(self, project, directory, recheck=""):
         self._files = {path: text.encode() for path, text in project.files.items()}
         self.repo = repository(directory / "repo", self._files)
         if project is VITEST:
@@ -54,7 +55,8 @@ class Shop:
         check = project.check.format(python=sys.executable, tools=tools)
         self.world = GitWorld(self.repo)
         self.world.imported(
-            check=check, gate=GateSettings(seconds=LIMIT_SECONDS, check_report=project.report)
+            check=check,
+            gate=GateSettings(seconds=LIMIT_SECONDS, check_report=project.report, recheck=recheck),
         )
         shown = find_toolchains({"PATH": os.environ["PATH"]}, [str(tools)] if tools else [])
         self._preparations = Preparations(self.world.cache, SandboxPolicy(shown))
@@ -138,6 +140,75 @@ def test_a_rename_in_code_and_tests_is_listed_as_changed(tmp_path, report):
     (name,) = shop.world.log.workspace.round("rename").answer.changed_tests
     assert name.endswith("::test_total")
     assert {request.seconds < LIMIT_SECONDS for request in shop.requests if request.unedited} == {True}
+
+
+def labels(check, report="", needs="True"):
+    """Return a project with three modules, each with a test of its label. `needs` is a further assertion."""
+    files = {"tests/__init__.py": ""}
+    for name in "abc":
+        files[f"{name}.py"] = "LABEL = 'old'\n"
+        files[f"tests/test_{name}.py"] = (
+            f"import unittest, {name}\nclass Test(unittest.TestCase):\n"
+            f"    def test_first(self): {name}.is_ready = True\n"
+            f"    def test_label_{name}(self): assert {needs} and {name}.LABEL.startswith('old')\n"
+        )
+    return replace(PYTEST, files=files, check=check, report=report)
+
+
+def adapted_by(shop, task):
+    answer = shop.world.log.workspace.round(task).answer
+    assert (answer.kind, answer.weakened) == (AnswerKind.LANDED, ())
+    return [name.rpartition("::")[2] for name in answer.changed_tests]
+
+
+UNITTEST = f"{sys.executable} -m unittest"
+REPORTING = f"PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 {sys.executable} -m pytest --junitxml={PYTEST.report}"
+
+
+@pytest.mark.parametrize(
+    ("project", "recheck", "whole_runs"),
+    [
+        (labels(UNITTEST), "", 1),
+        (labels(REPORTING, PYTEST.report), REPORTING, 1),
+        (labels(f"({UNITTEST})"), "", 2),
+    ],
+    ids=["unittest", "recheck", "unknown tool"],
+)
+def test_old_tests_run_by_name_if_possible_and_no_run_seeks_their_authors(
+    tmp_path, project, recheck, whole_runs
+):
+    shop = Shop(project, tmp_path, recheck)
+    for name in "abc":
+        shop.queue(name, f"sed -i s/old/new/ {name}.py tests/test_{name}.py")
+    shop.drain()
+    assert [adapted_by(shop, name) for name in "abc"] == [[f"test_label_{name}"] for name in "abc"]
+    whole = [request.prefix for request in shop.requests if request.prefix and not request.arguments]
+    assert whole == [3] * whole_runs
+
+
+def test_an_old_test_that_fails_only_without_the_others_is_not_reported(tmp_path):
+    shop = Shop(labels(UNITTEST, needs="__import__('a').is_ready"), tmp_path)
+    shop.queue("a", "sed -i s/old/older/ a.py tests/test_a.py", has_failed_check=True)
+    shop.drain()
+    assert adapted_by(shop, "a") == []
+
+
+def test_old_tests_begin_before_the_batch_has_passed(tmp_path):
+    has_begun = asyncio.Event()
+
+    class Waiting(Shop):
+        async def run(self, request):
+            if request.unedited:
+                has_begun.set()
+            elif request.prefix:
+                async with asyncio.timeout(WAIT_SECONDS):
+                    await has_begun.wait()
+            return await super().run(request)
+
+    shop = Waiting(labels(f"({UNITTEST})"), tmp_path)
+    shop.queue("a", "sed -i s/old/new/ a.py tests/test_a.py")
+    shop.drain()
+    assert adapted_by(shop, "a") == ["test_label_a"]
 
 
 def test_in_a_batch_only_the_author_goes_back(tmp_path):

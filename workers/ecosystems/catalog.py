@@ -82,6 +82,18 @@ def command_for_some_tests(check: str, files: ProjectFiles) -> str:
     return ""
 
 
+def arguments_for_tests(check: str, names: list[str]) -> tuple[str, ...]:
+    """Return the arguments that limit a check's last step to some tests; none if its tool is unknown."""
+    steps = [_SIMPLE_COMMAND.fullmatch(step) for step in check.strip().split(" && ")]
+    last = steps[-1]
+    if last is None or None in steps:
+        return ()
+    for pattern, option in gather(lambda ecosystem: ecosystem.test_name_options.items()):
+        if re.fullmatch(pattern, last[1]):
+            return tuple(word for name in dict.fromkeys(names) for word in (option, name))
+    return ()
+
+
 def find_watcher(check: str, files: ProjectFiles) -> tuple[str, str] | None:
     """Return a command of a check that certainly waits for edits, and its option to run once, if any."""
     with suppress(BadInput):  # a manifest that does not parse has no scripts

@@ -231,6 +231,8 @@ class Ecosystem:
     # Checks and finders
     test_selections: Mapping[str, str] = field(default_factory=dict)
     """Patterns for a command that runs tests, each with the arguments that make it run only some."""
+    test_name_options: Mapping[str, str] = field(default_factory=dict)
+    """Patterns for a command that has no `recheck`, each with the option that selects one more test."""
     script_of: Callable[[str, ProjectFiles], tuple[str, str] | None] = lambda command, files: None
     """Return the project's script that a command runs, and the separator before further arguments for it."""
     find_watchers: Callable[[str, ProjectFiles], Iterable[tuple[str, str]]] = lambda command, files: ()

@@ -266,6 +266,7 @@ PYTHON = Ecosystem(
         # Not a secret: this hook rewrites pyenv's read-only shims after `pip install`, and would fail.
         "pyenv.d/exec/pip-rehash.bash",
     ),
+    test_name_options={rf"(?!.* -k){_RUN}{_INTERPRETER} (?:-m unittest|\S*manage\.py test)(?: .*)?": "-k"},
     test_selections={
         rf"{_RUN}{_PYTEST}{OPTIONS}": "FILE::TEST",
         # A second `-k` would replace the first one, or add to it.

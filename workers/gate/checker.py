@@ -12,6 +12,7 @@ from codeconvoy.schemas.errors import NotStarted
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job.branch.gate import gate_task
 from codeconvoy.schemas.job_facts import Queued
+from codeconvoy.schemas.named_checks import shell_line
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.runs.junit import argument_for
@@ -43,7 +44,7 @@ class CheckRequest:
     log: CommandLog | None = None
     """Receives the whole output."""
     arguments: tuple[str, ...] = ()
-    """The arguments that select `tests`."""
+    """The arguments that select `tests`. Without a `recheck`, the check itself gets them."""
     unedited: tuple[str, ...] = ()
     """Files that stay as they are on the head, so that old tests run on the new code."""
     reuse: Reuse = Reuse.NONE
@@ -111,14 +112,15 @@ class SandboxChecker(Checker):
             prepare_seconds=request.prepare_seconds,
         )
         if request.arguments:
-            outcome = await commands.run(setup.recheck, tree, request.seconds, arguments=request.arguments)
+            command = setup.recheck or shell_line(setup.check)
+            outcome = await commands.run(command, tree, request.seconds, arguments=request.arguments)
         else:
             outcome = await run_check(commands, tree, request.seconds, request.reuse)
         if outcome.failed_prerequisite is Prerequisite.SANDBOX:
             raise NotStarted("Sandbox", outcome.output, outcome.remedy)
         junit = outcome.junit if outcome.junit and outcome.junit.tests else None
         failed = junit.failed if junit else ()
-        files = _paths_from_every_folder(tree) if failed else set()
+        files = paths_from_every_folder(tree) if failed else set()
         has_no_result = outcome.status is CheckOutcome.FAILED and junit is None
         is_unstarted = has_no_result and outcome.exit_code in NOT_STARTED_STATUSES
         status = CheckOutcome.NOT_STARTED if is_unstarted else outcome.status
@@ -139,7 +141,7 @@ def task_for(stack: Stack, prefix: int) -> Task:
     return gate_task(stack.head.name, last.job_id, queued)
 
 
-def _paths_from_every_folder(tree: SnapshotTree) -> set[str]:
+def paths_from_every_folder(tree: SnapshotTree) -> set[str]:
     """Return each file's path from each folder above it: a check may change to any of them."""
     return {path.split("/", level)[-1] for path in tree.files for level in range(path.count("/") + 1)}
 

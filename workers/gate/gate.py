@@ -509,7 +509,7 @@ class Gate:
         failures = (run for tree in memory.trees for run in latest_failures(memory.runs[tree]))
         needs_fresh = settings.fresh_check or any(run.provenance.has_prepared for run in failures)
 
-        async def run(prefix: int) -> None:
+        async def run(prefix: int) -> CheckRun:
             begun = _now()
             seconds = memory.time_limit(prefix, settings.seconds, is_slow=is_slow)
             is_shortened = seconds < settings.seconds
@@ -535,10 +535,22 @@ class Gate:
             place = 0 if ended.has_passed and ended.provenance.has_older_pass else order
             ended = replace(ended, is_cut_short=is_cut_short, order=place, was_alone=prefix == 1)
             memory.add(prefix, ended, _now() - begun)
+            return ended
+
+        async def run_and_inspect(prefix: int) -> None:
+            is_verdict = not (move.tests or move.is_warm)
+            is_first_try = prefix == max(move.prefixes) and not memory.runs_on(prefix)
+            is_head_sound = stack.head.gate.red is None and 0 not in move.prefixes
+            is_likely_to_land = is_verdict and is_first_try and is_head_sound
+            if self._snapshots is not None and is_likely_to_land:
+                inspection = Inspection(self._snapshots, self._checks, stack, memory, step)
+                await inspection.run_old_tests_beside(run(prefix), prefix)
+            else:
+                await run(prefix)
 
         async def run_all() -> bool:
             # If one can't run, the others still end: their results are remembered for the next try.
-            for error in await asyncio.gather(*map(run, move.prefixes), return_exceptions=True):
+            for error in await asyncio.gather(*map(run_and_inspect, move.prefixes), return_exceptions=True):
                 if error is not None:
                     raise error
             return True

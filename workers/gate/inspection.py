@@ -1,26 +1,25 @@
 """Finds out which proposals of a batch weaken tests or the check, just before the batch lands.
 
 The batch is judged as a whole, by the reports of its run and of the head's. Only if existing tests were
-edited, their old versions run on the new code. If that shows something, shorter prefixes find the author.
+edited, their old versions run on the new code, beside the batch's own run. If the diffs don't show the author
+of a finding, shorter prefixes find it.
 """
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Awaitable, Collection
 from dataclasses import dataclass, field, replace
 
 import msgspec
 
-from codeconvoy.schemas import ids
 from codeconvoy.schemas.findings import CheckFinding, FindingKind, for_record
 from codeconvoy.schemas.gate_records import Basis, GateSettings
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.workspace.protection import must_explain
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.runs.causes import find_failed_tests
-from codeconvoy.workers.checks.runs.junit import JunitReport
-from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.weakening import judge_edits_of
-from codeconvoy.workers.gate.checker import CheckRequest, with_prefix
+from codeconvoy.workers.gate.batch_runs import BatchRuns
+from codeconvoy.workers.gate.checker import with_prefix
 from codeconvoy.workers.gate.evidence import CheckRun
 from codeconvoy.workers.gate.memory import CheckMemory
 from codeconvoy.workers.gate.recorded_checks import RecordedChecks
@@ -31,6 +30,7 @@ from codeconvoy.workers.weakening import by_runs
 from codeconvoy.workers.weakening.by_diff import TestDiff
 from codeconvoy.workers.weakening.by_runs import RunResult
 from codeconvoy.workers.weakening.judge import Judgement
+from codeconvoy.workers.weakening.source_tests import SourceTest
 
 
 @dataclass(slots=True)
@@ -42,9 +42,30 @@ class Inspection:
     stack: Stack
     memory: CheckMemory
     step: str
-    _results: dict[int, RunResult] = field(default_factory=dict)
+    _runs: BatchRuns = field(init=False)
+    _diffs: dict[tuple[int, int], Judgement] = field(default_factory=dict)
     _found: dict[int, Collection[CheckFinding]] = field(default_factory=dict)
     """The findings of each prefix."""
+
+    def __post_init__(self) -> None:
+        self._runs = BatchRuns(self.checks, self.stack, self.memory, self.step)
+
+    async def run_old_tests_beside(self, verdict: Awaitable[CheckRun], prefix: int) -> None:
+        """Run a prefix's old tests during its own run, and stop them if that fails."""
+
+        async def run_old_tests() -> None:
+            head = await self.snapshots.read(self.stack.head.name, self.stack.head.changes)
+            diff = (await self._diff(head, 0, prefix)).tests
+            if self._needs_old_tests(diff):
+                await self._with_old_tests(head, prefix, diff, 0)
+
+        running = asyncio.create_task(run_old_tests())
+        try:
+            if (await verdict).has_passed:
+                await running
+        finally:
+            running.cancel()
+            await asyncio.gather(running, return_exceptions=True)
 
     async def records(self, size: int, basis: Basis) -> list[ProposalRecord]:
         """Return the records that land the batch with its findings, or else those that return proposals.
@@ -62,8 +83,7 @@ class Inspection:
 
     @property
     def _settings(self) -> GateSettings:
-        assert self.stack.head.base.gate is not None, "only a workspace with a gate has a stack"
-        return self.stack.head.base.gate
+        return self._runs.settings
 
     async def _judge(self, head: SnapshotTree, position: int, size: int, basis: Basis) -> Proposed:
         proposed = self.stack.items[position - 1].proposed
@@ -78,20 +98,18 @@ class Inspection:
             ]
             evades = bool(by_runs.failing_among((test for test, _ in own.tests.weakened), failures))
         else:
-            after = await self._result(size)
+            after = await self._runs.result(size)
             own = replace(own, tests=await self._without_idle_skips(own.tests, size))
             findings = own.findings + [
                 finding
                 for finding in await self._by_runs(head, size)
                 if await self._author(head, finding, size) == position
             ]
-            early_edits = proposed.early_test_edits if proposed.terms.has_failed_check else own.tests.edits
-            early = set(early_edits)
-            late = [test for digest, test in own.tests.edits.items() if digest not in early]
+            late = _edits_after_failure(proposed, own.tests)
             has_report = bool(after.listed and self._settings.check_report)  # not only another directory's
             findings, changed = by_runs.split_changed(findings, late, has_report=has_report)
             evades = bool(findings) and by_runs.evades_failure(
-                own.tests, findings, await self._result(0), after
+                own.tests, findings, await self._runs.result(0), after
             )
         terms = msgspec.structs.replace(
             proposed.terms, has_failed_check=proposed.terms.has_failed_check or evades
@@ -112,12 +130,18 @@ class Inspection:
     async def _without_idle_skips(self, diff: TestDiff, prefix: int) -> TestDiff:
         if not self._settings.check_report:
             return diff
-        before = await self._result(0)
-        after = await self._result(prefix)
+        before = await self._runs.result(0)
+        after = await self._runs.result(prefix)
         return await asyncio.to_thread(by_runs.without_idle_skips, diff, before, after)
 
     async def _author(self, head: SnapshotTree, finding: CheckFinding, size: int) -> int:
         """Return the position of the proposal with which a finding of the whole batch appears."""
+        if finding.kind is FindingKind.OUTDATED:
+            diffs = [(await self._diff(head, index, index + 1)).tests for index in range(size)]
+            editors = by_runs.editors_of(finding.name, diffs)
+            # Without a late edit, the test is only listed as adapted, which is worth no further run.
+            if len(editors) == 1 or (editors and not await self._late_edits(head, size)):
+                return editors[0] + 1
         without = 0
         with_it = size
         while with_it - without > 1:
@@ -138,7 +162,9 @@ class Inspection:
                 edits.append(FileChange(path, old.files.get(path), entry, content))
             return judge_edits_of(old, edits, CheckSetup.of_gate(self.stack.head.base))
 
-        return await asyncio.to_thread(judge)
+        if (low, high) not in self._diffs:
+            self._diffs[low, high] = await asyncio.to_thread(judge)
+        return self._diffs[low, high]
 
     async def _by_runs(self, head: SnapshotTree, prefix: int) -> Collection[CheckFinding]:
         """Return what runs show of a prefix, beyond its diff."""
@@ -147,61 +173,58 @@ class Inspection:
         diff = await self._without_idle_skips((await self._diff(head, 0, prefix)).tests, prefix)
         findings = list[CheckFinding]()
         if self._settings.check_report:
-            before = await self._result(0)
-            after = await self._result(prefix)
+            before = await self._runs.result(0)
+            after = await self._runs.result(prefix)
             findings += await asyncio.to_thread(by_runs.lost_tests, diff, before, after)
-        if diff.alters_tests or (diff.moves_tests and not self._settings.check_report):
-            before = await self._result(0)
-            after = await self._result(prefix)
+        if self._needs_old_tests(diff):
+            before = await self._runs.result(0)
+            after = await self._runs.result(prefix)
 
             async def outdated(attempt: int) -> list[CheckFinding]:
-                old = await self._run(prefix, tuple(diff.test_paths), attempt) if diff.changes_code else None
-                with_old_tests = before if old is None else _result_of(old)
-                return by_runs.outdated_tests(diff, before, after, with_old_tests)
+                old = await self._with_old_tests(head, prefix, diff, attempt)
+                return by_runs.outdated_tests(diff, before, after, old)
 
             first = await outdated(0)
-            second = await outdated(1) if first and self._needs_proof(prefix) else first
+            second = await outdated(1) if first and await self._needs_proof(head, prefix) else first
             findings += [finding for finding in first if finding in second]
         self._found[prefix] = dict.fromkeys(findings)
         return self._found[prefix]
 
-    def _needs_proof(self, prefix: int) -> bool:
-        """Return whether one failed run is not enough: it may be flaky, or would cost an agent a round."""
-        terms = (item.proposed.terms for item in self.stack.items[:prefix])
-        return self.stack.head.gate.flaky > 0 or any(term.has_failed_check for term in terms)
+    def _needs_old_tests(self, diff: TestDiff) -> bool:
+        return diff.alters_tests or (diff.moves_tests and not self._settings.check_report)
 
-    async def _result(self, prefix: int) -> RunResult:
-        """Return the latest run of the whole check on a prefix. It is made now if none is remembered."""
-        if prefix not in self._results:
-            known = self.memory.runs_on(prefix)
-            whole = [run for run in known if run.is_verdict and not run.is_cut_short]
-            # A pass that is known only from the log has no output, and no report.
-            if whole and (whole[-1].output or not self._settings.check_report):
-                run = whole[-1]
-            else:
-                run = await self._run(prefix)
-                if whole and not run.has_passed:
-                    run = await self._run(prefix, attempt=1)
-                if run.has_passed:  # the next batch may be stacked on the same head
-                    known.append(run)
-            self._results[prefix] = _result_of(run)
-        return self._results[prefix]
+    async def _with_old_tests(
+        self, head: SnapshotTree, prefix: int, diff: TestDiff, attempt: int
+    ) -> RunResult:
+        known = self.memory.old_tests
+        if (prefix, attempt) not in known:
+            # Other files may import a fixture, so all tests run if one was edited after a failure.
+            selected = [] if None in await self._late_edits(head, prefix) else diff.affected
+            known[prefix, attempt] = await self._runs.with_old_tests(head, prefix, diff, selected, attempt)
+        return known[prefix, attempt]
 
-    async def _run(self, prefix: int, unedited: tuple[str, ...] = (), attempt: int = 0) -> CheckRun:
-        seconds: float = self._settings.seconds
-        if unedited:  # an old test may hang on the new code, while the queue waits
-            seconds = self.memory.time_limit(prefix, seconds, is_slow=False)
-        # The head's report may be that of the pass which has stood for the preflight.
-        reuse = Reuse.SAME_TREE if prefix else Reuse.SAME_FILES
-        request = CheckRequest(self.stack, prefix, seconds, unedited=unedited, reuse=reuse)
-        return await self.checks.run(request, ids.derived(self.step, len(unedited), attempt), ())
+    async def _needs_proof(self, head: SnapshotTree, prefix: int) -> bool:
+        """Return whether one failed run is not enough: it may be flaky, or would send a proposal back."""
+        if self.stack.head.gate.flaky > 0:
+            return True
+        if (await self._runs.result(0)).has_passed:
+            return bool(await self._late_edits(head, prefix))
+        return any(item.proposed.terms.has_failed_check for item in self.stack.items[:prefix])
+
+    async def _late_edits(self, head: SnapshotTree, prefix: int) -> list[SourceTest | None]:
+        late = []
+        for position, item in enumerate(self.stack.items[:prefix], 1):
+            own = await self._diff(head, position - 1, position)
+            late += _edits_after_failure(item.proposed, own.tests)
+        return late
 
 
-def _result_of(run: CheckRun) -> RunResult:
-    report = run.junit or JunitReport()
-    tests = (report.passed, report.failed, report.skipped)
-    passed, failed, skipped = (frozenset(str(test) for test in some if not test.is_module) for some in tests)
-    return RunResult(run.has_passed, run.output, passed, failed, skipped)
+def _edits_after_failure(proposed: Proposed, diff: TestDiff) -> list[SourceTest | None]:
+    """Return the tests that were edited after the check had failed; see `TestDiff.edits`."""
+    if not proposed.terms.has_failed_check:
+        return []
+    early = set(proposed.early_test_edits)
+    return [test for digest, test in diff.edits.items() if digest not in early]
 
 
 def _returned(item: Stacked, *, is_first: bool) -> ProposalRecord | None:

@@ -23,6 +23,7 @@ from codeconvoy.workers.gate.evidence import CheckRun
 from codeconvoy.workers.gate.stack import Stack
 from codeconvoy.workers.runtime.bus.forgotten import Ends
 from codeconvoy.workers.runtime.projection.protocol import Change
+from codeconvoy.workers.weakening.by_runs import RunResult
 
 MIN_BATCH = 4
 """The lowest limit on the number of proposals in a stack."""
@@ -47,6 +48,8 @@ class CheckMemory:
     """A fingerprint of each prefix's tree."""
     runs: dict[int, list[CheckRun]] = field(default_factory=dict)
     """The runs on each tree, by its fingerprint."""
+    old_tests: dict[tuple[int, int], RunResult] = field(default_factory=dict)
+    """The results of the head's tests on the current stack, by prefix and attempt."""
     moves: int = 0
     """The number of times that runs were started."""
     slowest: float | None = None
@@ -76,6 +79,7 @@ class CheckMemory:
             # A commit may also bring files that no change lists.
             tree ^= _difference(change.files) ^ (_hash(change.commit) if change.commit else 0)
         self.head = stack.head.changes
+        self.old_tests = {}
         self.trees = [tree]
         for item in stack.items:
             self.trees.append(self.trees[-1] ^ _difference(item.changed))

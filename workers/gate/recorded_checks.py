@@ -37,7 +37,9 @@ class RecordedChecks:
         head = request.stack.head
         clock = asyncio.get_running_loop().time
         begun = CheckBegun(
-            run_id=ids.derived("run", step, request.prefix, len(earlier)),
+            run_id=ids.derived(
+                "run", step, request.prefix, len(earlier), len(request.tests), len(request.unedited)
+            ),
             head=head.changes,
             tasks=tuple(item.entry.task_id for item in request.stack.items[: request.prefix]),
             is_recheck=bool(request.tests or request.unedited) or request.is_warm,

@@ -48,8 +48,8 @@ class TestDiff:
     kept: Sequence[Versions]
     support: Sequence[str]
     """The files in which fixtures, helpers or data of existing tests have changed."""
-    has_other_imports: bool
-    """A name that existing tests use may now be imported from elsewhere."""
+    other_imports: Sequence[str]
+    """The files in which a name that existing tests use may now be imported from elsewhere."""
     test_paths: Sequence[str]
     """The edited files that belong to the tests."""
     changes_code: bool
@@ -79,6 +79,19 @@ class TestDiff:
         return [old for old in changed if old not in named]
 
     @property
+    def affected(self) -> list[SourceTest]:
+        """The old tests that were edited or moved, or whose file has other fixtures or imports now.
+
+        Empty if they can't all be named, as after an edit of data that any test may read.
+        """
+        files = {*self.support, *self.other_imports}
+        edited = set(self.edits.values())
+        tests = [old for old, _ in self.kept if old in edited or old.path in files]
+        if files <= {test.path for test in tests} and all(test.name for test in tests):
+            return tests
+        return []
+
+    @property
     def moves_tests(self) -> bool:
         """Whether a test has another file or name, under which the check may not run it."""
         return bool(self.test_paths) and any(str(old) != str(new) for old, new in self.kept)
@@ -86,7 +99,7 @@ class TestDiff:
     @property
     def alters_tests(self) -> bool:
         """Whether the old version of a test that still runs may end differently from the new one."""
-        return bool(self.test_paths and (self.edited or self.support or self.has_other_imports))
+        return bool(self.test_paths and (self.edited or self.support or self.other_imports))
 
 
 def compare_tests(files: Sequence[EditedFile]) -> TestDiff:
@@ -111,13 +124,13 @@ def compare_tests(files: Sequence[EditedFile]) -> TestDiff:
             support.append(file.path)
             edits[digest_of(file.path, "support", after.support)] = None
     used = {word for test, _ in kept for word in test.code if word.isidentifier()}
-    imports = [
-        digest_of(file.path, "imports", sorted(names))
+    imports = {
+        file.path: digest_of(file.path, "imports", sorted(names))
         for file, before, after in own
         if file.after is not None and (file.before is not None or file.path in receivers)
         if (names := _other_imports(before, after, used))
-    ]
-    edits |= dict.fromkeys(imports)
+    }
+    edits |= dict.fromkeys(imports.values())
     for first, last in kept:
         if (str(first), first.code, first.setting) != (str(last), last.code, last.setting):
             edits[digest_of(str(first), str(last), last.code, last.setting)] = first
@@ -125,7 +138,7 @@ def compare_tests(files: Sequence[EditedFile]) -> TestDiff:
         deleted=deleted,
         kept=kept,
         support=support,
-        has_other_imports=bool(imports),
+        other_imports=list(imports),
         test_paths=[file.path for file, _, _ in own],
         changes_code=len(own) < len(files),
         edits=edits,

@@ -119,6 +119,33 @@ def outdated_tests(diff: TestDiff, before: RunResult, after: RunResult, old: Run
     return findings
 
 
+def cases_of(tests: Iterable[SourceTest], reported: Iterable[str]) -> list[str]:
+    """Return the names in a report that may belong to these tests."""
+    cases = _Cases(tests)
+    return [name for name in reported if name in cases]
+
+
+def with_unselected(run: RunResult, before: RunResult, selected: Iterable[SourceTest]) -> RunResult:
+    """Complete a run of selected tests, so that the others don't look as if they could not be loaded."""
+    unselected = before.passed - set(cases_of(selected, before.passed)) - run.listed
+    return replace(run, passed=run.passed | unselected)
+
+
+def editors_of(name: str, diffs: Sequence[TestDiff]) -> list[int]:
+    """Return the indexes of the diffs that edit a test, and then of those that edit what it may use."""
+    direct = []
+    indirect = []
+    for index, diff in enumerate(diffs):
+        tests = [test for test in diff.edits.values() if test is not None]
+        if name in map(str, tests) or name in diff.support:
+            direct.insert(0, index)
+        elif name in _Cases(tests):
+            direct.append(index)
+        elif None in diff.edits.values():
+            indirect.append(index)
+    return direct + indirect
+
+
 def split_changed(
     findings: Sequence[CheckFinding], late: Collection[SourceTest | None], *, has_report: bool
 ) -> tuple[list[CheckFinding], list[CheckFinding]]:

@@ -39,6 +39,14 @@ def queue_places(gate: GateState | None) -> dict[str, str]:
     }
 
 
+def distinct_runs(gate: GateState | None) -> list[RunningCheck]:
+    """Return the first run on each set of changes. Their old tests may run beside it."""
+    first: dict[tuple[str, ...], RunningCheck] = {}
+    for run in gate.running if gate else ():
+        first.setdefault(run.tasks, run)
+    return list(first.values())
+
+
 def with_usual_time(gate: GateState, job: JobState) -> GateState:
     """Return a gate that has the preflight's estimate as its usual time, until it has measured a run."""
     preflight = preflight_of(job)

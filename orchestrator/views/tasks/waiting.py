@@ -11,6 +11,7 @@ from codeconvoy.orchestrator.views.jobs.gate import (
     describe_check,
     describe_elapsed,
     describe_run,
+    distinct_runs,
     queue_places,
 )
 from codeconvoy.orchestrator.views.needs_person.decisions import open_decisions
@@ -112,7 +113,7 @@ class Observations:
         """A phrase for each task whose edits are being checked, after a turn or at the gate."""
         at_gate = {
             task_id: describe_check(run.commands, run.since, self.now, self.usual_seconds)
-            for run in (self.gate.running if self.gate else ())
+            for run in distinct_runs(self.gate)
             for task_id in run.tasks
         }
         return at_gate | {
@@ -254,7 +255,7 @@ def _running_checks(
     job: JobState, observed: Observations, quiet_seconds: float
 ) -> Iterator[tuple[str, float, tuple[str, ...]]]:
     """Yield each check that runs, the seconds for which it has been running, and its current commands."""
-    for run in observed.gate.running if observed.gate else ():
+    for run in distinct_runs(observed.gate):
         yield f"The fleet is {describe_run(job, run)}", (observed.now - run.since) / 1000, run.commands
     for task_id, activity in observed.activities.items():
         if activity.check_since:
@@ -279,7 +280,7 @@ def _standstill_reasons(job: JobState, observed: Observations) -> Iterator[str]:
         yield f"Is a worker of each role running? None was found for {absent}. See `convoy doctor`"
     agents = [(job.tasks[task_id], activity) for task_id, activity in observed.activities.items()]
     yield from (describe_activity(state, activity) for state, activity in agents if activity.waiting)
-    for run in observed.gate.running if observed.gate else ():
+    for run in distinct_runs(observed.gate):
         yield f"The fleet is {describe_run(job, run)}{_list_commands(run.commands)}"
     yield from (short_line(str(trouble)) for trouble in troubles_of(job) if trouble.status.is_open)
     yield from (describe_activity(state, activity) for state, activity in agents)

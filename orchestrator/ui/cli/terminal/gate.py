@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
-from codeconvoy.orchestrator.views.jobs.gate import NAMES_SHOWN, describe_elapsed, describe_run
+from codeconvoy.orchestrator.views.jobs.gate import NAMES_SHOWN, describe_elapsed, describe_run, distinct_runs
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.excerpts import first_names
@@ -24,7 +24,7 @@ def gate_changes(job: JobState, before: GateState | None, after: GateState | Non
         yield f"result: {describe_red(after)}"
     elif after.red is None and before.red is not None and after.green != before.green:
         yield f"result: change {after.green} passes the check"
-    for run in after.running:
+    for run in distinct_runs(after):
         if all(run.run_id != known.run_id for known in before.running):
             yield f"result: {describe_run(job, run)}; {len(after.queue)} queued"
 
@@ -35,7 +35,7 @@ def gate_lines(job: JobState, gate: GateState | None, now: int) -> Iterator[str]
         return
     verdict = "check not passed yet" if gate.green is None else f"check passes at change {gate.green}"
     yield f"{len(gate.queue)} queued, {verdict}"
-    for run in gate.running:
+    for run in distinct_runs(gate):
         commands = f": {plain(', '.join(run.commands))}" if run.commands else ""
         elapsed = describe_elapsed((now - run.since) / 1000, gate.usual_seconds)
         yield f"{describe_run(job, run)}, for {elapsed}{commands}"

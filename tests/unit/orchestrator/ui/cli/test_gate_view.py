@@ -23,7 +23,10 @@ def test_a_queued_proposal_is_shown_while_it_is_checked_and_after_a_cancel():
     world.say(Queued(task_id=task, round=1, proposal=1))
     gate = GateState(
         queue=tuple(QueueEntry(job_id="", task_id=one, round=1, proposal=1, since=0) for one in (task, "b")),
-        running=(RunningCheck(run_id="r", head=2, tasks=(task,), since=1_000),),
+        running=(
+            RunningCheck(run_id="r", head=2, tasks=(task,), since=1_000),
+            RunningCheck(run_id="old tests", head=2, tasks=(task,), since=2_000),
+        ),
         green=2,
         flaky=1,
         flaky_tests=("test_retry",),

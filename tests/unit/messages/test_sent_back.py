@@ -236,6 +236,15 @@ def test_failed_check_with_caches(author, failure, message):
     message("sent_back/failed_warm_check", objection_to(author, warm))
 
 
+@pytest.mark.parametrize("known", ["src/core.py", PATH], ids=["read", "conflicting"])
+def test_the_new_files_of_others_are_named_first(drafted, known):
+    pictures = {f"assets/{number}.svg": b"" for number in range(12)}
+    files = {**pictures, known: termui("timeout"), "src/0002_timeout.py": b""}
+    drafted.agent.world.edit(files, summary="Add a timeout")
+    told, _ = drafted.resume(feedback=("Conflicting migrations",))
+    assert "- Add a timeout (new: src/0002_timeout.py, assets/" in told
+
+
 def test_not_installed_at_the_gate(drafted, message):
     output = "ERROR: No matching distribution found for reqests"
     run = CheckRun.without(Prerequisite.PREPARE, output, f"prepare failed: {output}")

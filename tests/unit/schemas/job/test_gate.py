@@ -106,6 +106,14 @@ def test_the_question_about_an_overdue_check_costs_no_round() -> None:
     assert "keep the change as it is" in work.feedback[-1]
 
 
+def test_a_failure_that_is_shown_early_is_counted_and_costs_no_round() -> None:
+    world = started(max_rounds=1)
+    task, _ = world.one(EditWork)
+    world.answer(task, AnswerKind.SENT_BACK, check_output="clash", is_free=True, is_early=True)
+    assert world.one(EditWork)[0].terms.has_failed_check
+    assert world.state.tally.failed_checks == 1
+
+
 def test_a_failure_that_may_not_be_the_authors_fault_costs_no_round() -> None:
     world = started(max_rounds=1)
     world.answer(world.one(EditWork)[0], AnswerKind.SENT_BACK, check_output="no such package", is_free=True)

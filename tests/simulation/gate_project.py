@@ -40,7 +40,7 @@ class Trait(bytes, Enum):
     STALE_PASS = b"stale pass"
     """Its test passes with caches, and fails from scratch."""
     NUMBERED = b"numbered"
-    """It takes the next number that its agent sees. A number that is taken twice crashes the check."""
+    """It takes the next number that its agent sees. If one is taken twice, the check has no report."""
     UNINSTALLABLE = b"uninstallable"
     HANGS = b"hangs"
     SLOW = b"slow"
@@ -120,11 +120,12 @@ class Project:
             return CheckRun(CheckOutcome.TIMED_OUT, seconds=request.seconds, last_output_seconds=last_output)
         tests = frozenset(request.tests or (*tree, "flaky", "network"))
         failed = tests if outage is Outage.ALL_TESTS else self._failures(tree, request, outage) & tests
-        has_crashed = outage is Outage.CRASH or bool(clashes_of(tree))
+        has_crashed = outage is Outage.CRASH
+        has_report = self.has_report and not (has_crashed or clashes_of(tree))
         return CheckRun(
             CheckOutcome.FAILED if failed or has_crashed else CheckOutcome.PASSED,
             "output",
-            report_of(failed, tests - failed) if self.has_report and not has_crashed else None,
+            report_of(failed, tests - failed) if has_report else None,
             cause="it fails",
             arguments={test: test for test in failed},
             seconds=seconds,

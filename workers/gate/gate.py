@@ -466,11 +466,12 @@ class Gate:
         if Doubt.HEAD in standing.expired and await self._working_tasks(first.entry.job_id) != []:
             standing = replace(standing, expired=set(standing.expired) - {Doubt.HEAD})
         may_be_warm = _settings(head).fresh_check and first.entry.job_id not in gate.misled_jobs
+        newest = await self._workspaces.view(head.name) or head  # a run of this step may have been flaky
         return Evidence(
             runs=[memory.runs_on(prefix) for prefix in range(len(stack.items) + 1)],
             first=standing,
             width=self._width,
-            is_flaky=gate.flaky > 0,
+            is_flaky=newest.gate.flaky > 0,
             was_green=has_ever_passed(head),
             is_pass_inherited=is_pass_inherited,
             has_head_passed=gate.green == head.changes,

@@ -35,7 +35,7 @@ def test_new(): assert not exists("bug")
 PYTEST = f"PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 {sys.executable} -m pytest --junitxml=report.xml"
 
 
-def serve(tmp_path, files, proposals, check=PYTEST, report="report.xml", recheck=""):
+def serve(tmp_path, files, proposals, check=PYTEST, report="report.xml", recheck="", **terms):
     """Queue proposals of whole files, by name, and run the gate until they have left the queue."""
     world = GitWorld(repository(tmp_path / "repo", files))
     world.imported(check=check, gate=GateSettings(seconds=120, check_report=report, recheck=recheck))
@@ -50,7 +50,7 @@ def serve(tmp_path, files, proposals, check=PYTEST, report="report.xml", recheck
             for path, content in written.items()
         )
         proposed = Proposed(
-            snapshot=0, edits=edits, terms=Terms(is_gated=True), result=Worked(), message=name
+            snapshot=0, edits=edits, terms=Terms(is_gated=True, **terms), result=Worked(), message=name
         )
         world.log.add(world.record(proposed, name))
     reader = FileReader(world.log, world.cache)
@@ -123,7 +123,8 @@ def test_the_output_of_a_flaky_check_keeps_its_failed_run(tmp_path, monkeypatch)
         return run_check(commands.with_setup(check=next(checks, "true")), *arguments)
 
     monkeypatch.setattr("codeconvoy.workers.gate.checker.run_check", fail_once)
-    log = serve(tmp_path, {"a": b"a"}, {"good": {"b": b"b"}}, "true", "").log
+    # A person's change has no agent that could see the failure early.
+    log = serve(tmp_path, {"a": b"a"}, {"good": {"b": b"b"}}, "true", "", may_be_slow=True).log
     assert (log.workspace.changes, log.workspace.gate.flaky) == (1, 1)
     assert "42 too early" in asyncio.run(read_output(log, "good", 1))
     again, control, first = runs_in(None, asyncio.run(read_log(log, "good", 1, is_gate=True)))

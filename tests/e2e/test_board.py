@@ -589,7 +589,10 @@ def test_two_jobs_are_reviewed_and_applied_by_keyboard(world, page, project):
 def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     reply = r"SAY Fixed **`add`**, see [the docs](https://example.org/a). ![chart](https://example.org/c.png)"
     fix = task("Fix the sum", "RUN sed -i 's/a - b/a + b/' calc.py", reply)
-    logo = task("Add a logo", r"RUN printf '\0\1' > logo.png; seq 900 > sizes.txt; git rm -q old.txt")
+    logo = task(
+        "Add a logo",
+        r"RUN printf '\0\1' > logo.png; printf '\0' > logo.bin; seq 900 > sizes.txt; git rm -q old.txt",
+    )
     broken = task("Break the notes", "RUN echo BROKEN >> notes.txt")
     check = "! grep BROKEN notes.txt"
     goals = (goal | {"role": "claude-code"} for goal in (fix, logo, broken))
@@ -604,9 +607,9 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     assert len(costs) == 3
     assert sum(costs) == pytest.approx(CALL_USD * (len(world.model.calls) - calls_before))
     page.get_by_role("link", name="Review the result").click()
-    expect(page.locator("#diff-title")).to_contain_text("4 files changed")
+    expect(page.locator("#diff-title")).to_contain_text("5 files changed")
     expect(page.locator("#diff mark")).to_have_text(["-", "+"])
-    expect(page.locator("#diff")).to_contain_text("901 folded lines")
+    expect(page.locator("#diff")).to_contain_text(re.compile("not text.*901 folded lines", re.DOTALL))
     assert page.request.get(page.locator("#diff img").get_attribute("src")).status == 404, "it is no picture"
     page.get_by_role("link", name="Comment on line 5").click()
     expect(page.locator(".comment-form")).to_contain_text("To claude-code: Fix the sum")

@@ -15,7 +15,7 @@ from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
-from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.results import Checked, Worked
 from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.gate.checker import SandboxChecker
 from codeconvoy.workers.gate.gate import Gate
@@ -32,6 +32,7 @@ from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.git_world import GitWorld
 
 LIMIT_SECONDS = 600
+PASSED = Checked(passed=True, executed=True, exit_code=0, seconds=1)
 
 
 @pytest.fixture(autouse=True)
@@ -78,13 +79,16 @@ class Shop:
         )
         self.world.log.add(self.world.record(proposed, task))
 
-    def drain(self):
+    def drain(self, preflight=None):
         log = self.world.log
         files = FileReader(self.world.log, self.world.cache)
         snapshots = Snapshots(files)
         self.requests = []
         self._checker = SandboxChecker(snapshots, self._preparations)
         gate = Gate(files, log, RecordedChecks(self, self.world.access.writer), snapshots=snapshots)
+        if preflight:
+            head = asyncio.run(log.view(log.workspace.name))
+            asyncio.run(gate.record_preflight(head, preflight))
         while log.workspace.gate.queue:
             asyncio.run(gate.serve(log.workspace.name, log.workspace.gate.queue[0].proposal))
 
@@ -180,7 +184,7 @@ def test_old_tests_run_by_name_if_possible_and_no_run_seeks_their_authors(
     shop = Shop(project, tmp_path, recheck)
     for name in "abc":
         shop.queue(name, f"sed -i s/old/new/ {name}.py tests/test_{name}.py")
-    shop.drain()
+    shop.drain(PASSED)
     assert [adapted_by(shop, name) for name in "abc"] == [[f"test_label_{name}"] for name in "abc"]
     whole = [request.prefix for request in shop.requests if request.prefix and not request.arguments]
     assert whole == [3] * whole_runs
@@ -207,7 +211,7 @@ def test_old_tests_begin_before_the_batch_has_passed(tmp_path):
 
     shop = Waiting(labels(f"({UNITTEST})"), tmp_path)
     shop.queue("a", "sed -i s/old/new/ a.py tests/test_a.py")
-    shop.drain()
+    shop.drain(PASSED)
     assert adapted_by(shop, "a") == ["test_label_a"]
 
 

@@ -52,6 +52,9 @@ class Inspection:
 
     async def run_old_tests_beside(self, verdict: Awaitable[CheckRun], prefix: int) -> None:
         """Run a prefix's old tests during its own run, and stop them if that fails."""
+        if self.memory.slowest is None:  # their time limit has to come from that run
+            await verdict
+            return
 
         async def run_old_tests() -> None:
             head = await self.snapshots.read(self.stack.head.name, self.stack.head.changes)

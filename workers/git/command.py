@@ -120,7 +120,7 @@ class Route(NamedTuple):
     config: Mapping[str, str] | None = None
 
 
-class Listing(NamedTuple):
+class RefListing(NamedTuple):
     """The refs of a remote repository at one moment."""
 
     refs: dict[str, str]
@@ -129,7 +129,7 @@ class Listing(NamedTuple):
     """The full name of the branch that `HEAD` points to; empty if it points to none."""
 
     @classmethod
-    def parse(cls, output: str) -> "Listing":
+    def parse(cls, output: str) -> "RefListing":
         """Read the output of `git ls-remote --symref`."""
         refs = {name: oid for oid, name in re.findall(r"(?m)^(\w+)\t([^^\n]+)$", output)}
         head = re.search(r"(?m)^ref: (\S+)\tHEAD$", output)
@@ -317,10 +317,10 @@ def default_branch(
     listed = git(
         _NO_REPOSITORY, ["ls-remote", "--symref", "--", url, "HEAD"], config=config, deadline=deadline
     )
-    return Listing.parse(listed).head
+    return RefListing.parse(listed).head
 
 
-def remote_refs(url: str, config: Mapping[str, str] | None = None) -> Listing:
+def remote_refs(url: str, config: Mapping[str, str] | None = None) -> RefListing:
     """List every ref of a remote repository.
 
     Raises:
@@ -331,7 +331,7 @@ def remote_refs(url: str, config: Mapping[str, str] | None = None) -> Listing:
     # Version 2 takes a second request, in which a client can filter the refs. All of them are wanted here.
     listed = ask(config={**(config or {}), "protocol.version": "0"})
     # git lists nothing if the server answers in version 2 all the same.
-    return Listing.parse(listed or ask(config=config))
+    return RefListing.parse(listed or ask(config=config))
 
 
 def _failure(run: TracedRun) -> GitFailed:

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 
-from codeconvoy.workers.git.command import Listing
+from codeconvoy.workers.git.command import RefListing
 
-_SHARED = ContextVar[dict[str, Listing] | None]("listings", default=None)
+_SHARED = ContextVar[dict[str, RefListing] | None]("listings", default=None)
 
 
 @contextmanager
@@ -23,12 +23,12 @@ def sharing_listings() -> Iterator[None]:
         _SHARED.reset(token)
 
 
-def shared_listing(url: str) -> Listing | None:
+def shared_listing(url: str) -> RefListing | None:
     """Return the refs that this step has mirrored; None if the remote has to be asked."""
     return (_SHARED.get() or {}).get(url)
 
 
-def share_listing(url: str, listing: Listing) -> None:
+def share_listing(url: str, listing: RefListing) -> None:
     if (shared := _SHARED.get()) is not None:
         shared[url] = listing
 

@@ -33,7 +33,7 @@ from codeconvoy.schemas.errors import (
 from codeconvoy.workers.git.command import (
     DEADLINE_SECONDS,
     GitFailed,
-    Listing,
+    RefListing,
     Route,
     default_branch,
     git,
@@ -311,7 +311,7 @@ def remote_refs_of(url: str) -> dict[str, str]:
     return _list(url).refs
 
 
-def _list(url: str) -> Listing:
+def _list(url: str) -> RefListing:
     try:
         listing = remote_refs(*_route_to(url))
     except GitFailed as failed:
@@ -469,7 +469,7 @@ def _open_mirror(url: str, ref: str, cache: Path) -> tuple[pygit2.Repository, st
 FETCH = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-recurse-submodules", "--no-auto-gc")
 
 
-def _update(mirror: Path, url: str, listing: Listing) -> None:
+def _update(mirror: Path, url: str, listing: RefListing) -> None:
     """Fetch if a mirror differs from a listing. The step shares only a listing that its mirror matches."""
     if not _matches(mirror, listing):
         if listing is shared_listing(url):  # another process has seen newer refs
@@ -481,7 +481,7 @@ def _update(mirror: Path, url: str, listing: Listing) -> None:
     share_listing(url, listing)
 
 
-def _matches(mirror: Path, listing: Listing) -> bool:
+def _matches(mirror: Path, listing: RefListing) -> bool:
     """Return whether a mirror has exactly the listed branches and tags, and the listed `HEAD`."""
     wanted = {name: oid for name, oid in listing.refs.items() if name == "HEAD" or name.startswith(_MIRRORED)}
     try:
@@ -493,7 +493,7 @@ def _matches(mirror: Path, listing: Listing) -> bool:
         return False
 
 
-def _fetch(mirror: Path, url: str, listing: Listing) -> None:
+def _fetch(mirror: Path, url: str, listing: RefListing) -> None:
     route = _route_to(url)
     head = listing.refs.get("HEAD")
     refspecs = [f"+{prefix}*:{prefix}*" for prefix in _MIRRORED]

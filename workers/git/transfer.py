@@ -16,7 +16,7 @@ from typing import NamedTuple
 import pygit2
 
 from codeconvoy.schemas.errors import BadInput, GitUnavailable, Unreachable
-from codeconvoy.workers.git.command import GitFailed, Listing, git, scratch_repository
+from codeconvoy.workers.git.command import GitFailed, RefListing, git, scratch_repository
 from codeconvoy.workers.git.history_cache import is_partial
 from codeconvoy.workers.git.host_reply import HostReply
 from codeconvoy.workers.git.linked_worktrees import common_directory
@@ -78,10 +78,10 @@ class GitServer:
         reason = f"{without_login(self.url)} has no default branch"
         raise BadInput("pull_request.base", reason, "Name one: --pr-base BRANCH")
 
-    def _list(self, source: Source, *arguments: str) -> Listing:
+    def _list(self, source: Source, *arguments: str) -> RefListing:
         if source.location == Remote(self.url) and (listing := shared_listing(self.url)):
             return listing
-        return Listing.parse(self._git(source, "reading", ["ls-remote", *arguments], _ASK_SECONDS))
+        return RefListing.parse(self._git(source, "reading", ["ls-remote", *arguments], _ASK_SECONDS))
 
     def fetch_base(self, source: Source, base: str, branches: Mapping[str, str]) -> str:
         """Fetch the base of a pull request, which must be among the server's `branches`. Return its tip.

@@ -99,6 +99,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """See `Switches.stops_any_role`. False in records from before that rule."""
     names_sections: bool = False
     """See `Switches.names_sections`. False in records from before that rule."""
+    pool: str = ""
+    """The pool whose workers run the job's agents and commands; empty: the workers without a pool."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):

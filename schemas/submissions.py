@@ -23,6 +23,8 @@ class SubmissionAnswer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
     """The roles that an accepted job will call, including those of its default `pipeline`."""
     warnings: tuple[str, ...] = ()
     """A warning for each role in `roles` that has no running worker, and for a budget above the ceiling."""
+    pool: str = ""
+    """The pool of an accepted job, if its repository has one."""
 
 
 def answer_to(
@@ -30,6 +32,7 @@ def answer_to(
     outcome: str | Refusal,
     roles: tuple[str, ...] = (),
     warnings: tuple[str, ...] = (),
+    pool: str = "",
 ) -> bytes:
     """Encode the answer as JSON. `outcome` is the id of the job, or why there is none."""
     partition = submission.partition
@@ -37,7 +40,7 @@ def answer_to(
     if isinstance(outcome, str):
         return msgspec.json.encode(
             SubmissionAnswer(
-                partition=partition, offset=offset, job_id=outcome, roles=roles, warnings=warnings
+                partition=partition, offset=offset, job_id=outcome, roles=roles, warnings=warnings, pool=pool
             )
         )
     return msgspec.json.encode(

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.queues import split_queue
 
 DEFAULT_PREFIX = "convoy"
 DEFAULT_PARTITIONS = 12
@@ -64,6 +65,13 @@ def check_role(role: str) -> str:
     return role
 
 
+def check_queue(queue: str) -> str:
+    """Return the name of a queue, or raise `BadInput` unless it is ROLE or ROLE.POOL."""
+    role, _ = split_queue(queue)
+    check_role(role)
+    return queue
+
+
 @dataclass(frozen=True, slots=True)
 class Topics:
     """The names of the topics under a prefix."""
@@ -112,11 +120,19 @@ class Topics:
         return f"{self.prefix}.dead-letters"
 
     def tasks(self, role: str) -> str:
-        """Return the topic of a role's tasks. Key: file key, or the task's id if it has no path.
+        """Return the topic of ROLE or ROLE.POOL. Key: file key, or the task's id if it has no path.
 
         The orchestrator spreads the tasks without a path over the partitions in turn, not by their key.
         """
-        return f"{self.prefix}.tasks.{check_role(role)}"
+        return f"{self.prefix}.tasks.{check_queue(role)}"
+
+    def queue_in(self, topic: str) -> str:
+        """Return the queue that a topic holds; empty if it is any other topic."""
+        queue = topic.removeprefix(f"{self.prefix}.tasks.")
+        try:
+            return queue if self.tasks(queue) == topic else ""
+        except BadInput:
+            return ""
 
     def group(self, consumer: str) -> str:
         """Return the consumer group of a kind of process."""

@@ -33,6 +33,7 @@ from codeconvoy.workers.llm.prompt_store import Keep
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.operating_system import container_remedy
 from codeconvoy.workers.redact import Redactor, url_secrets
+from codeconvoy.workers.roles.pools import pool_queues
 from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.runtime.bus.kafka.client import PATIENCE_SECONDS, RETRY_SECONDS
@@ -217,7 +218,8 @@ def roles_of(settings: Settings) -> Mapping[str, Role]:
 
 def codec_of(settings: Settings, topics: Topics, roles: Mapping[str, Role]) -> Codec:
     registry = ConfluentRegistry.connect(settings.schema_registry) if settings.schema_registry else None
-    return Codec.create(registry, topics, (*roles, *SERVICE_ROLES))
+    queues = (*roles, *SERVICE_ROLES, *pool_queues(roles, settings.pool_map.names))
+    return Codec.create(registry, topics, queues)
 
 
 async def check_partitions(bus: Bus, topics: Topics) -> None:

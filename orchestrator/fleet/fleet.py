@@ -233,9 +233,10 @@ class Fleet:
             BadInput: a topic's partition count differs from the settings, or needs a migration.
             Unavailable: the broker can't be reached, or one is missing and this user may not create it.
         """
+        queues = self.all_roles() if names is None else tuple(filter(None, map(self.topics.queue_in, names)))
         settings = {
             item.name: item.config
-            for item in self.topics.settings(self.all_roles())
+            for item in self.topics.settings(queues)
             if names is None or item.name in names
         }
         if self.topics.jobs in settings:

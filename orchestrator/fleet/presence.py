@@ -5,19 +5,22 @@ A command can't know these from its own environment: the workers may have been s
 
 import asyncio
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from hashlib import sha256
 
 import msgspec
+from redis.asyncio import Redis
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.connection import find_connection
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.pools import current_pool, read_pools
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import ConvoyError
+from codeconvoy.schemas.queues import queue_name, split_queue
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.coding.programs.program import model_of
@@ -26,6 +29,7 @@ from codeconvoy.workers.llm.clouds.cloud import TITLES, cloud_of
 from codeconvoy.workers.llm.prices import MODEL_PROVIDERS, budget_price
 from codeconvoy.workers.llm.provider import host_of
 from codeconvoy.workers.llm.providers.servers import NO_KEY, url_of
+from codeconvoy.workers.roles.pools import queue_for
 from codeconvoy.workers.roles.worker_settings import SandboxSettings
 from codeconvoy.workers.sandbox.toolchains.shared_files import read_shared_files, read_shared_variables
 
@@ -64,21 +68,36 @@ def _server(role: Role) -> str:
     return host_of(url_of(role)) + (" without a key" if role.options.get("key") == NO_KEY else "")
 
 
-async def announce(fleet: Fleet, role: str, stop: asyncio.Event) -> None:
+async def announce(fleet: Fleet, queue: str, stop: asyncio.Event) -> None:
+    role, _ = split_queue(queue)
     declared = fleet.roles.get(role)
     described = presence_of(declared) if declared else Presence()
     shared = _digest_shares(fleet.settings.sandbox.files, fleet.settings.sandbox.variables)
     presence = msgspec.json.encode(msgspec.structs.replace(described, shared=shared))
     while not stop.is_set():
         with suppress(RedisError, OSError):  # while Redis is unavailable, the key can't be read either
-            await fleet.redis.set(_key(fleet.redis_prefix, role), presence, ex=KEEP_SECONDS)
+            await fleet.redis.set(_key(fleet.redis_prefix, queue), presence, ex=KEEP_SECONDS)
         await sleep_unless(stop, ANNOUNCE_SECONDS)
 
 
-async def running_workers(fleet: Fleet, roles: Iterable[str]) -> Mapping[str, Presence]:
-    """Return those of the roles whose worker was running within the last `KEEP_SECONDS`."""
-    stored = {role: await fleet.redis.get(_key(fleet.redis_prefix, role)) for role in roles}
-    return {role: decoding.from_json(raw, type=Presence) for role, raw in stored.items() if raw}
+async def running_workers(fleet: Fleet, queues: Iterable[str]) -> Mapping[str, Presence]:
+    """Return those of the queues whose worker was running within the last `KEEP_SECONDS`."""
+    stored = {queue: await fleet.redis.get(_key(fleet.redis_prefix, queue)) for queue in queues}
+    return {queue: decoding.from_json(raw, type=Presence) for queue, raw in stored.items() if raw}
+
+
+async def workers_for(fleet: Fleet, roles: Iterable[str], repository: str) -> Mapping[str, Presence]:
+    """Return the running workers that would get a new job on a repository, by role."""
+    pool = await current_pool(fleet, repository)
+    by_queue = {queue_for(role, pool, fleet.roles): role for role in roles}
+    return {by_queue[queue]: worker for queue, worker in (await running_workers(fleet, by_queue)).items()}
+
+
+async def running_roles(redis: Redis, prefix: str, roles: Iterable[str], pools: Collection[str]) -> list[str]:
+    """Return those of the roles that have a worker in any of the pools. An empty name stands for no pool."""
+    queues = {queue_name(role, pool): role for role in roles for pool in pools}
+    running = [role for queue, role in queues.items() if await redis.get(_key(prefix, queue))]
+    return list(dict.fromkeys(running))
 
 
 async def deployed_roles(settings: Settings, roles: Iterable[str]) -> list[str]:
@@ -88,7 +107,8 @@ async def deployed_roles(settings: Settings, roles: Iterable[str]) -> list[str]:
     try:
         connection = find_connection(settings)
         async with open_redis(connection.redis) as redis:
-            return [role for role in roles if await redis.get(_key(connection.prefix, role))]
+            pools = await read_pools(redis, connection.prefix, settings.pool_map)
+            return await running_roles(redis, connection.prefix, roles, ("", *pools.names))
     except (ConvoyError, RedisError, OSError):  # a command that needs Redis reports this itself
         return []
 
@@ -112,5 +132,5 @@ def _digest_shares(files: Iterable[str], variables: Iterable[str]) -> dict[str, 
     return {name: sha256(content).hexdigest()[:_DIGEST_CHARS] for name, content in contents.items()}
 
 
-def _key(prefix: str, role: str) -> str:
-    return f"{prefix}:worker:{role}"
+def _key(prefix: str, queue: str) -> str:
+    return f"{prefix}:worker:{queue}"

@@ -5,20 +5,19 @@ Most roles are never used, and each queue costs a broker's partitions and start-
 
 from collections.abc import Iterable, Sequence
 
+from codeconvoy.schemas.queues import split_queue
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing
 
 
 class Queues:
-    """The task queues of some roles, which may not exist yet."""
+    """The task queues of some roles in any pool, which may not exist yet."""
 
     def __init__(self, bus: Bus, topics: Topics, roles: Sequence[str]) -> None:
         self._bus = bus
-        self._partitions = topics.partitions
-        names = set(map(topics.tasks, roles))
-        self._unchecked = {
-            topic.name: topic.config for topic in topics.settings(tuple(roles)) if topic.name in names
-        }
+        self._topics = topics
+        self._roles = roles
+        self._checked: set[str] = set()
 
     async def create_for(self, outputs: Iterable[Outgoing]) -> None:
         """Create the missing queues that these records go to.
@@ -26,11 +25,12 @@ class Queues:
         Raises:
             Unavailable: the broker can't be reached, or refuses.
         """
-        if new := {
-            output.topic: self._unchecked[output.topic]
-            for output in outputs
-            if output.topic in self._unchecked
-        }:
-            await self._bus.create_topics(new, self._partitions)
-            for name in new:
-                del self._unchecked[name]
+        topics = self._topics
+        unchecked = {output.topic for output in outputs} - self._checked
+        queues = tuple(
+            queue for queue in map(topics.queue_in, unchecked) if split_queue(queue)[0] in self._roles
+        )
+        if names := set(map(topics.tasks, queues)):
+            new = {topic.name: topic.config for topic in topics.settings(queues) if topic.name in names}
+            await self._bus.create_topics(new, topics.partitions)
+        self._checked |= unchecked

@@ -27,6 +27,7 @@ from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.git.linked_worktrees import main_worktree
 from codeconvoy.workers.llm.prompt_store import KEEP_MEGABYTES, KEEP_SECONDS
 from codeconvoy.workers.roles.bounds import JobBounds
+from codeconvoy.workers.roles.pools import PoolMap, parse_rule
 from codeconvoy.workers.roles.worker_settings import SandboxSettings, WorkerSettings
 from codeconvoy.workers.runtime.engine.handler import GRACE_SECONDS
 from codeconvoy.workers.sandbox.limits import CHECK_MEMORY_MEGABYTES, OVERLAY_FILES, PREPARED_MEGABYTES
@@ -127,6 +128,11 @@ def _check_host(host: str) -> str:
     return host.lower()
 
 
+def _check_pool_rule(entry: str) -> str:
+    parse_rule(entry)
+    return entry
+
+
 def _check_url(url: str) -> str:
     try:
         WebOrigin.of(url)
@@ -140,6 +146,7 @@ _SharedFile = Annotated[str, AfterValidator(_check_shared_file)]
 _Variable = Annotated[str, Field(pattern=r"\A[A-Za-z_]\w*(=.*)?\z")]
 _Dollars = Annotated[float, Field(ge=0, le=MAX_CEILING_USD, allow_inf_nan=False)]
 _Host = Annotated[str, AfterValidator(_check_host)]
+_PoolRule = Annotated[str, AfterValidator(_check_pool_rule)]
 _Repository = Annotated[str, AfterValidator(check_repository_pattern)]
 _Url = Annotated[str, AfterValidator(_check_url)]
 
@@ -264,6 +271,8 @@ class Settings(BaseSettings):
     """Patterns of the repositories that jobs may use; empty: all."""
     allow_branches: Annotated[tuple[str, ...], NoDecode, _split_at(", ")] = ()
     """Patterns of the branches that jobs may write; empty: all."""
+    pools: Annotated[tuple[_PoolRule, ...], NoDecode, _split_at(",\n")] = Field((), repr=False)
+    """Entries NAME=PATTERN, which map repositories to pools of workers. The first match decides."""
     max_priority: Annotated[int, Field(ge=0, le=MAX_PRIORITY)] = MAX_PRIORITY
     """The highest priority of a job or a task."""
     max_open_jobs: Annotated[int, Field(ge=0)] = 0
@@ -289,6 +298,7 @@ class Settings(BaseSettings):
             grace_seconds=self.grace_seconds,
             ceilings=self.ceilings,
             bounds=self.bounds,
+            pools=self.pool_map,
             parallel=self.parallel,
         )
 
@@ -310,6 +320,10 @@ class Settings(BaseSettings):
     def bounds(self) -> JobBounds:
         places = AllowedPlaces(repositories=self.allow_repositories, branches=self.allow_branches)
         return JobBounds(places=places, priority=self.max_priority, open_jobs=self.max_open_jobs)
+
+    @property
+    def pool_map(self) -> PoolMap:
+        return PoolMap(tuple(map(parse_rule, self.pools)))
 
     @property
     def identity(self) -> IdentitySettings:

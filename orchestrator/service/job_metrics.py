@@ -28,7 +28,9 @@ from codeconvoy.schemas.job.state import (
     TaskStatus,
     merge_role,
 )
+from codeconvoy.schemas.job.work_kinds import queue_of
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.queues import queue_name, split_queue
 from codeconvoy.schemas.results import Checked, Reviewed, Tested
 from codeconvoy.workers.runtime.engine.fold_consumer import Changes, Observer
 
@@ -47,7 +49,7 @@ class _OpenJob:
 
     status: JobStatus
     tasks: Mapping[tuple[str, TaskStatus], int]
-    """The open tasks, by the role that has to work on them next."""
+    """The open tasks, by the queue that they wait on."""
     merging: Mapping[str, int]
     """Tasks whose proposal is being merged, with the time of the proposal."""
     budget_used: float
@@ -127,7 +129,7 @@ class JobMetrics(Collector, Observer[JobState]):
         waiting: dict[str, list[str]] = {}
         for known in self._open.values():
             for job_id, job in known.items():
-                awaited = {role for role, status in job.tasks if status in _FOR_WORKERS}
+                awaited = {split_queue(queue)[0] for queue, status in job.tasks if status in _FOR_WORKERS}
                 if job.paused_until < at and not awaited.isdisjoint(roles):
                     waiting.setdefault(job.owner, []).append(job_id)
         return waiting
@@ -142,17 +144,17 @@ class JobMetrics(Collector, Observer[JobState]):
         moved_at = known.gate_moved_at or after.updated_at
         for task_id, (was, now) in after.tasks.changed_since(before.tasks).items():
             if was is not None and was.status.is_open:
-                tasks[_role_of(was), was.status] -= 1
+                tasks[_next_queue(was, after.pool), was.status] -= 1
             if now is not None and now.status.is_open:
-                tasks[_role_of(now), now.status] += 1
-                self._expose(now.task.role)
+                tasks[_next_queue(now, after.pool), now.status] += 1
+                self._expose(queue_of(now.task, after.pool))
             if was and now and was.status is TaskStatus.QUEUED and now.status is not TaskStatus.QUEUED:
                 moved_at = after.updated_at
             merging.pop(task_id, None)
             if now is not None and now.status is TaskStatus.MERGING and now.merge is not None:
                 merging[task_id] = now.conflict.proposed_at
         used = used_share(after.ledger.spent, after.spec.budget) if after.spec is not None else 0.0
-        is_queued = tasks[RUNNER_ROLE, TaskStatus.QUEUED] > 0
+        is_queued = tasks[queue_name(RUNNER_ROLE, after.pool), TaskStatus.QUEUED] > 0
         queued_since = moved_at if is_queued else None
         owner = after.spec.owner if after.spec else ""
         return _OpenJob(
@@ -181,16 +183,16 @@ class JobMetrics(Collector, Observer[JobState]):
         for was, now in after.tasks.changed_since(before.tasks).values():
             is_new = was is None or was.status.is_open or (now and was.task.round != now.task.round)
             if now is not None and is_new and not now.status.is_open:
-                self._count_task(now)
+                self._count_task(now, after.pool)
         if after.tally is not before.tally:
             self._count_tally(before.tally, after.tally)
         if after.ended and not before.ended:
             seconds = (after.updated_at - after.submitted_at) / 1_000
             self._seconds.labels(after.status).observe(max(0.0, seconds))
 
-    def _count_task(self, state: TaskState) -> None:
+    def _count_task(self, state: TaskState, pool: str) -> None:
         """Count a task that has ended. One that is begun again counts again."""
-        self._tasks.labels(state.task.role, state.status).inc()
+        self._tasks.labels(queue_of(state.task, pool), state.status).inc()
         match state.result:
             case Reviewed(approved=approved):
                 verdict = "approved" if approved else "rejected"
@@ -259,12 +261,12 @@ class JobMetrics(Collector, Observer[JobState]):
         )
 
 
-def _role_of(state: TaskState) -> str:
-    """Return the role that has to work next: merges and the gate's checks have other roles than the task."""
+def _next_queue(state: TaskState, pool: str) -> str:
+    """Return the queue that a task waits on. Its merges and the gate's checks have other roles."""
     if state.status is TaskStatus.QUEUED:
-        return RUNNER_ROLE
+        return queue_name(RUNNER_ROLE, pool)
     if state.status is not TaskStatus.MERGING:
-        return state.task.role
+        return queue_of(state.task, pool)
     if state.merge:
         return merge_role(state.task.terms, state.merge.merge.strategy)
     return MERGE_ROLE

@@ -34,6 +34,7 @@ from codeconvoy.schemas.job_spec import MAX_PRIORITY, JobMode, JobSpec
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.submissions import answer_to
 from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.roles.pools import NO_POOLS, PoolMap
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.record_limits import key_text
 from codeconvoy.workers.runtime.bus.records import FactRecords, decoded, outgoing_task
@@ -55,10 +56,12 @@ class Orchestrator(JobConsumer):
         *,
         ceilings: Ceilings | None = None,
         max_priority: int = MAX_PRIORITY,
+        pools: PoolMap = NO_POOLS,
     ) -> None:
         super().__init__(codec, topics)
         self._ceilings = ceilings or Ceilings()
         self._max_priority = max_priority
+        self._pools = pools
 
     @override
     def wait(self, state: JobState) -> int | None:
@@ -102,22 +105,23 @@ class Orchestrator(JobConsumer):
                 case AnswerSubmission(submission=submission, refusal=refusal):
                     is_command = isinstance(fact.payload, CommandSubmitted)
                     spec = None if is_command else job.spec
-                    outputs.append(self._answer(submission, refusal or job.job_id, spec))
+                    outputs.append(self._answer(submission, refusal or job.job_id, spec, job.pool))
                 case StartFollowUp():
                     outputs.append(self._follow_up(command, now))
         return outputs
 
     def _answer(
-        self, submission: Submission, outcome: str | Refusal, spec: JobSpec | None = None
+        self, submission: Submission, outcome: str | Refusal, spec: JobSpec | None = None, pool: str = ""
     ) -> Outgoing:
         roles = _roles_called(spec) if spec else ()
         warnings = self._ceilings.warnings_for(spec.budget) if spec else ()
-        answer = answer_to(submission, outcome, roles, warnings)
+        answer = answer_to(submission, outcome, roles, warnings, pool)
         return Outgoing(self._topics.submission_answers, key_text(submission.key), answer)
 
     def _follow_up(self, command: StartFollowUp, now: int) -> Outgoing:
         job_id = command.job_id or ids.job_id(command.spec.retry.follow_up.encode(), 0, 0)
-        fact = submitted_job(job_id, command.spec, command.submission, now)
+        pool = self._pools.pool_of(command.spec.repository)
+        fact = submitted_job(job_id, command.spec, command.submission, now, pool)
         try:
             return Outgoing(self._topics.jobs, job_id, self._codec.encode(fact))
         except Unencodable as error:
@@ -131,10 +135,16 @@ class Orchestrator(JobConsumer):
         task = msgspec.structs.replace(command.task, terms=terms, priority=priority)
         partition = partition_for(job, task, self._topics.partitions)
         try:
-            return outgoing_task(self._codec, self._topics, task, partition)
+            return outgoing_task(self._codec, self._topics, task, partition, pool=self._pool_of(job))
         except (Unencodable, BadInput) as error:
             void = Void(reason=f"the task can't be put on its queue: {error}"[:MAX_REASON_CHARS])
             return self._proposed(job, Propose(task.task_id, task.round, void), now)
+
+    def _pool_of(self, job: JobState) -> str:
+        """Return the pool of a job's next task. Its pull request may outlive the workers that it had."""
+        if job.ended and job.spec is not None:
+            return self._pools.pool_of(job.spec.repository)
+        return job.pool
 
     def _proposed(self, job: JobState, command: Propose, now: int) -> Outgoing:
         assert job.spec is not None, "a job without a spec has no tasks"

@@ -17,6 +17,7 @@ from codeconvoy.schemas.job.state import NO_TURN, JobState
 from codeconvoy.schemas.job.work_kinds import kind_of, lane_of
 from codeconvoy.schemas.job_settings import listed_tasks
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.queues import queue_name
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import partition_of
 
@@ -34,13 +35,14 @@ class TurnCounter:
     def __init__(self) -> None:
         self._next: dict[str, int] = {}
 
-    def header_for(self, job_id: str, spec: JobSpec, partitions: int) -> Mapping[str, bytes]:
+    def header_for(self, job_id: str, spec: JobSpec, partitions: int, pool: str = "") -> Mapping[str, bytes]:
         """Reserve turns for the tasks that a job lists, and return the header with the first ones."""
         first = {}
         for role, count in Counter(task.role for task in listed_tasks(spec) if not task.path).items():
+            queue = queue_name(role, pool)
             # If every process began at 0, short-lived ones would use only the first partitions.
-            first[role] = self._next.get(role, partition_of(job_id, partitions))
-            self._next[role] = first[role] + count
+            first[role] = self._next.get(queue, partition_of(job_id, partitions))
+            self._next[queue] = first[role] + count
         return {TURNS_HEADER: msgspec.json.encode(first)}
 
 

@@ -30,6 +30,7 @@ from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.submissions import answer_to
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.roles.bounds import UNBOUNDED, JobBounds
+from codeconvoy.workers.roles.pools import NO_POOLS, PoolMap
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.record_limits import key_bytes
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Wanted, not_loaded
@@ -55,11 +56,12 @@ def read_job(value: bytes, roles: Mapping[str, Role]) -> JobSpec:
     return with_ticket_workspace(spec)
 
 
-def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int) -> JobFact:
+def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int, pool: str = "") -> JobFact:
     """Return a job's first fact. Its flags switch on rules that the logs of older jobs are folded without."""
     submitted = JobSubmitted(
         spec=spec,
         submission=submission,
+        pool=pool,
         chooses_workspace=not spec.workspace,
         has_preflight=spec.preflight,
         allows_rise=True,
@@ -100,6 +102,7 @@ class Submissions(FoldConsumer[int]):
         *,
         allows_ci: bool = True,
         bounds: JobBounds = UNBOUNDED,
+        pools: PoolMap = NO_POOLS,
         open_jobs: OpenJobs | None = None,
     ) -> None:
         self._codec = codec
@@ -107,6 +110,7 @@ class Submissions(FoldConsumer[int]):
         self._roles = roles
         self._allows_ci = allows_ci
         self._bounds = bounds
+        self._pools = pools
         self._open_jobs = open_jobs
         self.topic = topics.submissions
         self._turns = TurnCounter()
@@ -175,7 +179,7 @@ class Submissions(FoldConsumer[int]):
         spec = read_job(value, self._roles)
         check_ci_allowed(spec.pull_request.ci if spec.pull_request else None, allows_ci=self._allows_ci)
         self._bounds.check(spec)
-        return submitted_job(job_id, spec, submission, now)
+        return submitted_job(job_id, spec, submission, now, self._pools.pool_of(spec.repository))
 
     def _submitted(self, submission: Submission, value: bytes, now: int) -> Outgoing:
         """Return the record that passes a job or a command on to the job's log."""
@@ -189,7 +193,9 @@ class Submissions(FoldConsumer[int]):
             self._open_jobs.count(fact)
         headers: Mapping[str, bytes] = {}
         if isinstance(fact.payload, JobSubmitted):
-            headers = self._turns.header_for(fact.job_id, fact.payload.spec, self._topics.partitions)
+            headers = self._turns.header_for(
+                fact.job_id, fact.payload.spec, self._topics.partitions, fact.payload.pool
+            )
         return Outgoing(self._topics.jobs, fact.job_id, encoded, headers)
 
 

@@ -4,7 +4,8 @@ import asyncio
 from collections.abc import Mapping, Sequence
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.presence import running_workers
+from codeconvoy.orchestrator.fleet.pools import fleet_pools
+from codeconvoy.orchestrator.fleet.presence import running_roles
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.roles.factory import check_declared
 
@@ -17,7 +18,8 @@ async def why_roles_cannot_run(
     `starts_workers`: a missing worker is started on this machine, as in a fleet on demand. No agent's
     program is run here, since that takes seconds. Its worker tries it before a job is submitted.
     """
-    running = await running_workers(fleet, roles)
+    pools = await fleet_pools(fleet)
+    running = await running_roles(fleet.redis, fleet.redis_prefix, roles, ("", *pools.names))
     absent = [name for name in roles if name not in running]
     if not starts_workers:
         return {name: f"No worker is running. Start one: convoy worker {name}" for name in absent}

@@ -420,6 +420,8 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     facts: int = 0
     trace: str = ""
     """The W3C `traceparent` of the job's submission. No rule of the fold reads it."""
+    pool: str = ""
+    """See `JobSubmitted.pool`. It never changes, so no round is on two queues."""
 
     status: JobStatus = JobStatus.RUNNING
     ends_as: JobStatus | None = None

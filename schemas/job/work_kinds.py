@@ -10,6 +10,7 @@ from codeconvoy.schemas import results, tasks
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.proposals import Unmerged, Void
+from codeconvoy.schemas.queues import queue_name
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.topics import file_key
 
@@ -142,6 +143,13 @@ def kind_of(work: tasks.Work) -> WorkRules:
         case tasks.MergeWork(merge=merge) if merge.strategy is Strategy.LAST_WRITER_WINS:
             return replace(kind, failure=Void)  # it only proposes again: no strategy can follow
     return kind
+
+
+def queue_of(task: tasks.Task, pool: str) -> str:
+    """Return the queue of a task. Git and merges run none of a project's tools, so all pools share them."""
+    if _KINDS[type(task.work)].role in (GIT_ROLE, MERGE_ROLE):
+        return task.role
+    return queue_name(task.role, pool)
 
 
 def lane_of(task: tasks.Task) -> str:

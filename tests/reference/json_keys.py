@@ -119,6 +119,7 @@ class Job(Shape):
     questions: list[OpenQuestion] = "The agents' questions that wait for `convoy answer`."
     decisions: list[Decision] = "The changes that wait for `convoy approve` or `convoy reject`."
     owner: str = "Whom the job is for; empty if it has no owner."
+    pool: str = "The pool whose workers run the job; empty if it has none."
     labels: dict[str, str] = "The values of its labels, by name."
     retry_of: str = "The id of the job that this one continues, if any."
     rules: list[str] = "The rules that users have given to all agents."

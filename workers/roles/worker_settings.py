@@ -10,6 +10,7 @@ from pathlib import Path
 from codeconvoy.schemas.budget import Ceilings
 from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.roles.bounds import UNBOUNDED, JobBounds
+from codeconvoy.workers.roles.pools import NO_POOLS, PoolMap
 from codeconvoy.workers.runtime.engine.handler import GRACE_SECONDS
 from codeconvoy.workers.sandbox.limits import CHECK_MEMORY_MEGABYTES, OVERLAY_FILES, PREPARED_MEGABYTES
 
@@ -53,5 +54,6 @@ class WorkerSettings:
     """How long a worker that stops lets its running tasks finish."""
     ceilings: Ceilings = field(default_factory=Ceilings)
     bounds: JobBounds = UNBOUNDED
+    pools: PoolMap = NO_POOLS
     parallel: int = 0
     """The slots of a worker, if that is more than its role has."""

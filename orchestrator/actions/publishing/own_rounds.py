@@ -5,15 +5,18 @@ import uuid
 
 from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.pools import workspace_pool
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.branch.gate import gate_task
-from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job.state import RUNNER_ROLE
+from codeconvoy.schemas.job.work_kinds import kind_of, queue_of
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import TASK_SECONDS
 from codeconvoy.schemas.proposals import NOT_QUEUED, Terms
+from codeconvoy.schemas.queues import queue_name
 from codeconvoy.schemas.tasks import Task, Work
 from codeconvoy.workers.runtime.bus.records import outgoing_task
 from codeconvoy.workers.tasks.proposal_writer import wait_for
@@ -21,8 +24,14 @@ from codeconvoy.workers.tasks.proposal_writer import wait_for
 logger = logging.getLogger(__name__)
 
 
-async def send_task(fleet: Fleet, task: Task) -> None:
-    await write(fleet, [outgoing_task(fleet.codec, fleet.topics, task)])
+async def send_task(fleet: Fleet, task: Task) -> str:
+    """Put a task on its queue, and return the name of that."""
+    pool = await workspace_pool(fleet, task.workspace)
+    record = outgoing_task(fleet.codec, fleet.topics, task, pool=pool)
+    if pool:  # it may have had neither a worker nor a job yet
+        await fleet.prepare([record.topic])
+    await write(fleet, [record])
+    return queue_of(task, pool)
 
 
 async def has_gate(fleet: Fleet, workspace: str) -> bool:
@@ -67,8 +76,10 @@ async def wait_for_answer(
             break
         runs = view.gate.runs
     if answer is None and is_queued:
+        queue = queue_name(RUNNER_ROLE, await workspace_pool(fleet, workspace))
         remedy = (
-            "Is `convoy worker runner` running? The change stays queued; `convoy publish` publishes it later"
+            f"Is `convoy worker {queue}` running? "
+            "The change stays queued; `convoy publish` publishes it later"
         )
         raise Unavailable("gate", f"it has run no check for {seconds:.0f} s", remedy)
     return answer
@@ -100,10 +111,10 @@ async def run_task(
         deadline_seconds=seconds or TASK_SECONDS,
         work=work,
     )
-    await send_task(fleet, task)
+    queue = await send_task(fleet, task)
     wait = ANSWER_SECONDS + seconds
     answer = await wait_for_answer(fleet, workspace, task_id, 1, wait)
     if answer is None:
-        remedy = f"Is `convoy worker {task.role}` running? The task stays on its queue"
+        remedy = f"Is `convoy worker {queue}` running? The task stays on its queue"
         raise Unavailable(f"{task.role} worker", f"it has not answered within {wait:.0f} s", remedy)
     return task_id, answer

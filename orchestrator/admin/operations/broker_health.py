@@ -21,8 +21,9 @@ from codeconvoy.orchestrator.fleet.connection import Connection, kafka_settings,
 from codeconvoy.orchestrator.fleet.fleet import wrong_partitions
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.versions import why_too_old
+from codeconvoy.orchestrator.hosting.processes.access import pools_of
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
-from codeconvoy.schemas.job.state import SERVICE_ROLES
+from codeconvoy.schemas.job.state import RUNNER_ROLE, SERVICE_ROLES
 from codeconvoy.schemas.topics import MAX_LARGE_RECORD_BYTES, OPTIONAL_SETTINGS, Topics
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
@@ -40,7 +41,7 @@ Allowed = Mapping[tuple[Resource, str], frozenset[str]]
 
 
 async def diagnose_broker(
-    settings: Settings, connection: Connection, processes: Sequence[str]
+    settings: Settings, connection: Connection, processes: Sequence[str], pools: Sequence[str] = ()
 ) -> AsyncIterator[Finding]:
     """Yield the findings about the broker.
 
@@ -48,15 +49,17 @@ async def diagnose_broker(
         settings: of the fleet.
         connection: where the broker is.
         processes: those that this user is to run; none: any.
+        pools: the names of the fleet's pools.
 
     Raises:
         BadInput: there is no such process.
     """
     topics = Topics(connection.prefix, connection.partitions)
+    pools = (*pools, *settings.pool_map.names, *pools_of(processes))
     try:
-        needed = rights_by_process(topics, roles_of(settings), settings.ceilings.has_daily)
+        needed = rights_by_process(topics, roles_of(settings), settings.ceilings.has_daily, pools)
     except BadInput:
-        needed = rights_by_process(topics, {})  # what is wrong with the roles is a finding of its own
+        needed = rights_by_process(topics, {}, pools=pools)  # wrong roles are a finding of their own
     client = kafka_settings(settings, connection.kafka)
     wanted = tuple(item.name for item in topics.settings(SERVICE_ROLES))
     async with _open_bus(client, embedded=connection.embedded) as bus:
@@ -87,7 +90,7 @@ async def diagnose_broker(
                 yield wrong
         except Unavailable as error:
             yield bad("rights", error)
-    yield await asyncio.to_thread(_processes, admin, topics)
+    yield await asyncio.to_thread(_processes, admin, topics, pools)
 
 
 @asynccontextmanager
@@ -219,7 +222,7 @@ def _settings(admin: BrokerAdmin, topics: Topics, existing: Sequence[str]) -> Fi
     return note
 
 
-def _processes(admin: BrokerAdmin, topics: Topics) -> Finding:
+def _processes(admin: BrokerAdmin, topics: Topics, pools: Sequence[str] = ()) -> Finding:
     names = {
         "orchestrator": "orchestrator",
         **dict.fromkeys((WORKSPACES, RESULTS, JOBS), "projector"),
@@ -231,6 +234,9 @@ def _processes(admin: BrokerAdmin, topics: Topics) -> Finding:
     except Unavailable as error:
         return Finding("processes", Grade.NOTE, error.reason, error.remedy)
     absent = sorted({shown for name, shown in names.items() if not members[topics.group(name)]})
+    if pools and absent == [f"worker {RUNNER_ROLE}"]:
+        text = "orchestrator, projector, detector, git and merge run"
+        return good("processes", f"{text}; repositories without a pool have no runner")
     if absent:
         remedy = f"Start them: {', '.join(f'`convoy {name}`' for name in absent)}, or `convoy up`"
         return Finding("processes", Grade.NOTE, f"not running: {', '.join(absent)}", remedy)

@@ -23,6 +23,7 @@ from codeconvoy.orchestrator.admin.operations.model_health import (
     diagnose_models,
     diagnose_servers,
 )
+from codeconvoy.orchestrator.admin.operations.pool_health import diagnose_pools, find_pools
 from codeconvoy.orchestrator.admin.operations.redis_health import diagnose_redis
 from codeconvoy.orchestrator.fleet.build import build_name
 from codeconvoy.orchestrator.fleet.connection import (
@@ -126,9 +127,14 @@ async def examine(
         findings.append(_no_fleet() if is_unset else bad("connection", error))
     else:
         findings.append(good("connection", f"prefix {connection.prefix}, {connection.partitions} partitions"))
-        findings += [finding async for finding in diagnose_broker(settings, connection, processes)]
+        pools = await find_pools(settings, connection)
+        findings += [
+            finding async for finding in diagnose_broker(settings, connection, processes, pools.names)
+        ]
         findings.append(await diagnose_redis(connection.redis, connection.prefix))
         findings += diagnose_bounds(settings)
+        if not processes:  # their users of Kafka may not read the jobs
+            findings += await diagnose_pools(settings, environment, pools)
     findings += [
         finding
         async for finding in _roles(

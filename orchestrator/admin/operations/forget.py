@@ -18,6 +18,7 @@ from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
 from codeconvoy.orchestrator.fleet.client_records import write, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.fleet.pools import fleet_pools
 from codeconvoy.orchestrator.hosting.processes.access import access_by_process
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.submissions import SUBMISSIONS
@@ -26,9 +27,11 @@ from codeconvoy.schemas.errors import BadInput, PartitionLost
 from codeconvoy.schemas.group.history import plan_handover
 from codeconvoy.schemas.group.record import GroupMember, JobGroup, member_of
 from codeconvoy.schemas.job.cost import account_of, costs_by_job
-from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState
+from codeconvoy.schemas.job.work_kinds import queue_of
 from codeconvoy.schemas.job_facts import CostsForgotten
-from codeconvoy.schemas.topics import Topics, check_role, file_key, partition_of
+from codeconvoy.schemas.queues import queue_name
+from codeconvoy.schemas.topics import Topics, check_queue, file_key, partition_of
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.llm.safeguards.budget_scopes import group_name
 from codeconvoy.workers.runtime.bus.forgotten import Ends, ForgetMark
@@ -128,7 +131,7 @@ async def look(fleet: Fleet, workspace: str) -> Known:
         counts[workspace],
         tuple(sorted(others)),
         frozenset(task.task_id for task in tasks) | await _own_attachments(projection, own, workspace),
-        frozenset(task.role for task in tasks),
+        frozenset(queue_of(state.task, job.pool) for job in own for state in job.tasks.values()),
         await _open_groups(projection, own),
         frozenset(group_name(job.owner, job.spec.group.name) for job in own if job.spec and job.spec.group),
         tuple(sorted(others & {task.carried.workspace for task in tasks if task.carried})),
@@ -299,7 +302,8 @@ async def _mark(fleet: Fleet, known: Known, *, is_final: bool) -> None:
 
 async def _read_ends(fleet: Fleet, known: Known) -> Ends:
     topics = fleet.topics
-    queues = map(topics.tasks, sorted(filter(None, {*fleet.all_roles(), *known.roles})))
+    runners = (queue_name(RUNNER_ROLE, pool) for pool in (await fleet_pools(fleet)).names)
+    queues = map(topics.tasks, sorted(filter(None, {*fleet.all_roles(), *known.roles, *runners})))
     names = [topics.submissions, topics.jobs, topics.proposals, topics.results, topics.events, *queues]
     counts = await fleet.bus.partition_counts(names)
     partitions = [TopicPartition(name, number) for name, count in counts.items() for number in range(count)]
@@ -429,7 +433,7 @@ def own_groups(topics: Topics, existing: Sequence[str]) -> Sequence[str]:
 
 def _is_of_role(name: str, start: str) -> bool:
     try:
-        check_role(name.removeprefix(start))
+        check_queue(name.removeprefix(start))
     except BadInput:
         return False
     return name.startswith(start)

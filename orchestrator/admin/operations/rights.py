@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
-from codeconvoy.orchestrator.hosting.processes.access import Access, access_by_process
+from codeconvoy.orchestrator.hosting.processes.access import Access, access_by_process, pools_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
@@ -59,7 +59,7 @@ class Grant:
 
 
 def rights_by_process(
-    topics: Topics, roles: Mapping[str, Role], has_daily_ceiling: bool = False
+    topics: Topics, roles: Mapping[str, Role], has_daily_ceiling: bool = False, pools: Collection[str] = ()
 ) -> Mapping[str, tuple[Right, ...]]:
     """Return the least rights with which each process can work, by the names of `access_by_process` and
     `operator`.
@@ -68,7 +68,7 @@ def rights_by_process(
     return {
         **{
             name: _rights(topics, access)
-            for name, access in access_by_process(topics, roles, has_daily_ceiling).items()
+            for name, access in access_by_process(topics, roles, has_daily_ceiling, pools).items()
         },
         OPERATOR: (
             *_on_all(topics, Resource.TOPIC, *operations, Operation.DESCRIBE_CONFIGS),
@@ -83,6 +83,7 @@ def grants(
     processes: Sequence[str],
     principal: str,
     has_daily_ceiling: bool = False,
+    pools: Collection[str] = (),
 ) -> Sequence[Grant]:
     """Return the grants that these processes need, or that all processes need if none is named.
 
@@ -92,11 +93,12 @@ def grants(
         processes: names of `rights_by_process`.
         principal: of each process; {prefix} and {process} are replaced.
         has_daily_ceiling: as for `access_by_process`.
+        pools: the names of the fleet's pools.
 
     Raises:
         BadInput: there is no such process.
     """
-    known = rights_by_process(topics, roles, has_daily_ceiling)
+    known = rights_by_process(topics, roles, has_daily_ceiling, (*pools, *pools_of(processes)))
     check_processes(processes, known)
     return [
         Grant(

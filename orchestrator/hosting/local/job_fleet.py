@@ -28,7 +28,7 @@ from codeconvoy.orchestrator.fleet.presence import (
     deployed_roles,
     outdated_shares,
     presence_of,
-    running_workers,
+    workers_for,
 )
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import Settings
@@ -243,7 +243,7 @@ async def report_outdated_shares(fleet: Fleet, spec: JobSpec, on_note: OnNote) -
     """Warn if the running workers of a job have other shared files or variables than this shell."""
     agents = [name for name in roles_asked(spec) if name in fleet.roles]
     roles = [RUNNER_ROLE, *(name for name in agents if fleet.roles[name].provider == CODING_AGENT)]
-    running = await read_through_outage(lambda: running_workers(fleet, roles))
+    running = await read_through_outage(lambda: workers_for(fleet, roles, spec.repository))
     if names := outdated_shares(running.values(), fleet.settings.sandbox):
         on_note(
             f"Warning: this job does not get your current {', '.join(map(repr, names))}, since workers read "
@@ -259,7 +259,7 @@ async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = Fals
     may have that of another terminal.
     """
     roles = [name for name in roles_asked(spec) if name in fleet.roles]
-    running = await read_through_outage(lambda: running_workers(fleet, roles))
+    running = await read_through_outage(lambda: workers_for(fleet, roles, spec.repository))
     for name in roles:
         if warning := attachment_warning(fleet.roles[name], spec.all_attachments):
             yield warning

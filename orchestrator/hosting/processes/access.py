@@ -13,9 +13,11 @@ from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.submissions import SUBMISSIONS
 from codeconvoy.schemas.errors import Forbidden, Unavailable
 from codeconvoy.schemas.job.state import MERGE_ROLE, SERVICE_ROLES
+from codeconvoy.schemas.queues import split_queue
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.detector.answers import DETECTOR
+from codeconvoy.workers.roles.pools import pool_queues
 from codeconvoy.workers.runtime.projection.job_projector import JOBS
 from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
 
@@ -43,15 +45,17 @@ class Access:
 
 
 def access_by_process(
-    topics: Topics, roles: Mapping[str, Role], has_daily_ceiling: bool = False
+    topics: Topics, roles: Mapping[str, Role], has_daily_ceiling: bool = False, pools: Collection[str] = ()
 ) -> Mapping[str, Access]:
     """Return the topics that each process reads and writes, by its name: `orchestrator`, `projector`,
-    `detector`, a role, or `submitter`. Under a daily ceiling, the workers of agents read the day's costs."""
+    `detector`, ROLE, ROLE.POOL, or `submitter`. Under a daily ceiling, agents' workers read the day's costs.
+    """
     letters = (topics.dead_letters,)
-    tasks = {role: topics.tasks(role) for role in (*SERVICE_ROLES, *roles)}
+    tasks = {role: topics.tasks(role) for role in (*SERVICE_ROLES, *roles, *pool_queues(roles, pools))}
     mergers = (MERGE_ROLE, *(name for name, role in roles.items() if role.kind is RoleKind.MERGE))
     replies = (topics.submission_answers, topics.submission_updates)
-    costs = dict.fromkeys(roles, (topics.jobs,)) if has_daily_ceiling else {}
+    agents = (queue for queue in tasks if split_queue(queue)[0] in roles)
+    costs = dict.fromkeys(agents, (topics.jobs,)) if has_daily_ceiling else {}
     return {
         SUBMITTER: Access(reads=replies, writes=(topics.submissions,)),
         "orchestrator": Access(
@@ -87,6 +91,11 @@ def access_by_process(
     }
 
 
+def pools_of(processes: Collection[str]) -> tuple[str, ...]:
+    """Return the pools that these processes work in."""
+    return tuple(pool for _, pool in map(split_queue, processes) if pool)
+
+
 async def prepare_topics(fleet: Fleet, processes: Collection[str]) -> None:
     """Create the topics that these processes need and that are missing, and check the others.
 
@@ -94,7 +103,7 @@ async def prepare_topics(fleet: Fleet, processes: Collection[str]) -> None:
         BadInput: a topic's partition count differs from the settings.
         Unavailable: the broker can't be reached, or one is missing and this user may not create it.
     """
-    accesses = access_by_process(fleet.topics, fleet.roles)
+    accesses = access_by_process(fleet.topics, fleet.roles, pools=pools_of(processes))
     needed = {topic for name in processes for topic in accesses[name].topics}
     standing = standing_topics(fleet)
     creates_all = any(accesses[name].creates_all for name in processes)
@@ -105,7 +114,7 @@ async def prepare_topics(fleet: Fleet, processes: Collection[str]) -> None:
             await fleet.prepare(updates)
         except Forbidden as error:  # the ACLs of an upgraded fleet may lack this topic
             logger.warning("submitters get no updates: %s", error)
-    if queues := {fleet.topics.tasks(name) for name in processes if name in fleet.roles} - standing:
+    if queues := {topic for name in processes for topic in accesses[name].consumes.values()} - standing:
         try:
             await fleet.prepare(queues)
         except Unavailable:  # a worker need not have the right to create topics

@@ -20,6 +20,7 @@ from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.ceilings import FleetCeilings
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.pools import publish_pools
 from codeconvoy.orchestrator.fleet.presence import announce
 from codeconvoy.orchestrator.fleet.reach import ReachChannel
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WORKER
@@ -35,6 +36,7 @@ from codeconvoy.orchestrator.service.submission_metrics import SubmissionMetrics
 from codeconvoy.orchestrator.service.submissions import Submissions
 from codeconvoy.schemas.errors import BadInput, BusError, Unavailable
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE, SERVICE_ROLES
+from codeconvoy.schemas.queues import split_queue
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.backoff import pause_after, sleep_unless
 from codeconvoy.workers.coding.programs.subscriptions import check_subscription
@@ -47,6 +49,7 @@ from codeconvoy.workers.llm.safeguards.budget_log import JobBudgetLog
 from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.program_digest import digest_folders
 from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.roles.pools import pooled_roles
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.runtime.engine.context import EngineContext
 from codeconvoy.workers.runtime.engine.crash_counts import RedisAttempts
@@ -144,13 +147,13 @@ class ComponentMaker:
         return CeilingWatch(self._fleet, self._ceilings, self._jobs, CeilingMetrics(self._registry))
 
     def make(self, kind: str, role: str = "") -> Component:
-        """Make the component of a kind: a name of `FOLDS`, or `worker` and its role.
+        """Make the component of a kind: a name of `FOLDS`, or `worker` and its ROLE or ROLE.POOL.
 
         Raises:
             BadInput: there is no such kind or role.
         """
         if kind == WORKER:
-            declared = None if role in SERVICE_ROLES else _role(self._fleet, role)
+            declared = _declared_role(self._fleet, role)
             health = Health(time.monotonic)
             return Component(role, 0, {role: health}, partial(self._start_worker, role, declared, health))
         if kind not in FOLDS:
@@ -162,6 +165,7 @@ class ComponentMaker:
             loops = [self._fold(consumer, name, healths[name]) for name, consumer in engines.items()]
             if kind == "orchestrator":
                 loops.append(partial(_run_until_stopped, self._ceiling_watch.run))
+                loops.append(partial(_run_until_stopped, partial(publish_pools, self._fleet)))
             return partial(run_all, loops)
 
         return Component(kind, FOLDS[kind], healths, start)
@@ -193,7 +197,7 @@ class ComponentMaker:
             return self._jobs
         return None
 
-    async def _start_worker(self, role: str, declared: Role | None, health: Health) -> Engine:
+    async def _start_worker(self, queue: str, declared: Role | None, health: Health) -> Engine:
         # A process that has only folds never loads the agents and their sandboxes.
         from codeconvoy.orchestrator.upkeep.groups.admissions import Admissions
         from codeconvoy.orchestrator.upkeep.pull_requests.fleet_work import FleetPullWork
@@ -204,6 +208,7 @@ class ComponentMaker:
         from codeconvoy.workers.sandbox.toolchains.toolchains import program_folders
 
         fleet = self._fleet
+        role, _ = split_queue(queue)
         agent_id = f"{role}/{self._instance}"
         if declared is not None:
             # Raises now what is wrong with the role.
@@ -221,8 +226,8 @@ class ComponentMaker:
 
         slots = declared.concurrency if declared is not None else service_slots(role, fleet.settings)
         programs = partial(digest_folders, program_folders(os.environ, fleet.settings.sandbox.variables))
-        pool = self._pool(role, handler, slots, health, pause, programs)
-        loops: list[Engine] = [pool, chain.watch, partial(announce, fleet, role)]
+        engine = self._pool_engine(queue, handler, slots, health, pause, programs)
+        loops: list[Engine] = [engine, chain.watch, partial(announce, fleet, queue)]
         reach = partial(
             ReachChannel(fleet.redis, fleet.redis_prefix).serve, role, fleet.settings.bounds.places
         )
@@ -250,9 +255,9 @@ class ComponentMaker:
             self._ceilings,
         )
 
-    def _pool(
+    def _pool_engine(
         self,
-        role: str,
+        queue: str,
         handler: Callable[[], Handler],
         slots: int,
         health: Health,
@@ -260,11 +265,12 @@ class ComponentMaker:
         programs: Callable[[], str],
     ) -> Engine:
         fleet = self._fleet
-        context = self._context(role, f"worker.{role}", health)
+        role, _ = split_queue(queue)
+        context = self._context(queue, f"worker.{queue}", health)
         attempts = RedisAttempts(fleet.redis, fleet.redis_prefix, context.group)
         leases = RedisLeases(fleet.redis, fleet.redis_prefix, context.group)
         loans = RedisLoans(fleet.redis, fleet.redis_prefix, context.group)
-        topic = fleet.topics.tasks(role)
+        topic = fleet.topics.tasks(queue)
         grace = fleet.settings.grace_seconds
         # On its user's own machine the whole fleet stops, and that user waits for it.
         pause_seconds = 0.0 if fleet.settings.own_machine else min(grace, MAX_PAUSE_SECONDS)
@@ -292,7 +298,7 @@ class ComponentMaker:
                 programs,
             )
 
-        return partial(_restarting, role, make, health, fleet.redact)
+        return partial(_restarting, queue, make, health, fleet.redact)
 
     def _context(self, name: str, group: str, health: Health) -> EngineContext:
         fleet = self._fleet
@@ -325,16 +331,35 @@ def folds_of(kind: str, fleet: Fleet) -> Mapping[str, FoldConsumer[Any]]:
         if bounds.open_jobs:
             open_jobs = OpenJobs(bounds, fleet.jobs(), fleet.job_log_ends(fleet.bus.reader()).of_all)
         submissions = Submissions(
-            codec, topics, fleet.roles, allows_ci=fleet.settings.allow_ci, bounds=bounds, open_jobs=open_jobs
+            codec,
+            topics,
+            fleet.roles,
+            allows_ci=fleet.settings.allow_ci,
+            bounds=bounds,
+            pools=fleet.settings.pools,
+            open_jobs=open_jobs,
         )
         orchestrator = Orchestrator(
-            codec, topics, ceilings=fleet.settings.ceilings, max_priority=bounds.priority
+            codec,
+            topics,
+            ceilings=fleet.settings.ceilings,
+            max_priority=bounds.priority,
+            pools=fleet.settings.pools,
         )
         return {kind: orchestrator, f"{kind}.{submissions.name}": submissions}
     if kind == "detector":
         return {kind: Detector(codec, topics)}
     folds = WorkspaceProjector(codec, topics), ResultIndex(codec, topics), JobProjector(codec, topics)
     return {f"{kind}.{fold.name}": fold for fold in folds}
+
+
+def _declared_role(fleet: Fleet, queue: str) -> Role | None:
+    """Return the role of a queue; None if it is a service. Raises `BadInput` if there is no such queue."""
+    role, pool = split_queue(queue)
+    declared = None if role in SERVICE_ROLES else _role(fleet, role)
+    if pool and role not in pooled_roles(fleet.roles):
+        raise BadInput("role", f"the workers of {role!r} serve all pools", f"Use: convoy worker {role}")
+    return declared
 
 
 def _role(fleet: Fleet, role: str) -> Role:

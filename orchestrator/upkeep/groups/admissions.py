@@ -15,6 +15,7 @@ from typing_extensions import override
 
 from codeconvoy.orchestrator.actions.groups.next_job import NextJob, read_spec, read_wanted
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.pools import current_pool
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
 from codeconvoy.orchestrator.service.submissions import submitted_job
 from codeconvoy.orchestrator.upkeep.groups.advancing import AddressedFact, GroupFleet, advance_group
@@ -141,7 +142,8 @@ class _LoggedGroup(GroupFleet):
         key = next_job.key_of(spec).encode()
         job_id = ids.job_id(key, 0, 0)
         now = max(self.fleet.now(), target.latest.submitted_at + 1)  # this clock may be behind
-        submitted = submitted_job(job_id, spec, Submission(key=key), now).payload
+        pool = await current_pool(self.fleet, spec.repository)
+        submitted = submitted_job(job_id, spec, Submission(key=key), now, pool).payload
         assert isinstance(submitted, JobSubmitted), "it is a job's first fact"
         try:
             await self._append([(job_id, replace(submitted, cause=cause, version=target.wanted.number))], now)

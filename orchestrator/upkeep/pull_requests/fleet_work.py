@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome, ou
 from codeconvoy.orchestrator.actions.pull_requests.retesting import plan_retest
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
+from codeconvoy.orchestrator.fleet.pools import current_pool, workspace_pool
 from codeconvoy.orchestrator.fleet.presence import running_workers
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
 from codeconvoy.orchestrator.service.submissions import submitted_job
@@ -28,6 +29,7 @@ from codeconvoy.schemas.job_facts import PullReported, Submission
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.pull_records import PullReport, Retest
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
+from codeconvoy.schemas.queues import queue_name
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import Forge
 from codeconvoy.workers.result.identity import read_followed
@@ -146,8 +148,9 @@ class FleetPullWork(PolledFleet):
         return asked.retest
 
     @override
-    async def has_runner(self) -> bool:
-        return bool(await running_workers(self._fleet, [RUNNER_ROLE]))
+    async def has_runner(self, workspace: str) -> bool:
+        queue = queue_name(RUNNER_ROLE, await workspace_pool(self._fleet, workspace))
+        return bool(await running_workers(self._fleet, [queue]))
 
     async def _start(self, record: PullRecord, spec: JobSpec) -> None:
         upkeep = record.upkeep
@@ -173,7 +176,8 @@ class FleetPullWork(PolledFleet):
         key = spec.retry.follow_up.encode()
         job_id = ids.job_id(key, 0, 0)
         now = self._fleet.now()
-        submitted = submitted_job(job_id, spec, Submission(key=key), now).payload
+        pool = await current_pool(self._fleet, spec.repository)
+        submitted = submitted_job(job_id, spec, Submission(key=key), now, pool).payload
         await self._producer.write(
             [self._fleet.facts(SOURCE).outgoing(job_id, ids.derived(SOURCE, job_id), submitted, now)]
         )

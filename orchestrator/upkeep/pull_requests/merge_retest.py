@@ -65,7 +65,7 @@ class MergeRetest:
             retest = (await self._current()).retest_of(asked.head, asked.base)
             if retest is None or retest.outcome is not RetestOutcome.PENDING:
                 return retest
-            if await self.fleet.has_runner():
+            if await self.fleet.has_runner(self.record.workspace):
                 runner_seen_at = self.now()
         reason = f"no runner has checked its merge within {duration((self.now() - began) / 1000)}"
         raise Unavailable("runner", reason, "Check that one of this release runs: convoy doctor")

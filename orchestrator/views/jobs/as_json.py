@@ -32,6 +32,7 @@ def job_json(view: JobView, now: int, inbox: "BranchInbox | None" = None) -> dic
         "reason": job.reason,
         "goal": job.spec.goal if job.spec else "",
         "owner": job.owner,
+        "pool": job.pool,
         "labels": job.spec.labels if job.spec else {},
         "repository": job.spec.repository if job.spec else "",
         "workspace": job.spec.workspace if job.spec else "",

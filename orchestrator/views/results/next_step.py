@@ -90,6 +90,8 @@ class ResultFacts:
     """The group in which the open job waits for its turn."""
     is_idle: bool = False
     """No fleet works on the open job."""
+    absent_in_pool: str = ""
+    """A queue of a pool that has no worker, and that `stalled_job` waits for."""
     absent_agent: str = ""
     """A coding agent that `stalled_job` waits for, and that has no running worker."""
     stalled_job: str = ""
@@ -156,6 +158,12 @@ _OPEN_WORK = (
     _UNBLOCK,
     _Row(lambda it: it.holding_group, StepKind.WAIT, "convoy status {holding_group}"),
     _Row(lambda it: it.is_idle, StepKind.RETRY, "convoy retry {open_job}"),
+    _Row(
+        lambda it: it.absent_in_pool,
+        StepKind.WAIT,
+        "convoy watch {stalled_job}",
+        before="start `convoy worker {absent_in_pool}`, since the job's pool has no such worker",
+    ),
     _Row(
         lambda it: it.absent_agent,
         StepKind.WAIT,

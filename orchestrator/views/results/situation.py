@@ -11,6 +11,7 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.results.left_work import facts_of_ended, with_questions
 from codeconvoy.orchestrator.views.results.next_step import ResultFacts
+from codeconvoy.orchestrator.views.tasks.waiting import absent_in_pool
 from codeconvoy.orchestrator.views.titles import short_goal
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.branch.publication import last_check
@@ -56,7 +57,9 @@ def _with_open_work(facts: ResultFacts, inbox: "BranchInbox") -> ResultFacts:
     jobs = [view.job for view in inbox.open_views]
     group = jobs[-1].membership.group if jobs and jobs[-1].waits_for_group else None
     for view in inbox.open_views:
-        if absent := set(view.observed.absent_roles).intersection(view.observed.coding_roles):
+        if queues := absent_in_pool(view.observed):
+            facts = replace(facts, absent_in_pool=queues[0], stalled_job=view.job.job_id[:SHORT_ID])
+        elif absent := set(view.observed.absent_roles).intersection(view.observed.coding_roles):
             facts = replace(facts, absent_agent=min(absent), stalled_job=view.job.job_id[:SHORT_ID])
     return replace(
         with_questions(facts, authors),

@@ -25,7 +25,8 @@ from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState, TaskState, TaskS
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job.state_parts.delay_causes import cause_of
 from codeconvoy.schemas.job.step import task_for_worker
-from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job.work_kinds import kind_of, queue_of
+from codeconvoy.schemas.queues import describe_queue, queue_name, split_queue
 from codeconvoy.schemas.results import Checked, Found, Tested
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.state import GateState
@@ -91,7 +92,7 @@ class Observations:
     coding_roles: Collection[str] = ()
     """The roles whose agents report their activity, so that a task without one has not started."""
     absent_roles: Collection[str] = ()
-    """The roles that the job waits for, and that have no running worker."""
+    """The roles that the job waits for, and that have no running worker. In a pool they are ROLE.POOL."""
     branch: str = ""
     """The branch of the job's workspace."""
     now: int = field(default=0, compare=False)
@@ -150,11 +151,11 @@ def wait_of(job: JobState, state: TaskState, observed: Observations = NOTHING_OB
     if awaits_vote(state):
         return Wait(WaitCause.VOTE, "the vote is split", Phase.PERSON)
     if state.status is TaskStatus.DISPATCHED:
-        return _wait_of_dispatched(state, observed)
+        return _wait_of_dispatched(state, observed, job.pool)
     return _WAITS[state.status]
 
 
-def _wait_of_dispatched(state: TaskState, observed: Observations) -> Wait | None:
+def _wait_of_dispatched(state: TaskState, observed: Observations, pool: str) -> Wait | None:
     task = state.task
     if (activity := observed.activities.get(task.task_id)) is not None:
         if activity.waiting:
@@ -164,8 +165,8 @@ def _wait_of_dispatched(state: TaskState, observed: Observations) -> Wait | None
         (failure.reason for failure in reversed(state.troubles) if failure.round == task.round), ""
     ):
         return Wait(WaitCause.OUTAGE, delay)
-    if task.role in observed.absent_roles:
-        return Wait(WaitCause.WORKER, f"no worker of role {task.role} is running")
+    if (queue := queue_of(task, pool)) in observed.absent_roles:
+        return Wait(WaitCause.WORKER, f"no worker of {describe_queue(queue)} is running")
     if task.role in observed.coding_roles:
         return Wait(WaitCause.START, NO_WORKER_YET)
     return None
@@ -228,8 +229,16 @@ def _group_troubles(states: Iterable[TaskState]) -> list[RoleTrouble]:
 
 
 def awaited_roles(job: JobState) -> set[str]:
-    has_queued = any(state.status is TaskStatus.QUEUED for state in job.tasks.values())
-    return {task.role for task in _tasks_for_workers(job)} | ({RUNNER_ROLE} if has_queued else set())
+    """Return the roles that a job waits for, by the names of their queues."""
+    queues = {queue_of(task, job.pool) for task in _tasks_for_workers(job)}
+    if any(state.status is TaskStatus.QUEUED for state in job.tasks.values()):
+        queues.add(queue_name(RUNNER_ROLE, job.pool))
+    return queues
+
+
+def absent_in_pool(observed: Observations) -> list[str]:
+    """Return the queues of a job's pool that it waits for, and that have no worker."""
+    return sorted(queue for queue in observed.absent_roles if split_queue(queue)[1])
 
 
 def normal_wait(job: JobState, observed: Observations, quiet_seconds: float) -> str:
@@ -276,6 +285,8 @@ def standstill(job: JobState, observed: Observations) -> str:
 def _standstill_reasons(job: JobState, observed: Observations) -> Iterator[str]:
     if job.campaign.pilot is Pilot.WAITING and not job.open_tasks:
         yield f"The pilot is done, and waits for: convoy approve {job.job_id[:SHORT_ID]}"
+    for queue in absent_in_pool(observed):
+        yield f"No worker of {describe_queue(queue)} is running. Start one: convoy worker {queue}"
     if absent := ", ".join(sorted(observed.absent_roles)):
         yield f"Is a worker of each role running? None was found for {absent}. See `convoy doctor`"
     agents = [(job.tasks[task_id], activity) for task_id, activity in observed.activities.items()]

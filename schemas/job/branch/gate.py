@@ -15,6 +15,7 @@ from codeconvoy.schemas.job.step import Dispatch, Step
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import JobMode, JobSpec
+from codeconvoy.schemas.queues import queue_name
 from codeconvoy.schemas.reasons import FailsAtGate, Reason
 from codeconvoy.schemas.tasks import GateWork, PublishWork, Task
 
@@ -100,7 +101,8 @@ def on_late_gate(step: Step, state: TaskState) -> None:
     assert late is not None, "the gate is waited for until the round is answered"
     assert late.queued is not None, "the task is queued"
     if not any(trouble.round == late.task.round for trouble in late.troubles):
-        step.trouble(late, f"it waits for the gate's check; is `convoy worker {RUNNER_ROLE}` running?")
+        queue = queue_name(RUNNER_ROLE, step.job.pool)
+        step.trouble(late, f"it waits for the gate's check; is `convoy worker {queue}` running?")
     _ask_gate(step, late.queued)
 
 

@@ -40,6 +40,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
     step.change(
         spec=spec,
         submitted_at=timestamp,
+        pool=fact.pool,
         deadline=step.no_deadline_yet,
         switches=Switches(
             has_preflight=fact.has_preflight,

@@ -12,6 +12,7 @@ from codeconvoy.schemas.job.state_parts.delay_causes import most_frequent
 from codeconvoy.schemas.job.state_parts.features import NEVER
 from codeconvoy.schemas.job.steering.conversations import on_late_answer
 from codeconvoy.schemas.job.step import Dispatch, Propose, Step, more, task_for_worker
+from codeconvoy.schemas.job.work_kinds import queue_of
 from codeconvoy.schemas.job_facts import (
     DeadlinePassed,
     JobStatus,
@@ -21,6 +22,7 @@ from codeconvoy.schemas.job_facts import (
     TasksWaiting,
 )
 from codeconvoy.schemas.proposals import Unmerged
+from codeconvoy.schemas.queues import describe_queue
 from codeconvoy.schemas.votes import PERSON
 
 
@@ -97,8 +99,9 @@ def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
         ):  # its queue moves: it may not have had its turn yet
             step.put_task(msgspec.structs.replace(state, deadline=step.no_deadline_yet))
             return
+        queue = queue_of(state.task, job.pool)
         state = step.trouble(
-            state, f"no worker of role {role} has answered; is `convoy worker {role}` running?"
+            state, f"no worker of {describe_queue(queue)} has answered; is `convoy worker {queue}` running?"
         )
     reason = state.reason if state.status is TaskStatus.VOIDED else _why_late(step, state)
     late = step.move(state, TaskEvent.LATE, reason=reason)

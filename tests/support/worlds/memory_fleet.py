@@ -63,7 +63,7 @@ from tests.support.fakes.bus import MemoryBus
 from tests.support.fakes.engine_stores import MemoryAttempts, NoLeases
 from tests.support.samples.submitted import submitted
 from tests.support.waits import WAIT_SECONDS, pause_after_waiting
-from tests.support.worlds.offline_fleet import OfflineFleet
+from tests.support.worlds.offline_fleet import NoActivities, OfflineFleet
 
 CODEC = Codec.create()
 TURN_SECONDS = 0.005
@@ -120,10 +120,16 @@ class MemoryFleet:
     bounds: JobBounds = UNBOUNDED
     ceilings: Ceilings = field(default_factory=Ceilings)
     is_standing: bool = False
+    redis: NoActivities = field(default_factory=NoActivities)
+    redis_prefix: str = ""
     moved: MovedCalls = field(init=False)
 
     def __post_init__(self) -> None:
         self.moved = MovedCalls(self.registry)
+
+    @property
+    def settings(self) -> WorkerSettings:
+        return WorkerSettings(cache=self.cache, bounds=self.bounds, ceilings=self.ceilings)
 
     @property
     def roles(self) -> Mapping[str, Role]:
@@ -206,7 +212,7 @@ class MemoryFleet:
             bus=self.bus.another(),
             codec=CODEC,
             topics=self.topics,
-            settings=WorkerSettings(cache=self.cache, bounds=self.bounds, ceilings=self.ceilings),
+            settings=self.settings,
             tracing=self.tracing,
             store_of=self.store,
             workspaces_on=lambda reader: self.workspaces(),

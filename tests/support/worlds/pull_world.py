@@ -293,7 +293,7 @@ class PullWorld:
         pull.jobs[:] = pull.record.with_retest(replace(retest, outcome=pull.local_check)).jobs
         return pull.record.retest
 
-    async def has_runner(self):
+    async def has_runner(self, workspace):
         return False
 
     async def outcomes_of(self, fix):

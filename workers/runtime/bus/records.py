@@ -12,7 +12,7 @@ from typing import Generic, TypeVar
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import Flaw, Undecodable
 from codeconvoy.schemas.events import Event
-from codeconvoy.schemas.job.work_kinds import lane_of
+from codeconvoy.schemas.job.work_kinds import lane_of, queue_of
 from codeconvoy.schemas.job_facts import FactPayload, JobFact
 from codeconvoy.schemas.proposals import ProposalRecord, StoredResult
 from codeconvoy.schemas.tasks import Task
@@ -37,12 +37,14 @@ def decoded(codec: Codec, record: Record, kind: type[R]) -> R:
     return value
 
 
-def outgoing_task(codec: Codec, topics: Topics, task: Task, partition: int | None = None) -> Outgoing:
-    """Return the record that puts a task on its role's queue, with the headers that decide its turn."""
+def outgoing_task(
+    codec: Codec, topics: Topics, task: Task, partition: int | None = None, *, pool: str = ""
+) -> Outgoing:
+    """Return the record that puts a task on its queue, with the headers that decide its turn."""
     value = codec.encode(task)
     headers = {PRIORITY_HEADER: task.priority, OWNER_HEADER: task.owner, JOB_HEADER: task.job_id}
     given = {name: str(header).encode() for name, header in headers.items() if header}
-    return Outgoing(topics.tasks(task.role), lane_of(task), value, given, partition)
+    return Outgoing(topics.tasks(queue_of(task, pool)), lane_of(task), value, given, partition)
 
 
 @dataclass(frozen=True, slots=True)

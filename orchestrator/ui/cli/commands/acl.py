@@ -39,7 +39,14 @@ def acl(
     """
     settings = load_settings()
     topics = Topics(settings.prefix, settings.partitions)
-    needed = grants(topics, roles_of(settings), processes or (), principal, settings.ceilings.has_daily)
+    needed = grants(
+        topics,
+        roles_of(settings),
+        processes or (),
+        principal,
+        settings.ceilings.has_daily,
+        settings.pool_map.names,
+    )
     if output is Output.JSON:
         print_json(needed)
         return

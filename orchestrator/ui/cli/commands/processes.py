@@ -39,6 +39,7 @@ from codeconvoy.orchestrator.hosting.processes.stop_signals import call_at_end_o
 from codeconvoy.orchestrator.ui.cli.arguments import SupervisedOption
 from codeconvoy.orchestrator.ui.cli.common import not_empty
 from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE
+from codeconvoy.schemas.queues import split_queue
 from codeconvoy.workers.running_time import run_in_running_time
 
 NO_METRICS = -1
@@ -101,7 +102,12 @@ def detector(
 
 
 def worker(
-    role: Annotated[str, typer.Argument(help="A role that `convoy roles` lists, or git, merge or runner.")],
+    role: Annotated[
+        str,
+        typer.Argument(
+            help="A role that `convoy roles` lists, or git, merge or runner. In a pool: ROLE.POOL."
+        ),
+    ],
     instance: InstanceOption = None,
     metrics_port: MetricsOption = None,
     supervised: SupervisedOption = False,
@@ -113,6 +119,7 @@ def worker(
     ```sh
     convoy worker generator
     convoy worker git --instance git-0
+    convoy worker runner.api
     ```
     """
     run_process([(WORKER, role)], instance, metrics_port, supervised)
@@ -201,9 +208,10 @@ async def _serve(
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     # The threads that the components would have in processes of their own: none waits for another's.
     threads = THREADS * len(wanted)
-    for role in {role for _, role in wanted} & {GIT_ROLE, RUNNER_ROLE}:
-        # A silent git host blocks a thread for each slot, also for those in reserve.
-        threads += 2 * service_slots(role, settings.for_workers())
+    for role, _ in (split_queue(queue) for _, queue in wanted):
+        if role in (GIT_ROLE, RUNNER_ROLE):
+            # A silent git host blocks a thread for each slot, also for those in reserve.
+            threads += 2 * service_slots(role, settings.for_workers())
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(threads, "work"))
     async with connect(settings, os.environ, title, name) as fleet:
         disable_created_metrics()  # type: ignore[no-untyped-call]  # a second series for each counter

@@ -51,7 +51,7 @@ STAGING = Topics("convoy.staging")
 
 
 def topics_of(topics: Topics) -> list[str]:
-    return [item.name for item in topics.settings(("git", FORMER))]
+    return [item.name for item in topics.settings(("git", "runner.api", FORMER))]
 
 
 def groups_of(topics: Topics) -> list[str]:
@@ -67,7 +67,7 @@ class Broker:
         self.deleted: list[Sequence[str]] = []
 
     def topics(self, prefix: str) -> Sequence[str]:
-        names = (*topics_of(CONVOY), *topics_of(STAGING), "convoy.billing", "convoy.tasks.a.b")
+        names = (*topics_of(CONVOY), *topics_of(STAGING), "convoy.billing", "convoy.tasks.a.b.c")
         return [name for name in names if name.startswith(prefix)]
 
     def groups(self, prefix: str) -> Sequence[str]:

@@ -1,0 +1,51 @@
+"""The pools that apply to a fleet. The orchestrator publishes its map, since commands lack the setting."""
+
+import asyncio
+from contextlib import suppress
+
+import msgspec
+from redis.asyncio import Redis
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.schemas import decoding
+from codeconvoy.workers.roles.pools import PoolMap
+
+PUBLISH_SECONDS = 5.0
+
+
+async def publish_pools(fleet: Fleet) -> None:
+    """Publish this process's map until cancelled. Redis may lose it at any time."""
+    encoded = msgspec.json.encode(fleet.settings.pools)
+    while True:
+        with suppress(RedisError, OSError):  # while Redis is unavailable, the key can't be read either
+            await fleet.redis.set(_key(fleet.redis_prefix), encoded)
+        await asyncio.sleep(PUBLISH_SECONDS)
+
+
+async def read_pools(redis: Redis, prefix: str, own: PoolMap) -> PoolMap:
+    """Return the orchestrator's map, or this process's own while Redis has none."""
+    if raw := await redis.get(_key(prefix)):
+        return decoding.from_json(raw, type=PoolMap)
+    return own
+
+
+async def fleet_pools(fleet: Fleet) -> PoolMap:
+    return await read_pools(fleet.redis, fleet.redis_prefix, fleet.settings.pools)
+
+
+async def current_pool(fleet: Fleet, repository: str) -> str:
+    """Return the pool that gets new work on a repository; empty if it has none."""
+    return (await fleet_pools(fleet)).pool_of(repository)
+
+
+async def workspace_pool(fleet: Fleet, workspace: str) -> str:
+    """Return the pool that gets a workspace's tasks which belong to no open job."""
+    pools = await fleet_pools(fleet)
+    if pools.rules and (view := await fleet.workspaces().view(workspace)):
+        return pools.pool_of(view.base.repository)
+    return ""
+
+
+def _key(prefix: str) -> str:
+    return f"{{{prefix}:pools}}"

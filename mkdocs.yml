@@ -70,6 +70,7 @@ nav:
           - guides/deployment.md
           - guides/clones.md
           - guides/shared-fleet.md
+          - guides/pools.md
           - guides/kubernetes.md
           - guides/runbook.md
           - guides/upgrading.md

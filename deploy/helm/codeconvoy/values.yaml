@@ -124,6 +124,16 @@ workers:
   # claude-code:
   #   envFromSecrets: [anthropic]
 
+# Workers for the repositories that need other tools: docs/guides/pools.md. The first pool that matches gets a
+# job, and `workers` get the rest. A pool takes pod options, which override `sandbox`. It has a runner, and the
+# roles that its own `workers` lists.
+pools: []
+  # - name: api
+  #   repositories: ["https://github.com/acme/api-*"]
+  #   image: { repository: registry.example.com/convoy-jdk }
+  #   workers:
+  #     claude-code: { envFromSecrets: [anthropic] }
+
 # It also takes pod options.
 board:
   enabled: false

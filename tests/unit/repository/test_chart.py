@@ -188,6 +188,25 @@ def test_the_examples_of_the_page_work_one_after_the_other(tmp_path):
     assert render(tmp_path, *examples).keys() >= {"Ingress", "PodMonitor", "PrometheusRule", "ScaledObject"}
 
 
+def test_each_pool_of_the_guide_has_its_image_and_scales_by_its_own_tasks(tmp_path):
+    [values] = [yaml.safe_load(block.text) for block in blocks("yaml") if block.page.endswith("pools.md")]
+    values["pools"][0]["workers"]["runner"] = SCALED
+    objects = render(tmp_path, REQUIRED, MONITORED, values)
+    found = pods(objects)
+    assert found.keys() - set(CORE) == {"runner-api", "runner-web", "claude-code-api", "claude-code-web"}
+    assert container(found["claude-code-api"])["args"] == ["worker", "claude-code.api"]
+    assert "convoy-jdk:" in container(found["claude-code-api"])["image"]
+    assert "convoy-node:" in container(found["runner-web"])["image"]
+    assert found["runner-web"]["hostUsers"] is False
+    assert objects["Deployment"]["convoy-runner-web"]["spec"]["replicas"] == 2
+    pools = Settings(pools=variables(found["orchestrator"])["CONVOY_POOLS"]).pool_map
+    assert pools.pool_of("https://github.com/acme/web") == "web"
+    [trigger] = objects["ScaledObject"]["convoy-runner-api"]["spec"]["triggers"]
+    assert 'role="runner.api"' in trigger["metadata"]["query"]
+    with pytest.raises(Refused, match="Two Deployments"):
+        render(tmp_path, REQUIRED, {"pools": values["pools"][1:] * 2})
+
+
 def test_the_schema_and_the_defaults_name_the_same_pod_options():
     definitions = json.loads((CHART / "values.schema.json").read_text())["definitions"]
     described = {"image", *yaml.safe_load((CHART / "values.yaml").read_text())["defaults"]}

@@ -41,6 +41,16 @@
 {{- with $process.kafkaSecret | default $values.kafka.existingSecret -}}
   {{- $_ := set $env "CONVOY_KAFKA_OPTIONS" (dict "secretKeyRef" (dict "name" . "key" "options")) -}}
 {{- end -}}
+{{- /* Only these two start jobs, so a new map restarts no agent. */ -}}
+{{- if and $values.pools (has $process.name (list "orchestrator" "git")) -}}
+  {{- $rules := list -}}
+  {{- range $pool := $values.pools -}}
+    {{- range $pool.repositories -}}
+      {{- $rules = append $rules (printf "%s=%s" $pool.name .) -}}
+    {{- end -}}
+  {{- end -}}
+  {{- $_ := set $env "CONVOY_POOLS" (join "," $rules) -}}
+{{- end -}}
 {{- if $process.gitSecret -}}
   {{- $_ := set $env "GIT_CONFIG_GLOBAL" "/etc/codeconvoy/config/gitconfig" -}}
 {{- end -}}

@@ -1,6 +1,6 @@
 {{/*
 All processes of the release, as a JSON object by name. Each has its merged pod options, and:
-  name, kind (component, worker, board or tickets), fullname, namespace, sandbox, gitSecret
+  name (in a pool ROLE.POOL), kind (component, worker, board or tickets), fullname, namespace, sandbox, gitSecret
 */}}
 {{- define "codeconvoy.processes" -}}
 {{- $all := dict -}}
@@ -10,6 +10,18 @@ All processes of the release, as a JSON object by name. Each has its merged pod 
 {{- range $name, $own := .Values.workers -}}
   {{- if dig "enabled" true ($own | default dict) -}}
     {{- $_ := set $all $name (include "codeconvoy.process" (list $ "worker" $name $own) | fromJson) -}}
+  {{- end -}}
+{{- end -}}
+{{- range $pool := .Values.pools -}}
+  {{- range $role, $own := merge (deepCopy ($pool.workers | default dict)) (dict "runner" dict) -}}
+    {{- if dig "enabled" true ($own | default dict) -}}
+      {{- $name := printf "%s.%s" $role $pool.name -}}
+      {{- $key := replace "." "-" $name -}}
+      {{- if hasKey $all $key -}}
+        {{- fail (printf "Two Deployments would be named %s. Rename the pool %s" $key $pool.name) -}}
+      {{- end -}}
+      {{- $_ := set $all $key (include "codeconvoy.process" (list $ "worker" $name $own) | fromJson) -}}
+    {{- end -}}
   {{- end -}}
 {{- end -}}
 {{- if .Values.board.enabled -}}
@@ -32,11 +44,18 @@ All processes of the release, as a JSON object by name. Each has its merged pod 
 {{- $name := index . 2 -}}
 {{- $own := index . 3 | default dict -}}
 {{- $values := $root.Values -}}
-{{- $role := include "codeconvoy.role" (list $root $name) | fromJson -}}
-{{- $sandbox := dig "sandbox" (or (eq $name "runner") $role.isCodingAgent) $own -}}
+{{- $roleName := splitList "." $name | first -}}
+{{- $pool := dict -}}
+{{- range $values.pools -}}
+  {{- if eq $name (printf "%s.%s" $roleName .name) -}}
+    {{- $pool = omit . "name" "repositories" "workers" -}}
+  {{- end -}}
+{{- end -}}
+{{- $role := include "codeconvoy.role" (list $root $roleName) | fromJson -}}
+{{- $sandbox := dig "sandbox" (or (eq $roleName "runner") $role.isCodingAgent) $own -}}
 
 {{- $process := dict "image" (deepCopy $values.image) "namespace" $root.Release.Namespace -}}
-{{- range $layer := list $values.defaults (ternary $values.sandbox dict $sandbox) $own -}}
+{{- range $layer := list $values.defaults (ternary $values.sandbox dict $sandbox) $pool $own -}}
   {{- $layer = deepCopy $layer -}}
   {{- range $key := list "envFromSecrets" "volumes" "volumeMounts" -}}
     {{- $_ := set $layer $key (concat (get $process $key | default list) (get $layer $key | default list)) -}}
@@ -44,7 +63,7 @@ All processes of the release, as a JSON object by name. Each has its merged pod 
   {{- $process = mergeOverwrite $process $layer -}}
 {{- end -}}
 
-{{- if and $role.isCodingAgent (not $values.sandbox.image) (not $own.image) -}}
+{{- if and $role.isCodingAgent (not $values.sandbox.image) (not $pool.image) (not $own.image) -}}
   {{- fail (printf "workers.%s is a coding agent, and `image` has none. Set sandbox.image.repository to an image of the stage `agents`" $name) -}}
 {{- end -}}
 {{- $gitSecret := "" -}}
@@ -53,7 +72,7 @@ All processes of the release, as a JSON object by name. Each has its merged pod 
 {{- end -}}
 {{- $_ := set $process "name" $name -}}
 {{- $_ := set $process "kind" $kind -}}
-{{- $_ := set $process "fullname" (include "codeconvoy.fullname" (list $root $name)) -}}
+{{- $_ := set $process "fullname" (include "codeconvoy.fullname" (list $root (replace "." "-" $name))) -}}
 {{- $_ := set $process "namespace" ($process.namespace | default $root.Release.Namespace) -}}
 {{- $_ := set $process "sandbox" $sandbox -}}
 {{- $_ := set $process "gitSecret" $gitSecret -}}

@@ -293,7 +293,8 @@ def troubled_job(seed: int) -> GateJob:
         goals.append(Goal(f"new{number}", ends_at, versions if is_innocent else [*versions, Trait.SOUND]))
     lives = [random.random() * random.choice((10, 200)) for _ in range(random.choice((0, 0, 1, 3)))]
     width = random.choice((1, 1, 3))
-    if seed % 4 == 0:
+    # An outage of all tests on a red base uses up the tries of which a clash needs one: see `_is_unknowable`.
+    if seed % 4 == 0 and not (failing and outage is Outage.ALL_TESTS):
         for number in range(random.randint(2, 4)):
             corrected_at = random.choice((math.inf, random.random() * 40))
             ends_at = random.random() * 15

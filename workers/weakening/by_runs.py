@@ -133,7 +133,7 @@ def with_unselected(run: RunResult, before: RunResult, selected: Iterable[Source
 
 def editors_of(name: str, diffs: Sequence[TestDiff]) -> list[int]:
     """Return the indexes of the diffs that edit a test, and then of those that edit what it may use."""
-    direct = []
+    direct: list[int] = []
     indirect = []
     for index, diff in enumerate(diffs):
         tests = [test for test in diff.edits.values() if test is not None]

@@ -65,7 +65,7 @@ class RedisActivities:
         self._redis = redis
         self._prefix = prefix
         self._redact = redact
-        self._written = TTLCache[str, Activity](math.inf, RENEW_SECONDS)
+        self._written: TTLCache[str, Activity] = TTLCache(math.inf, RENEW_SECONDS)
 
     async def write(self, task_id: str, activity: Activity) -> None:
         """Store the activity of a task's agent. If Redis is unavailable, the update is dropped."""

@@ -13,12 +13,14 @@ from dataclasses import replace
 from pathlib import Path
 
 import msgspec
+from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.accounts import accounts_of, with_accounts
 from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.fleet import Fleet, wrong_partitions
+from codeconvoy.orchestrator.fleet.fleet_version import mismatch, own_version, read_version
 from codeconvoy.orchestrator.fleet.old_format import refuse_old_format
-from codeconvoy.orchestrator.fleet.redis_client import check_redis, open_redis
+from codeconvoy.orchestrator.fleet.redis_client import check_redis, open_redis, redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.telemetry import tracing
 from codeconvoy.schemas import decoding
@@ -237,15 +239,29 @@ async def check_partitions(bus: Bus, topics: Topics) -> None:
         await refuse_old_format(bus, topics, Codec.create())
 
 
+async def _check_version(fleet: Fleet, *, may_be_newer: bool) -> None:
+    try:
+        version = await read_version(fleet.redis, fleet.redis_prefix)
+    except (RedisError, OSError) as error:
+        raise redis_unavailable(error) from error
+    if refusal := mismatch(own_version(), version, may_be_newer=may_be_newer):
+        raise refusal
+
+
 @asynccontextmanager
 async def connect(
-    settings: Settings, environment: Mapping[str, str], process: str = CLIENT, instance: str = ""
+    settings: Settings,
+    environment: Mapping[str, str],
+    process: str = CLIENT,
+    instance: str = "",
+    *,
+    upgrades: bool = False,
 ) -> AsyncIterator[Fleet]:
     """Yield the fleet that the settings mean, for a process of this kind and name; its clients are closed at
-    the end.
+    the end. Only a process of the fleet, or a client that `upgrades` it, may be newer than the fleet.
 
     Raises:
-        BadInput: a setting or a role can't be used.
+        BadInput: a setting or a role can't be used, or the fleet has another version.
         Unavailable: the broker, Redis or the schema registry does not answer, or none is set.
     """
     connection = find_connection(settings)
@@ -273,6 +289,7 @@ async def connect(
     )
     try:
         await check_redis(redis)
+        await _check_version(fleet, may_be_newer=upgrades or process != CLIENT)
         with (
             # A worker that was started in a clone must not use that clone's remotes.
             working_in(USER_DIRECTORY.get() if process == CLIENT else None),

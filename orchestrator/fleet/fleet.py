@@ -53,7 +53,7 @@ if TYPE_CHECKING:
 
 STATES_VERSION = 32
 """The version of the folds' rules and of the layout of their states. A process loads no state of another
-version: it folds the log again, without output. The states of other versions can be deleted from Redis."""
+version: it folds the log again, without output. The orchestrator retires the states of older versions."""
 _PROJECTORS: Mapping[str, Callable[[Codec, Topics], FoldConsumer[Any]]] = {
     JOBS: JobProjector,
     WORKSPACES: WorkspaceProjector,
@@ -66,8 +66,8 @@ def now_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-def state_name(name: str) -> str:
-    return f"{name}.{STATES_VERSION}"
+def state_name(name: str, layout: int = STATES_VERSION) -> str:
+    return f"{name}.{layout}"
 
 
 @with_old_fleet_fields(WorkerSettings)
@@ -104,8 +104,8 @@ class Fleet:
     def is_reading_archive(self) -> bool:
         return any(fields.archive.is_reading for fields in self._projections.values() if fields.archive)
 
-    def store(self, name: str) -> RedisStore:
-        return RedisStore(self.redis, self.redis_prefix, state_name(name))
+    def store(self, name: str, layout: int = STATES_VERSION) -> RedisStore:
+        return RedisStore(self.redis, self.redis_prefix, state_name(name, layout))
 
     def projection(self, name: str) -> StoredFields:
         if name not in self._projections:
@@ -221,7 +221,7 @@ class Fleet:
         return tuple(sorted({*self.roles, *SERVICE_ROLES}))
 
     def change_feed(self) -> ChangeFeed:
-        return ChangeFeed(self.redis, self.redis_prefix)
+        return ChangeFeed(self.redis, self.redis_prefix, STATES_VERSION)
 
     async def prepare(self, names: Collection[str] | None = None) -> None:
         """Create the topics that are missing, and check those that are there.

@@ -124,6 +124,12 @@ class SchemaSet:
         return cls({kind: folder.joinpath(name).read_text("utf-8") for kind, name in FILES.items()}, released)
 
 
+def schemas_version() -> int:
+    """Return the number of the newest released schemas, which are the current ones."""
+    released = resources.files("codeconvoy.schemas").joinpath("released")
+    return max(int(folder.name.removeprefix("v")) for folder in _folders(released))
+
+
 def _folders(folder: Traversable) -> list[Traversable]:
     return sorted((entry for entry in folder.iterdir() if entry.is_dir()), key=lambda entry: entry.name)
 

@@ -194,7 +194,7 @@ def test_an_unknown_schema_stops_its_partition_until_it_is_skipped(world: BusWor
                 work.gates["gate-1"].set()
                 landed = await until(place.landed, lambda found: {"gate-1", "2", "5"} <= set(found))
                 assert not {"3", "6"} & set(landed), "it went on behind a record that it can't read"
-                assert any("dlq skip" in problem for problem in health.problems())
+                assert any("Upgrade codeconvoy" in problem for problem in health.problems())
                 producer = place.bus.producer(world.name("operator"))
                 await producer.write([skip_mark(place.letters, place.source, 0, 2)])
                 await producer.close()

@@ -320,7 +320,9 @@ def test_an_unknown_schema_stops_its_partition_until_it_is_skipped(fleet: Proces
     until(lambda: len(members["projector"].health()[1]["problems"]) == 2, "both engines are stopped")
     for member in members.values():
         text = " ".join(member.health()[1]["problems"])
-        remedies |= {tuple(found) for found in re.findall(r"`convoy (dlq) (skip) (\S+) (\d+) (\d+)`", text)}
+        assert "skip" not in text
+        places = re.findall(r"(\S+)/(\d+) is stopped: offset (\d+)", text)
+        remedies |= {("dlq", "skip", *place) for place in places}
     assert {remedy[2] for remedy in remedies} == set(topics_of(fleet))
     for done in fleet.together(*((*remedy, "--yes") for remedy in sorted(remedies))):
         done.good()

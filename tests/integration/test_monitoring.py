@@ -290,10 +290,10 @@ def a_slow_check(watched: Watched) -> Iterator[None]:
 def an_unknown_record(watched: Watched) -> Iterator[None]:
     """A record of a later version, until an operator skips it."""
     watched.fleet.ask(lambda parts: write(parts, [Outgoing(parts.topics.results, "x", UNKNOWN)]))
-    problem = re.compile(r"`convoy (dlq skip \S+ \d+ \d+)`")
+    problem = re.compile(r"(\S+)/(\d+) is stopped: offset (\d+)")
     yield
-    found = until(lambda: problem.search(str(watched.fleet["projector"].health())), "the remedy is named")
-    watched.fleet.convoy(*found[1].split(), "--yes").good()
+    found = until(lambda: problem.search(str(watched.fleet["projector"].health())), "the record is named")
+    watched.fleet.convoy("dlq", "skip", *found.groups(), "--yes").good()
 
 
 @contextmanager

@@ -12,6 +12,7 @@ from codeconvoy.workers.runtime.engine.archive import ArchivingFold
 from codeconvoy.workers.runtime.engine.archiver import Archiver
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Wanted
 from codeconvoy.workers.runtime.engine.state_cache import StateCache
+from codeconvoy.workers.runtime.engine.stopped_partitions import UPGRADE
 from codeconvoy.workers.runtime.store.partition_state import LIVE, StateStore, Write
 from codeconvoy.workers.runtime.store.reads import in_parts
 
@@ -127,5 +128,4 @@ class Refold(Generic[S]):
     async def _check_passed(self, record: Record, undecodable: Undecodable) -> None:
         """Check that the fold engines skip this record, too."""
         if not undecodable.is_garbage and not await self._log.is_skipped(record):
-            remedy = "Upgrade codeconvoy, or skip it everywhere with `convoy dlq skip`"
-            raise Unavailable(f"{record.topic}/{record.partition}/{record.offset}", str(undecodable), remedy)
+            raise Unavailable(f"{record.topic}/{record.partition}/{record.offset}", str(undecodable), UPGRADE)

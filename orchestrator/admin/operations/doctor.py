@@ -25,6 +25,7 @@ from codeconvoy.orchestrator.admin.operations.model_health import (
 )
 from codeconvoy.orchestrator.admin.operations.pool_health import diagnose_pools, find_pools
 from codeconvoy.orchestrator.admin.operations.redis_health import diagnose_redis
+from codeconvoy.orchestrator.admin.operations.version_health import diagnose_version
 from codeconvoy.orchestrator.fleet.build import build_name
 from codeconvoy.orchestrator.fleet.connection import (
     Connection,
@@ -132,6 +133,7 @@ async def examine(
             finding async for finding in diagnose_broker(settings, connection, processes, pools.names)
         ]
         findings.append(await diagnose_redis(connection.redis, connection.prefix))
+        findings += await diagnose_version(connection.redis, connection.prefix)
         findings += diagnose_bounds(settings)
         if not processes:  # their users of Kafka may not read the jobs
             findings += await diagnose_pools(settings, environment, pools)

@@ -160,7 +160,7 @@ class LocalFleet:
             supervising.add_done_callback(lambda _: self.drained.set())
             try:
                 settings = settings_at(self._settings, self._connection)
-                async with self._listening(), connect(settings, os.environ) as fleet:
+                async with self._listening(), connect(settings, os.environ, upgrades=True) as fleet:
                     await create_topics(fleet)  # meanwhile, the processes load their modules
                     self._fleet = fleet
                     if self._has_own_logs:

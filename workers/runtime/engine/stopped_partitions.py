@@ -12,6 +12,8 @@ from codeconvoy.workers.runtime.bus.protocol import Bus, TopicPartition
 from codeconvoy.workers.runtime.engine.health import Health
 from codeconvoy.workers.runtime.engine.metrics import EngineMetrics
 
+UPGRADE = "Upgrade codeconvoy to the fleet's version, which `convoy doctor` names"
+
 logger = logging.getLogger(__name__)
 
 
@@ -30,10 +32,7 @@ class Stops:
         return len(self._offsets)
 
     def add(self, at: TopicPartition, offset: int, why: Undecodable) -> None:
-        reason = (
-            f"offset {offset}: {why}. Upgrade codeconvoy, or skip it everywhere with "
-            f"`convoy dlq skip {at.topic} {at.partition} {offset}`"
-        )
+        reason = f"offset {offset}: {why}. {UPGRADE}"
         self._offsets[at] = offset
         self._health.stopped[at] = reason
         self._metrics.stopped.set(len(self))

@@ -60,11 +60,11 @@ class ChangeWaiters:
 
 
 class ChangeFeed:
-    """The channel of a fleet, in Redis."""
+    """The channel of one layout of a fleet's projection, in Redis."""
 
-    def __init__(self, redis: Redis, prefix: str) -> None:
+    def __init__(self, redis: Redis, prefix: str, layout: int | None = None) -> None:
         self._redis = redis
-        self._name = f"{prefix}:changed"
+        self._name = _channel(prefix, layout)
 
     async def publish(self, fields: Sequence[str]) -> None:
         """Publish the names of changed fields, in one request. Never raises: a task that misses them finds
@@ -94,6 +94,17 @@ class ChangeFeed:
                 pause = pause_after(failures, RETRY_SECONDS)
                 logger.warning("lost the change feed, reconnecting in %.1f s: %s", pause, error)
                 await asyncio.sleep(pause)
+
+
+async def count_listeners(redis: Redis, prefix: str, layouts: Iterable[int]) -> int:
+    """Count the worker processes that read these layouts, and those from before 0.6.0."""
+    counts = await redis.pubsub_numsub(*(_channel(prefix, layout) for layout in (None, *layouts)))
+    return sum(count for _, count in counts)
+
+
+def _channel(prefix: str, layout: int | None) -> str:
+    """Before 0.6.0, the name had no layout."""
+    return f"{prefix}:changed" if layout is None else f"{prefix}:changed.{layout}"
 
 
 def _pass_on(message: Mapping[str, Any], waiters: ChangeWaiters) -> None:

@@ -81,7 +81,7 @@ class StoredFields:
             return fields
         state = f"has not reached {wanted}" if is_live else "has not been rebuilt"
         remedy = (
-            "If no fleet runs, start one: `convoy up`. After an upgrade, restart the whole fleet. "
+            "If no fleet runs, start one: `convoy up`. In an upgrade, replace the projector, too. "
             "See `convoy doctor`"
         )
         raise Unavailable("projection", f"it {state} after {self.seconds:.0f} s", remedy)

@@ -19,7 +19,7 @@ import msgspec
 from redis.asyncio import Redis
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import PartitionLost
+from codeconvoy.schemas.errors import PartitionLost, Unavailable
 from codeconvoy.workers.runtime.store.reads import (
     MAX_FIELDS,
     BatchedReads,
@@ -250,7 +250,7 @@ class RedisStore(StateStore):
     @override
     async def take(self, partition: int, owner: str) -> int:
         with unavailable_on_error():
-            return int(await self._take(keys=self._keys(partition), args=[owner]) or 0)
+            return _offset_in(await self._take(keys=self._keys(partition), args=[owner]))
 
     @override
     async def load(self, partition: int, fields: Sequence[str]) -> Loaded:
@@ -328,6 +328,17 @@ class RedisStore(StateStore):
         with unavailable_on_error():
             await self._redis.unlink(*self._keys(partition))
 
+    async def retire(self, partition: int, notice: str) -> None:
+        """Replace a partition's states with a notice for the older version that reads them.
+
+        The notice takes the place of the offset, so that even 0.5.0 fails at once, and quotes it.
+        """
+        with unavailable_on_error():
+            async with self._redis.pipeline() as pipeline:
+                pipeline.unlink(*self._keys(partition))
+                pipeline.hset(self.key(partition), OFFSET, notice)
+                await pipeline.execute()
+
     async def switch(self, partition: int) -> int | None:
         """Replace the hash with the shadow if both have the same offset; otherwise return the offset to
         reach. The engine that folds the partition then reloads it."""
@@ -380,8 +391,14 @@ def _packed(prefixes: Sequence[str]) -> list[bytes]:
     return [msgspec.msgpack.encode(some) for some in batches(texts, MAX_FIELDS)]
 
 
+def _offset_in(stored: bytes | None) -> int:
+    if stored and not stored.isdigit():
+        raise Unavailable("version", "the states of this one are retired", stored.decode(errors="replace"))
+    return int(stored or 0)
+
+
 def _loaded(values: Values) -> Loaded:
-    return Loaded(int(values[0] or 0), (values[1] or b"").decode(), tuple(values[2:]))
+    return Loaded(_offset_in(values[0]), (values[1] or b"").decode(), tuple(values[2:]))
 
 
 def _entries(members: Sequence[bytes]) -> dict[str, bytes]:

@@ -77,7 +77,7 @@ def migrate(
 
 async def _migrate(settings: Settings, old: str) -> MigrationSummary | None:
     registry = ConfluentRegistry.connect(settings.schema_registry) if settings.schema_registry else None
-    async with connect(settings, os.environ) as fleet:
+    async with connect(settings, os.environ, upgrades=True) as fleet:
         client = kafka_settings(settings, settings.kafka)
         return await Migration(fleet, client, old, OldCodec(registry), _report).run()
 

@@ -20,6 +20,7 @@ from prometheus_client.process_collector import ProcessCollector
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.connection import connect, find_redactor
+from codeconvoy.orchestrator.fleet.fleet_version import publish_version
 from codeconvoy.orchestrator.fleet.logs import log_to_stderr
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
@@ -36,6 +37,7 @@ from codeconvoy.orchestrator.hosting.processes.drain import begin_drain, begin_g
 from codeconvoy.orchestrator.hosting.processes.host import Host
 from codeconvoy.orchestrator.hosting.processes.status_server import StatusServer
 from codeconvoy.orchestrator.hosting.processes.stop_signals import call_at_end_of_input, handling_signals
+from codeconvoy.orchestrator.hosting.processes.upgrade import keep_version, wait_for_upgrade
 from codeconvoy.orchestrator.ui.cli.arguments import SupervisedOption
 from codeconvoy.orchestrator.ui.cli.common import not_empty
 from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE
@@ -223,6 +225,9 @@ async def _serve(
         await prepare_topics(fleet, [role or kind for kind, role in wanted])
         host = Host(components, fleet.redact)
         await host.start()
+        has_orchestrator = any(kind == "orchestrator" for kind, _ in wanted)
+        if has_orchestrator:  # before the process is reported as ready
+            await publish_version(fleet.redis, fleet.redis_prefix)
         server = None
         if port != NO_METRICS:
             server = StatusServer(registry, components, settings.metrics_host, port)
@@ -231,7 +236,10 @@ async def _serve(
         has_workers = any(kind == WORKER for kind, _ in wanted)
 
         async def run_host(drained: asyncio.Event) -> None:
-            await host.run(stop)
+            healths = [health for component in components for health in component.healths.values()]
+            await wait_for_upgrade(fleet, healths, stop)
+            if not stop.is_set():
+                await host.run(stop)
 
         async def listen(drained: asyncio.Event) -> None:
             # Tasks need the change feed during their grace period, too.
@@ -243,8 +251,8 @@ async def _serve(
         engines: list[Engine] = [run_host]
         if has_workers:
             engines.append(listen)
-        if any(kind == "orchestrator" for kind, _ in wanted):
-            engines.append(maker.watch_redis)
+        if has_orchestrator:
+            engines += [maker.watch_redis, partial(keep_version, fleet)]
         try:
             await run_all(engines, asyncio.Event())
         finally:

@@ -1,0 +1,93 @@
+"""The version of a fleet, which every client and process compares with its own before it does anything.
+
+A fleet has the version of its newest orchestrator. Two versions work together if they have the same layout
+in Redis and the same schemas. No version may rename the key, or a field of its value.
+"""
+
+from functools import cache
+from importlib import metadata
+
+import msgspec
+from redis.asyncio import Redis
+
+from codeconvoy.orchestrator.fleet.fleet import STATES_VERSION, state_name
+from codeconvoy.schemas import decoding
+from codeconvoy.schemas.encoding.codec import schemas_version
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.runtime.store.partition_state import state_key
+
+OLDER_LAYOUTS = range(7, STATES_VERSION)
+"""Still older ones belong to logs in format 0, which `convoy migrate` copies."""
+_LAYOUT_OF_0_5 = 29
+
+
+class Version(msgspec.Struct, frozen=True):
+    """A version of codeconvoy, with the formats that it writes."""
+
+    version: str
+    layout: int
+    schemas: int
+
+    def is_older_than(self, other: "Version") -> bool:
+        return (self.layout, self.schemas) < (other.layout, other.schemas)
+
+
+@cache
+def own_version() -> Version:
+    return Version(metadata.version("codeconvoy"), STATES_VERSION, schemas_version())
+
+
+def mismatch(own: Version, fleet: Version | None, *, may_be_newer: bool = False) -> BadInput | None:
+    """Return the error for an installation that can't work with the fleet."""
+    if fleet is None:
+        return None
+    reason = f"the fleet runs codeconvoy {fleet.version}, and this is {own.version}"
+    if fleet.version == own.version:
+        reason = f"the fleet runs another build of codeconvoy {fleet.version}"
+    remedy = f"Install the fleet's version, {fleet.version}"
+    if own.is_older_than(fleet):
+        return BadInput("version", reason, remedy)
+    if fleet.is_older_than(own) and not may_be_newer:
+        return BadInput("version", reason, f"{remedy}, or upgrade the fleet: docs/guides/upgrading.md")
+    return None
+
+
+async def read_version(redis: Redis, prefix: str) -> Version | None:
+    """Return the fleet's version, or None if Redis has no sign of it."""
+    return await _read_published(redis, prefix) or await _infer_version(redis, prefix)
+
+
+async def publish_version(redis: Redis, prefix: str) -> None:
+    """Make this version the fleet's, unless the fleet has a newer one."""
+    own = own_version()
+    published = await _read_published(redis, prefix)
+    if published != own and mismatch(own, published, may_be_newer=True) is None:
+        await redis.set(_key(prefix), msgspec.json.encode(own))
+
+
+async def _read_published(redis: Redis, prefix: str) -> Version | None:
+    if stored := await redis.get(_key(prefix)):
+        return decoding.from_json(stored, type=Version)
+    return None
+
+
+async def _infer_version(redis: Redis, prefix: str) -> Version | None:
+    """Recognise a fleet from before 0.6.0, which publishes no version, by the states of its orchestrator."""
+    layouts = (*OLDER_LAYOUTS, STATES_VERSION)
+    async with redis.pipeline(transaction=False) as pipeline:
+        for layout in layouts:
+            pipeline.exists(state_key(prefix, state_name("orchestrator", layout), 0))
+        stored = [layout for layout, exists in zip(layouts, await pipeline.execute(), strict=True) if exists]
+    if not stored or STATES_VERSION in stored:
+        return None
+    return Version(_release_with(max(stored)), max(stored), schemas=0)
+
+
+def _release_with(layout: int) -> str:
+    if layout < _LAYOUT_OF_0_5:
+        return "0.4.0 or older"
+    return "0.5.0" if layout == _LAYOUT_OF_0_5 else "0.6.0-dev"
+
+
+def _key(prefix: str) -> str:
+    return f"{prefix}:version"

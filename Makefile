@@ -75,10 +75,10 @@ agents: $(VENV)/.dev ## run each further coding agent (OpenCode, Gemini CLI, Cop
 	$(BIN)/pytest tests/agents
 
 SOAK = $(BIN)/python -m tests.support.runner.reaper $(BIN)/python -m tests.soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED))
-soak: $(VENV)/.dev ## strike a fleet at work with faults, and look for lost work (MINUTES=10 SEED=… BROKERS=1|3 SCALING=1 OWN_FLEET=1 OWNERS=1 HOSTS=1 TICKETS=1)
-	@$(INSTALL) bwrap $(if $(SCALING)$(TICKETS),npm) $(if $(OWNERS)$(HOSTS),kcat) $(if $(HOSTS),prometheus) $(if $(TICKETS),gitea)
-	$(SOAK) $(if $(BROKERS),--brokers $(BROKERS)) $(if $(SCALING),--scaling) $(if $(OWN_FLEET),--own-fleet) $(if $(OWNERS),--owners) $(if $(HOSTS),--hosts) $(if $(TICKETS),--tickets)
-	$(if $(BROKERS)$(SCALING)$(OWN_FLEET)$(OWNERS)$(HOSTS)$(TICKETS),,$(SOAK) --own-fleet)
+soak: $(VENV)/.dev ## strike a fleet at work with faults, and look for lost work (MINUTES=10 SEED=… BROKERS=1|3 SCALING=1 OWN_FLEET=1 OWNERS=1 HOSTS=1 TICKETS=1 TEAMS=1)
+	@$(INSTALL) bwrap $(if $(SCALING)$(TICKETS),npm) $(if $(OWNERS)$(HOSTS)$(TEAMS),kcat) $(if $(HOSTS),prometheus) $(if $(TICKETS)$(TEAMS),gitea)
+	$(SOAK) $(if $(BROKERS),--brokers $(BROKERS)) $(if $(SCALING),--scaling) $(if $(OWN_FLEET),--own-fleet) $(if $(OWNERS),--owners) $(if $(HOSTS),--hosts) $(if $(TICKETS),--tickets) $(if $(TEAMS),--teams)
+	$(if $(BROKERS)$(SCALING)$(OWN_FLEET)$(OWNERS)$(HOSTS)$(TICKETS)$(TEAMS),,$(SOAK) --own-fleet)
 
 bench: programs $(VENV)/.dev ## measure how fast it is, each figure beside its baseline (FIGURES="start landing" for some)
 	@mkdir -p build

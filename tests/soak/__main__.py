@@ -6,7 +6,8 @@ Faults and jobs are drawn from the seed. With `--brokers 3` one broker after the
 else is done. With `--scaling`, workers come and go and Redis fails over, while coding agents work. With
 `--own-fleet`, the fleet that `convoy run` starts has to recover without help. With `--owners`, three owners
 share a fleet and its ceilings. With `--hosts`, two hosts and their git server get each of their faults once,
-however many minutes that takes. With `--tickets`, twelve issues on a Gitea go to their end.
+however many minutes that takes. With `--tickets`, twelve issues on a Gitea go to their end. With `--teams`,
+the fleet of two teams is upgraded from the release before, gets pools, and is pruned.
 
 The exit status is 1 if anything was lost, doubled, half visible or standing still, or if there was no fault
 or no audit; the logs of the run are kept then.
@@ -32,6 +33,7 @@ from tests.soak.own_fleet import run_own_fleet
 from tests.soak.owners import run_owners
 from tests.soak.run import run
 from tests.soak.scaling import run_scaling
+from tests.soak.teams.scenario import run_teams
 
 
 def main() -> int:
@@ -49,6 +51,7 @@ def main() -> int:
     scenario.add_argument(
         "--tickets", action="store_true", help="labelled issues become merged pull requests"
     )
+    scenario.add_argument("--teams", action="store_true", help="a rolling upgrade, then pools and pruning")
     given = parser.parse_args()
     console = Console(stderr=given.output == "json")
     began = time.monotonic()
@@ -65,6 +68,7 @@ def main() -> int:
             soak = run_owners if given.owners else soak
             soak = run_hosts if given.hosts else soak
             soak = run_backlog if given.tickets else soak
+            soak = run_teams if given.teams else soak
             report = soak(given.seed, given.minutes, directory, say)
     except ConvoyError as error:
         print(error, file=sys.stderr)

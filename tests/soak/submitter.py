@@ -15,11 +15,19 @@ class Submitter:
         self.keys = []
         self.job_ids = {}
         self.ends = {}
+        self.pulls = {}
+        """The last state of each key's pull request."""
 
     def _kcat(self, *arguments, text=""):
         command = ["kcat", "-b", self._kafka, *arguments]
         return subprocess.run(
-            command, input=text, text=True, stdout=subprocess.PIPE, check=True, timeout=WAIT_SECONDS
+            command,
+            input=text,
+            text=True,
+            errors="replace",
+            stdout=subprocess.PIPE,
+            check=True,
+            timeout=WAIT_SECONDS,
         ).stdout
 
     def _send(self, key, value):
@@ -42,6 +50,13 @@ class Submitter:
         for key, update in self._read("updates"):
             if update["event"] == "ended":
                 assert self.ends.setdefault(key, update)["id"] == update["id"], f"{key} has ended twice"
+            elif update["event"] == "pull_request":
+                self.pulls[key] = update["state"]
+
+    def topics_with(self, text):
+        """Return the broker's topics that have the text in a key, a header or a value."""
+        topics = [topic["topic"] for topic in json.loads(self._kcat("-L", "-J"))["topics"]]
+        return [name for name in topics if text in self._kcat("-C", "-t", name, "-e", "-q", "-f", "%k %h %s")]
 
     def open_keys(self, owner=""):
         return [key for key in self.keys if key not in self.ends and key.startswith(owner)]

@@ -165,7 +165,7 @@ def _draw_victims(random: Random) -> Iterator[str]:
         yield from random.sample(KILLED, len(KILLED))
 
 
-def _forge_access(account: Person, directory: Path) -> dict[str, str]:
+def forge_access(account: Person, directory: Path) -> dict[str, str]:
     (directory / "credentials").write_text(f"{account.git_url(SHOP)}\n")
     (directory / "gitconfig").write_text(f"[credential]\nhelper = store --file {directory}/credentials\n")
     return {
@@ -211,7 +211,7 @@ def run_backlog(seed: int, _minutes: float, directory: Path, say: Callable[[str]
     ):
         maintainer, outsider, account = map(admin.add_user, ("ann", "eve", FLEET_LOGIN))
         projects = {name: Project(maintainer, name, directory / name) for name in (SHOP, LIBRARY)}
-        _start(fleet, _forge_access(account, directory))
+        _start(fleet, forge_access(account, directory))
         say("the fleet is polling")
         BacklogSoak(fleet, People(maintainer, outsider, projects, model, seed), model, report, say).run()
     return report

@@ -14,6 +14,8 @@ from secrets import token_hex
 from urllib.parse import urlsplit
 
 FILE = "work.txt"
+REQUEST = "Also write"
+"""Begins a reviewer's request, whose message repeats the first goal."""
 
 
 def ask(step, goal):
@@ -33,7 +35,9 @@ def ask(step, goal):
 
 
 def main():
-    goal, number = re.search(r"Write (\S+:(\d+))", sys.stdin.read()).groups()
+    message = sys.stdin.read()
+    verb = REQUEST if REQUEST in message else "Write"
+    goal, number = re.search(rf"{verb} (\S+:(\d+))", message).groups()
     lines = Path(FILE).read_text().splitlines()
     if int(number) >= len(lines):
         sys.exit(f"{FILE} has no line {number}")

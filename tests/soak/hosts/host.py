@@ -1,4 +1,4 @@
-"""A host with a worker of each role, and its faults. It has its own name, programs, home and disk."""
+"""A host with one process, and its faults. It has its own name, programs, home and disk."""
 
 import os
 import shutil
@@ -33,7 +33,9 @@ def _run_as(name):
 class Host:
     """Each fault is a context manager, and is repaired at its end."""
 
-    def __init__(self, fleet, number, *, has_disk):
+    def __init__(self, fleet, number, *, has_disk=False, roles=ROLES, tools=(TOOL,), release=None):
+        self._fleet = fleet
+        self._instance = f"test-{number}"
         self.name = f"host{number}"
         directory = fleet.directory.parent / self.name
         disk = directory / "disk"
@@ -43,15 +45,21 @@ class Host:
         folders = {"HOME": disk / "home", "TMPDIR": disk / "tmp", "CONVOY_CACHE": self._cache}
         for folder in (self._bin, *folders.values()):
             folder.mkdir(parents=True)
-        for name, text in PROGRAMS.items():
-            self._install(name, text)
-        environment = fleet.environment | {name: str(folder) for name, folder in folders.items()}
-        environment["PATH"] = f"{self._bin}:{os.environ['PATH']}"
-        arguments = ("host", *ROLES, "--instance", f"test-{number}", "--metrics-port", "0", "--supervised")
-        program = forked(partial(_run_as, self.name))
-        self.process = Member(
-            self.name, program, arguments, environment, fleet.directory / f"{self.name}.log"
-        )
+        self._install(AGENT, PROGRAMS[AGENT])
+        for tool in tools:
+            self._install(tool, PROGRAMS[TOOL])
+        self._environment = fleet.environment | {name: str(folder) for name, folder in folders.items()}
+        self._environment["PATH"] = f"{self._bin}:{os.environ['PATH']}"
+        self.start(roles, release)
+
+    def start(self, roles, release=None, **settings):
+        """Start the host's process. `release` returns the program of another version for a host's name."""
+        self.roles = roles
+        arguments = ("host", *roles, "--instance", self._instance, "--metrics-port", "0", "--supervised")
+        program = release(self.name) if release else forked(partial(_run_as, self.name))
+        log = self._fleet.directory / f"{self.name}.log"
+        self.process = Member(self.name, program, arguments, self._environment | settings, log)
+        self._fleet.members[self.name] = self.process
         self.process.start()
 
     def close(self):

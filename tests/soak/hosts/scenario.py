@@ -288,7 +288,6 @@ def run_hosts(seed: int, minutes: float, directory: Path, say: Callable[[str], N
         fleet.share(*FOLDS)
         hosts = [enter(closing(Host(fleet, number, has_disk=not reason))) for number in (1, 2)]
         for host in hosts:
-            fleet.members[host.name] = host.process
             host.process.wait_ready()
         targets = [host.process.address().removeprefix("http://") for host in hosts]
         monitor = enter(prometheus(directory / "prometheus", targets, seconds=3, rules=[RULES]))

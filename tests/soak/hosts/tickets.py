@@ -42,14 +42,15 @@ class Vendor:
 class Tickets(Submitter):
     """Each goal writes one line of the same file, and is named KEY:LINE."""
 
-    def __init__(self, kafka, prefix, url):
+    def __init__(self, kafka, prefix, url, tool=TOOL):
         super().__init__(kafka, prefix)
         self._url = url
+        self._tool = tool
         self._counts = Counter()
         self.goals = {}
         """The goals of each key, by their lines."""
 
-    def submit(self, kind, lines, check=""):
+    def submit(self, kind, lines, check="", **fields):
         self._counts[kind] += 1
         key = f"{kind.replace(' ', '-')}-{self._counts[kind]}"
         self.goals[key] = {line: f"{key}:{line}" for line in lines}
@@ -58,9 +59,9 @@ class Tickets(Submitter):
             "workspace": key,
             "tasks": [{"role": "agent", "goal": f"Write {goal}"} for goal in self.goals[key].values()],
             # As in a script, neither status nor output shows a missing tool. The key prevents reused results.
-            "check": check or f"{TOOL} {key} 2>/dev/null || exit 3",
+            "check": check or f"{self._tool} {key} 2>/dev/null || exit 3",
         }
-        self.send_job(key, job)
+        self.send_job(key, job | fields)
         return key
 
     def submit_pair(self, kind):

@@ -1,0 +1,1 @@
+"""The soak of two teams whose fleet is upgraded, divided into pools, and pruned."""

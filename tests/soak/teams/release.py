@@ -1,0 +1,44 @@
+"""The release before this one. Its source comes from git's history, and runs with today's dependencies."""
+
+import subprocess
+import sys
+
+from tests.support.pages import ROOT
+from tests.support.processes.fleets import Done, executed
+from tests.support.waits import WAIT_SECONDS
+
+COMMIT = "1e4e0109"
+VERSION = "0.5.0"
+_MAIN = """
+import runpy, socket, sys
+sys.path.insert(0, {source!r})
+socket.gethostname = lambda: {host!r}
+runpy.run_module("codeconvoy.orchestrator", run_name="__main__")
+"""
+
+
+class Release:
+    def __init__(self, directory):
+        self._source = directory
+        directory.mkdir()
+        command = ["git", "archive", "--prefix=codeconvoy/", COMMIT, "orchestrator", "schemas", "workers"]
+        archive = subprocess.check_output(command, cwd=ROOT)
+        subprocess.run(["tar", "--extract", "-C", directory], input=archive, check=True)
+
+    def program(self, host):
+        return executed(*self._argv(host))
+
+    def convoy(self, fleet, *arguments):
+        done = subprocess.run(
+            [*self._argv("laptop"), *arguments],
+            cwd=fleet.directory,
+            env=fleet.environment,
+            capture_output=True,
+            text=True,
+            timeout=WAIT_SECONDS,
+            check=False,
+        )
+        return Done(done.returncode, done.stdout, done.stderr)
+
+    def _argv(self, host):
+        return sys.executable, "-c", _MAIN.format(source=str(self._source), host=host)

@@ -115,7 +115,9 @@ class Journey:
         assert f"Install the fleet's version, {VERSION}" in " ".join(refused.err.split()), refused
 
         script = f"echo {SECRET} > login.txt"
-        leak = team.submit("leak", [9], goal=f"Log in with {SECRET}", script=script, pull_request=LOOKED_AFTER)
+        leak = team.submit(
+            "leak", [9], goal=f"Log in with {SECRET}", script=script, pull_request=LOOKED_AFTER
+        )
         self._wait_for_ends()
         assert SECRET in team.read_branch(leak, "login.txt")
         team.close_pull(leak)

@@ -194,16 +194,8 @@ def run_process(
         raise redis_unavailable(error) from error
 
 
-async def _serve(
-    settings: Settings,
-    wanted: Sequence[tuple[str, str]],
-    name: str,
-    port: int,
-    stop: asyncio.Event,
-    skip_grace: asyncio.Event,
-) -> None:
-    """Run the components, and serve the status of the process, until they have drained."""
-    title = ", ".join(f"{kind} {role}".strip() for kind, role in wanted)
+def _raise_limits(settings: Settings, wanted: Sequence[tuple[str, str]]) -> None:
+    """Give the process enough file descriptors and threads for its components."""
     # Each sandbox takes some twenty descriptors, and the usual soft limit is 1,024.
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     with suppress(ValueError, OSError):  # a kernel may refuse an unlimited one
@@ -215,6 +207,19 @@ async def _serve(
             # A silent git host blocks a thread for each slot, also for those in reserve.
             threads += 2 * service_slots(role, settings.for_workers())
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(threads, "work"))
+
+
+async def _serve(
+    settings: Settings,
+    wanted: Sequence[tuple[str, str]],
+    name: str,
+    port: int,
+    stop: asyncio.Event,
+    skip_grace: asyncio.Event,
+) -> None:
+    """Run the components, and serve the status of the process, until they have drained."""
+    title = ", ".join(f"{kind} {role}".strip() for kind, role in wanted)
+    _raise_limits(settings, wanted)
     async with connect(settings, os.environ, title, name) as fleet:
         disable_created_metrics()  # type: ignore[no-untyped-call]  # a second series for each counter
         registry = CollectorRegistry()

@@ -120,7 +120,7 @@ class Topics:
         return f"{self.prefix}.dead-letters"
 
     def tasks(self, role: str) -> str:
-        """Return the topic of ROLE or ROLE.POOL. Key: file key, or the task's id if it has no path.
+        """Return the topic of a queue's tasks. Key: file key, or the task's id if it has no path.
 
         The orchestrator spreads the tasks without a path over the partitions in turn, not by their key.
         """

@@ -95,7 +95,7 @@ def _channel(name: str, config: Mapping[str, str]) -> dict[str, Any]:
         "address": f"{TOPICS.prefix}.{QUEUES}.{{role}}" if is_queue else topic,
         "description": description,
         "messages": {name: _message(topic, key)},
-        **({"parameters": {"role": {"description": "A role of `convoy roles`."}}} if is_queue else {}),
+        **({"parameters": {"role": {"description": "A role, or ROLE.POOL."}}} if is_queue else {}),
         "bindings": {
             "kafka": {
                 "partitions": TOPICS.partitions,

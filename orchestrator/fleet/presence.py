@@ -93,6 +93,19 @@ async def workers_for(fleet: Fleet, roles: Iterable[str], repository: str) -> Ma
     return {by_queue[queue]: worker for queue, worker in (await running_workers(fleet, by_queue)).items()}
 
 
+async def missing_worker_warnings(fleet: Fleet, roles: Iterable[str], pool: str) -> tuple[str, ...]:
+    queues = [queue_for(role, pool, fleet.roles) for role in roles]
+    running = await running_workers(fleet, queues)
+    return tuple(_no_worker_warning(queue) for queue in queues if queue not in running)
+
+
+def _no_worker_warning(queue: str) -> str:
+    role, pool = split_queue(queue)
+    place = f" in pool {pool!r}" if pool else ""
+    remedy = f"Start one: convoy worker {queue}"
+    return f"role {role!r} has no running worker{place}, so its tasks will wait. {remedy}"
+
+
 async def running_roles(redis: Redis, prefix: str, roles: Iterable[str], pools: Collection[str]) -> list[str]:
     """Return those of the roles that have a worker in any of the pools. An empty name stands for no pool."""
     queues = {queue_name(role, pool): role for role in roles for pool in pools}

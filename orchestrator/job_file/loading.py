@@ -27,6 +27,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.globs import compile_glob, compile_globs
 from codeconvoy.schemas.job.scheduling.task_graph import order_problems
+from codeconvoy.schemas.job.state import RUNNER_ROLE
 from codeconvoy.schemas.job.user_rules import check_rules
 from codeconvoy.schemas.job_spec import (
     MAX_PARALLEL,
@@ -148,6 +149,15 @@ def check(spec: JobSpec, roles: Mapping[str, Role]) -> None:
     """
     for problem in problems(spec, roles):
         raise problem
+
+
+def roles_called(spec: JobSpec) -> tuple[str, ...]:
+    """Return the roles of a job's agents, and the runner if the job has commands or tests to run."""
+    has_tests = spec.accept.tester or (spec.pipeline.test and JobMode.FILES in spec.mode)
+    needs_runner = spec.check or spec.prepare or spec.until or has_tests
+    if needs_runner:
+        return *roles_asked(spec), RUNNER_ROLE
+    return roles_asked(spec)
 
 
 def roles_asked(spec: JobSpec) -> tuple[str, ...]:

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 import msgspec
 from typing_extensions import override
 
-from codeconvoy.orchestrator.job_file.loading import roles_asked
+from codeconvoy.orchestrator.job_file.loading import roles_called
 from codeconvoy.orchestrator.service.spread import partition_for, turns_in
 from codeconvoy.orchestrator.service.submissions import submitted_job
 from codeconvoy.orchestrator.service.updates import updates_between
@@ -19,7 +19,7 @@ from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unencodable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job import fold as job_fold
-from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import AnswerSubmission, Command, Dispatch, Propose, Say, StartFollowUp
 from codeconvoy.schemas.job.timing.waits import next_look, timed_facts
 from codeconvoy.schemas.job_facts import (
@@ -30,7 +30,7 @@ from codeconvoy.schemas.job_facts import (
     JobSubmitted,
     Submission,
 )
-from codeconvoy.schemas.job_spec import MAX_PRIORITY, JobMode, JobSpec
+from codeconvoy.schemas.job_spec import MAX_PRIORITY, JobSpec
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.submissions import answer_to
 from codeconvoy.schemas.topics import Topics
@@ -113,7 +113,7 @@ class Orchestrator(JobConsumer):
     def _answer(
         self, submission: Submission, outcome: str | Refusal, spec: JobSpec | None = None, pool: str = ""
     ) -> Outgoing:
-        roles = _roles_called(spec) if spec else ()
+        roles = roles_called(spec) if spec else ()
         warnings = self._ceilings.warnings_for(spec.budget) if spec else ()
         answer = answer_to(submission, outcome, roles, warnings, pool)
         return Outgoing(self._topics.submission_answers, key_text(submission.key), answer)
@@ -166,15 +166,6 @@ class Orchestrator(JobConsumer):
             facts.outgoing(job.job_id, _fact_id(job, payload, number), payload, now)
             for number, payload in enumerate(payloads)
         ]
-
-
-def _roles_called(spec: JobSpec) -> tuple[str, ...]:
-    """Return the roles of a job's agents, and the runner if the job has commands or tests to run."""
-    has_tests = spec.accept.tester or (spec.pipeline.test and JobMode.FILES in spec.mode)
-    needs_runner = spec.check or spec.prepare or spec.until or has_tests
-    if needs_runner:
-        return *roles_asked(spec), RUNNER_ROLE
-    return roles_asked(spec)
 
 
 def _fact_id(job: JobState, payload: FactPayload, number: int) -> str:

@@ -7,23 +7,14 @@ import msgspec
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.presence import running_workers
+from codeconvoy.orchestrator.fleet.presence import missing_worker_warnings
 from codeconvoy.orchestrator.fleet.queues import Queues
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import Forbidden, Refused
-from codeconvoy.schemas.queues import split_queue
 from codeconvoy.schemas.submissions import SubmissionAnswer
-from codeconvoy.workers.roles.pools import queue_for
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Producer
 
 logger = logging.getLogger(__name__)
-
-
-def _no_worker_warning(queue: str) -> str:
-    role, pool = split_queue(queue)
-    place = f" in pool {pool!r}" if pool else ""
-    remedy = f"Start one: convoy worker {queue}"
-    return f"role {role!r} has no running worker{place}, so its tasks will wait. {remedy}"
 
 
 class OutputWriter:
@@ -50,9 +41,7 @@ class OutputWriter:
         if output.topic != self._fleet.topics.submission_answers:
             return output
         answer = decoding.from_json(output.value, type=SubmissionAnswer)
-        queues = [queue_for(role, answer.pool, self._fleet.roles) for role in answer.roles]
-        running = await running_workers(self._fleet, queues)
-        warnings = tuple(_no_worker_warning(queue) for queue in queues if queue not in running)
+        warnings = await missing_worker_warnings(self._fleet, answer.roles, answer.pool)
         return replace(
             output, value=msgspec.json.encode(replace(answer, warnings=answer.warnings + warnings))
         )

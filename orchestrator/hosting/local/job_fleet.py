@@ -24,8 +24,10 @@ from codeconvoy.orchestrator.fleet.connection import (
     roles_of,
 )
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.pools import current_pool
 from codeconvoy.orchestrator.fleet.presence import (
     deployed_roles,
+    missing_worker_warnings,
     outdated_shares,
     presence_of,
     workers_for,
@@ -55,7 +57,7 @@ from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER, prepare_
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
 from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
 from codeconvoy.orchestrator.job_file.attachment_checks import attachment_warning
-from codeconvoy.orchestrator.job_file.loading import roles_asked
+from codeconvoy.orchestrator.job_file.loading import roles_asked, roles_called
 from codeconvoy.orchestrator.job_file.model_checks import require_model
 from codeconvoy.schemas.budget import limits_money
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -225,6 +227,7 @@ async def submit_job(
     await check_partitions(fleet.bus, fleet.topics)
     await record_pushed(fleet, job_preview.spec)
     await report_costs(fleet, job_preview.spec, on_note, is_own_fleet=is_starting)
+    await read_through_outage(lambda: report_pool(fleet, job_preview.spec, on_note))
     if not is_starting:  # a fleet on demand has compared its fingerprint
         await report_outdated_shares(fleet, job_preview.spec, on_note)
     return await submit(fleet, job_preview.submitted, is_starting=is_starting, key=key)
@@ -237,6 +240,13 @@ async def report_costs(fleet: Fleet, spec: JobSpec, on_note: OnNote, *, is_own_f
     ceilings = await FleetCeilings(fleet).ceilings(are_needed=False)
     for warning in ceilings.warnings_for(spec.budget):
         on_note(f"Warning: {warning}")
+
+
+async def report_pool(fleet: Fleet, spec: JobSpec, on_note: OnNote) -> None:
+    """Warn of the workers that a job's pool lacks. Its user may see the same roles at work in other pools."""
+    if pool := await current_pool(fleet, spec.repository):
+        for warning in await missing_worker_warnings(fleet, roles_called(spec), pool):
+            on_note(f"Warning: {warning}")
 
 
 async def report_outdated_shares(fleet: Fleet, spec: JobSpec, on_note: OnNote) -> None:

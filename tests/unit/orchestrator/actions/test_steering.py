@@ -37,9 +37,6 @@ from tests.support.worlds.memory_fleet import MemoryFleet
 class Steered(MemoryFleet):
     """Its agents write their goals into their files. `slow` waits for `released`, and `weak` fails."""
 
-    redis = None
-    redis_prefix = None
-
     def __init__(self, root: Path) -> None:
         super().__init__({"slow": self._slow, "weak": self._weak, "strong": self._write}, root / "cache")
         self.repo = repository(root / "repo", {"readme": b""})

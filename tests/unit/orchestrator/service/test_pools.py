@@ -14,12 +14,15 @@ from codeconvoy.orchestrator.admin.operations.pool_health import describe_pools
 from codeconvoy.orchestrator.admin.operations.rights import grants
 from codeconvoy.orchestrator.fleet.queues import Queues
 from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.hosting.local.job_fleet import report_pool
 from codeconvoy.orchestrator.hosting.processes.components import ComponentMaker
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.orchestrator.service.orchestrator import Orchestrator
 from codeconvoy.orchestrator.service.output_writer import OutputWriter
 from codeconvoy.orchestrator.service.spread import turns_in
 from codeconvoy.orchestrator.service.submissions import Submissions
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.job_step import step_of
 from codeconvoy.orchestrator.views.tasks.waiting import Observations, awaited_roles, standstill
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.branch.gate import gate_task
@@ -30,6 +33,7 @@ from codeconvoy.schemas.pull_records import Retest
 from codeconvoy.schemas.submissions import answer_to
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.roles.pools import NO_POOLS
 from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from tests.support.samples.submitted import submitted
@@ -136,10 +140,20 @@ def test_the_answer_warns_although_the_role_runs_outside_the_pool(fleet):
     assert warning.startswith("role 'runner' has no running worker in pool 'api'")
 
 
+@pytest.mark.parametrize(("pools", "workers"), [(POOLS, ["codex.api"]), (NO_POOLS, [])])
+def test_a_command_warns_before_it_submits_to_an_empty_pool(fleet, pools, workers):
+    fleet = replace(fleet, settings=replace(fleet.settings, pools=pools))
+    notes = []
+    asyncio.run(report_pool(fleet, job_in("").state.spec, notes.append))
+    assert [note.partition("convoy worker ")[2] for note in notes] == workers
+
+
 def test_a_job_names_the_worker_that_its_pool_lacks():
     job = job_in("api").state
     reason = standstill(job, Observations(absent_roles=awaited_roles(job) - {"codex", "codex.web"}))
     assert reason == "No worker of role codex in pool api is running. Start one: convoy worker codex.api"
+    step = step_of(JobView(job, Observations(absent_roles=["runner.api"])), None)
+    assert "convoy worker runner.api" in step.before
 
 
 def test_tasks_are_counted_by_pool_and_a_ceiling_pauses_all_pools():

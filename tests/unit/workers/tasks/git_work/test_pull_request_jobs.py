@@ -24,6 +24,7 @@ from codeconvoy.schemas.job_spec import Budget, CiSpec, GroupSpec, PullRequestSp
 from codeconvoy.schemas.pull_records import PullReport, PullRequestState, PullStage
 from codeconvoy.workers.agents.contract import Edits, FileEdit
 from codeconvoy.workers.roles.bounds import JobBounds
+from codeconvoy.workers.roles.pools import PoolMap
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.forge_stub import Failure, Reply
@@ -439,6 +440,13 @@ def test_a_fix_reaches_only_the_pull_request_of_its_owner(jobs, github, server):
     assert texts_of(server, ann.published.branch) == {"a.txt": "fixed", "b.txt": "b"}
     assert texts_of(server, bob.published.branch) == {"a.txt": "a", "b.txt": "of Bob"}
     assert [pull["draft"] for pull in github.pulls] == [True, False]
+
+
+def test_the_fix_of_a_pull_request_from_before_the_pools_gets_its_pool(jobs):
+    job = jobs.end_of(jobs.submit("a.txt", **WITH_CI))
+    jobs.wait(jobs.fleet.connect().prepare([jobs.fleet.topics.tasks("writer.api")]))
+    _, fix_id = start_fix(jobs, job, pools=PoolMap((("api", job.spec.repository),)))
+    assert (job.pool, jobs.wait(jobs.fleet.jobs().job(fix_id)).pool) == ("", "api")
 
 
 def test_no_fix_starts_once_the_operator_has_forbidden_ci(jobs):

@@ -9,7 +9,6 @@ from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
 from redis.driver_info import DriverInfo
 from redis.exceptions import NoPermissionError, RedisError
-from redis.exceptions import TimeoutError as RedisTimeoutError
 from redis.maint_notifications import MaintNotificationsConfig
 
 from codeconvoy.orchestrator.fleet.redis_failover import FailoverPool, FailoverRedis
@@ -28,22 +27,19 @@ class Cancellable(AbstractConnection):
 
     redis-py writes within `asyncio.wait_for`, which before Python 3.12 swallows a cancellation that comes
     in the moment in which the write ends (python/cpython issue 86296): a deadline would be missed, and
-    a caller that awaits the cancelled task would wait for ever. It also starts a task for each command.
+    a caller that awaits the cancelled task would wait for ever.
     """
 
     async def send_packed_command(
         self, command: bytes | str | Iterable[bytes], check_health: bool = True
     ) -> None:
         """Write a command. A cancellation of the caller is never lost."""
-        seconds = self.socket_timeout
-        self.socket_timeout = None  # redis-py then writes directly, and disconnects if that is cancelled
-        try:
-            async with asyncio.timeout(seconds or None):
-                await super().send_packed_command(command, check_health)
-        except TimeoutError:
-            raise RedisTimeoutError("Timeout writing to socket") from None
-        finally:
-            self.socket_timeout = seconds
+        task = asyncio.current_task()
+        before = task.cancelling() if task is not None else 0
+        await super().send_packed_command(command, check_health)
+        if task is not None and task.cancelling() > before:
+            await self.disconnect(nowait=True)  # its reply must not be taken for that of the next command
+            raise asyncio.CancelledError
 
 
 class _Tcp(Cancellable, Connection):

@@ -4,9 +4,8 @@ import asyncio
 
 import pytest
 from redis.asyncio import Redis
-from redis.exceptions import TimeoutError as RedisTimeoutError
 
-from codeconvoy.orchestrator.fleet.redis_client import REDIS_SECONDS, open_redis
+from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.workers.runtime.projection.change_feed import ChangeFeed, ChangeWaiters
 from tests.contract.bus_world import run
 from tests.support.waits import WAIT_SECONDS
@@ -46,23 +45,6 @@ def test_whoever_asks_ends_when_it_is_cancelled(redis_url: str, prefix: str) -> 
             # Nobody is given a reply that was meant for the one that has gone.
             assert await redis.get(f"{prefix}:text") == b"as it was"
         await redis.aclose()
-
-    run(go())
-
-
-def test_a_write_that_hangs_times_out_and_closes_its_connection(redis_url, clock, monkeypatch) -> None:
-    async def hang(_: asyncio.StreamWriter) -> None:
-        clock.advance(REDIS_SECONDS)
-        await asyncio.Event().wait()
-
-    async def go() -> None:
-        async with open_redis(redis_url) as redis:
-            connection = await redis.connection_pool.get_connection()
-            monkeypatch.setattr(asyncio.StreamWriter, "drain", hang)
-            with pytest.raises(RedisTimeoutError):
-                await connection.send_command("PING")
-            assert not connection.is_connected
-            assert connection.socket_timeout == REDIS_SECONDS
 
     run(go())
 

@@ -39,8 +39,6 @@ BACKGROUND_SECONDS = 5.0
 """How long commands in the background may keep a finished agent's program running."""
 IDLE_SHARE = 0.05
 """The share of a processor below which a program counts as idle. Waiting uses some, too."""
-CPU_READINGS = 50
-"""How often a program's CPU time is read within its idle limit. Each reading visits all its processes."""
 MAX_INTERRUPTS = 3
 """A program that accepts no messages while it runs is interrupted with news at most this many times."""
 
@@ -163,7 +161,6 @@ class AgentTurn:
         events = 0
         cpu = 0.0
         active_at = clock()
-        next_reading_at = active_at
         took = 0.0
         was_finished = False
         while True:
@@ -173,10 +170,7 @@ class AgentTurn:
             took = clock() - looked_at
             has_ended = self.progress.has_ended
             idle_limit = min(self.stuck_seconds, ENDED_SECONDS) if has_ended else self.stuck_seconds
-            computed = 0.0
-            if clock() >= min(next_reading_at, active_at + idle_limit):
-                computed = self.session.cpu_seconds() - cpu
-                next_reading_at = clock() + idle_limit / CPU_READINGS
+            computed = self.session.cpu_seconds() - cpu
             works = self.progress.events != events or computed > IDLE_SHARE * idle_limit
             # A server may use the processor for ever, and a sleeping program prints heartbeats.
             is_finished = self.progress.is_asleep and not self.progress.has_subagents

@@ -1,6 +1,7 @@
 """Decides whether a job names the user's clone by its path, or by the URL of its remote.
 
-It keeps the path unless a worker that would need it reports that it can't read it, or may not.
+It keeps the path unless a worker that would need it reports that it can't read it, or may not, or unless
+only the remote has a pool.
 """
 
 import asyncio
@@ -15,6 +16,7 @@ from codeconvoy.orchestrator.actions.project.remote_job import (
     on_remote,
 )
 from codeconvoy.orchestrator.fleet.connection import find_connection, roles_of
+from codeconvoy.orchestrator.fleet.pools import find_pools
 from codeconvoy.orchestrator.fleet.reach import ReachAnswer, ReachChannel, ReachQuestion, stamp_of
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.orchestrator.fleet.settings import Settings
@@ -27,6 +29,7 @@ from codeconvoy.workers.git.allowed import AllowedPlaces
 from codeconvoy.workers.git.clones import Clone
 from codeconvoy.workers.git.source import Local, locate, open_source
 from codeconvoy.workers.git.user_directory import working_in
+from codeconvoy.workers.roles.pools import NO_POOLS, PoolMap
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 START_SECONDS = 5.0
@@ -70,7 +73,9 @@ def _place(spec: JobSpec, settings: Settings, on_note: Callable[[str], None]) ->
             )
         return spec
     answers = [*answers, *ask(_roles_with_checkouts(spec, roles_of(settings)), question)]
-    if all(answer.readable for answer in answers):
+    places = AllowedPlaces(repositories=answers[0].allowed)
+    pools = asyncio.run(find_pools(settings, find_connection(settings)))
+    if all(answer.readable for answer in answers) and not needs_url_for_pool(clone, places, pools):
         return spec
     if clone is None:
         on_note(
@@ -78,13 +83,20 @@ def _place(spec: JobSpec, settings: Settings, on_note: Callable[[str], None]) ->
             "Add one that the fleet can reach, and push to it: git remote add NAME URL"
         )
         return spec
-    url = choose_url(clone, AllowedPlaces(repositories=answers[0].allowed), ask)
+    url = choose_url(clone, places, ask, pools)
     with working_in(clone.root):
         return on_remote(spec, source, clone, url, settings.cache)
 
 
-def choose_url(clone: Clone, places: AllowedPlaces, ask: Ask) -> str:
-    """Return the URL by which the fleet reaches a clone's remote.
+def needs_url_for_pool(clone: Clone | None, places: AllowedPlaces, pools: PoolMap) -> bool:
+    """Return whether a job would miss its repository's pool if it named the clone by its path."""
+    if clone is None or not pools.rules or pools.pool_of(str(clone.root)):
+        return False
+    return any(pools.pool_of(url) for url in clone.spellings(places.servers) if places.allows(url))
+
+
+def choose_url(clone: Clone, places: AllowedPlaces, ask: Ask, pools: PoolMap = NO_POOLS) -> str:
+    """Return the URL by which the fleet reaches a clone's remote. A URL that has a pool is preferred.
 
     Raises:
         BadInput: the fleet allows none.
@@ -92,6 +104,7 @@ def choose_url(clone: Clone, places: AllowedPlaces, ask: Ask) -> str:
     urls = tuple(filter(places.allows, clone.spellings(places.servers)))
     if not urls:
         places.check_repository(clone.urls[0])
+    urls = tuple(filter(pools.pool_of, urls)) or urls
     if len(urls) == 1:
         return urls[0]
     readable = {answer.readable for answer in ask([GIT_ROLE], ReachQuestion(urls=urls))}

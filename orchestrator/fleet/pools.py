@@ -7,8 +7,12 @@ import msgspec
 from redis.asyncio import Redis
 from redis.exceptions import RedisError
 
+from codeconvoy.orchestrator.fleet.connection import Connection
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.redis_client import open_redis
+from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas import decoding
+from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.workers.roles.pools import PoolMap
 
 PUBLISH_SECONDS = 5.0
@@ -28,6 +32,14 @@ async def read_pools(redis: Redis, prefix: str, own: PoolMap) -> PoolMap:
     if raw := await redis.get(_key(prefix)):
         return decoding.from_json(raw, type=PoolMap)
     return own
+
+
+async def find_pools(settings: Settings, connection: Connection) -> PoolMap:
+    try:
+        async with open_redis(connection.redis) as redis:
+            return await read_pools(redis, connection.prefix, settings.pool_map)
+    except (ConvoyError, RedisError, OSError):  # a command that needs Redis reports this itself
+        return settings.pool_map
 
 
 async def fleet_pools(fleet: Fleet) -> PoolMap:

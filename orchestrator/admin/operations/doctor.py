@@ -23,7 +23,7 @@ from codeconvoy.orchestrator.admin.operations.model_health import (
     diagnose_models,
     diagnose_servers,
 )
-from codeconvoy.orchestrator.admin.operations.pool_health import diagnose_pools, find_pools
+from codeconvoy.orchestrator.admin.operations.pool_health import diagnose_pools
 from codeconvoy.orchestrator.admin.operations.redis_health import diagnose_redis
 from codeconvoy.orchestrator.admin.operations.version_health import diagnose_version
 from codeconvoy.orchestrator.fleet.build import build_name
@@ -36,6 +36,7 @@ from codeconvoy.orchestrator.fleet.connection import (
     redactor_of,
     roles_of,
 )
+from codeconvoy.orchestrator.fleet.pools import find_pools
 from codeconvoy.orchestrator.fleet.presence import deployed_roles
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.versions import oldest, why_too_old

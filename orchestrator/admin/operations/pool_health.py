@@ -6,10 +6,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.admin.operations.doctor_findings import Finding, Grade, good
-from codeconvoy.orchestrator.fleet.connection import Connection, connect
-from codeconvoy.orchestrator.fleet.pools import read_pools
+from codeconvoy.orchestrator.fleet.connection import connect
 from codeconvoy.orchestrator.fleet.presence import running_workers
-from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.views.tasks.waiting import awaited_roles
@@ -17,14 +15,6 @@ from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState
 from codeconvoy.schemas.queues import queue_name, split_queue
 from codeconvoy.workers.roles.pools import PoolMap, pool_queues
-
-
-async def find_pools(settings: Settings, connection: Connection) -> PoolMap:
-    try:
-        async with open_redis(connection.redis) as redis:
-            return await read_pools(redis, connection.prefix, settings.pool_map)
-    except (ConvoyError, RedisError, OSError):  # Redis has a finding of its own
-        return settings.pool_map
 
 
 async def diagnose_pools(settings: Settings, environment: Mapping[str, str], pools: PoolMap) -> list[Finding]:

@@ -5,6 +5,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
+from redis.exceptions import RedisError
+
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import running_workers
 from codeconvoy.orchestrator.views.jobs.campaign import CampaignView, campaign_of, finder_warnings
@@ -297,6 +299,7 @@ async def read_job_view(fleet: Fleet, job: JobState, timeline: Timeline | None =
     gate = with_usual_time(workspace.gate, job) if workspace is not None and job.has_gate else None
     branch = workspace.base.branch if workspace is not None else ""
     observed = Observations(
+        absent_roles=await _absent_in_pool(fleet, job),
         activities=await fleet.activities().read(of_agents),
         gate=gate,
         branch=branch,
@@ -333,6 +336,18 @@ async def read_job_views(fleet: Fleet, jobs: Sequence[JobState]) -> list[JobView
 
 
 async def with_absent_roles(fleet: Fleet, view: JobView) -> JobView:
-    awaited = awaited_roles(view.job)
-    absent = awaited - set(await running_workers(fleet, awaited))
+    absent = await _absent_roles(fleet, view.job)
     return replace(view, observed=replace(view.observed, absent_roles=absent))
+
+
+async def _absent_roles(fleet: Fleet, job: JobState) -> set[str]:
+    awaited = awaited_roles(job)
+    return awaited - set(await running_workers(fleet, awaited))
+
+
+async def _absent_in_pool(fleet: Fleet, job: JobState) -> tuple[str, ...]:
+    """Return the absent roles of a job that has a pool. No command starts those, so every view names them."""
+    if job.pool:
+        with suppress(RedisError):  # a watch outlasts an outage
+            return tuple(sorted(await _absent_roles(fleet, job)))
+    return ()

@@ -5,10 +5,11 @@ import os
 import pygit2
 import pytest
 
-from codeconvoy.orchestrator.client.placement import choose_url
+from codeconvoy.orchestrator.client.placement import choose_url, needs_url_for_pool
 from codeconvoy.orchestrator.fleet.reach import ReachAnswer, ReachQuestion, answer, stamp_of
 from codeconvoy.workers.git.allowed import AllowedPlaces
 from codeconvoy.workers.git.clones import Clone
+from codeconvoy.workers.roles.pools import PoolMap
 from tests.support.samples.git_repos import git, repository
 
 SSH = "git@git.test:acme/shop.git"
@@ -48,3 +49,13 @@ def test_a_job_names_the_url_that_the_fleet_can_use(root, monkeypatch, remote, a
     places = AllowedPlaces(repositories=allowed)
     assert choose_url(clone, places, lambda *_: [ReachAnswer(readable=readable)]) == chosen
     assert not clone.is_of("https://git.test/other/shop")
+
+
+def test_a_job_names_its_repository_as_the_pools_do(root, monkeypatch):
+    monkeypatch.setenv("GIT_SSH_COMMAND", "echo hostname git.test; :")
+    git(root, "remote", "add", "origin", SSH)
+    clone = Clone(pygit2.Repository(str(root)), "origin")
+    pools = PoolMap((("shop", HTTPS),))
+    assert needs_url_for_pool(clone, AllowedPlaces(), pools)
+    assert choose_url(clone, AllowedPlaces(), lambda *_: [ReachAnswer(readable=SSH)], pools) == HTTPS
+    assert not needs_url_for_pool(clone, AllowedPlaces(), PoolMap((*pools.rules, ("shop", str(root)))))

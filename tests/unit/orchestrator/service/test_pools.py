@@ -21,8 +21,8 @@ from codeconvoy.orchestrator.service.orchestrator import Orchestrator
 from codeconvoy.orchestrator.service.output_writer import OutputWriter
 from codeconvoy.orchestrator.service.spread import turns_in
 from codeconvoy.orchestrator.service.submissions import Submissions
-from codeconvoy.orchestrator.views.jobs.job_view import JobView
-from codeconvoy.orchestrator.views.results.job_step import step_of
+from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
+from codeconvoy.orchestrator.views.jobs.job_view import read_job_view
 from codeconvoy.orchestrator.views.tasks.waiting import Observations, awaited_roles, standstill
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.branch.gate import gate_task
@@ -148,12 +148,12 @@ def test_a_command_warns_before_it_submits_to_an_empty_pool(fleet, pools, worker
     assert [note.partition("convoy worker ")[2] for note in notes] == workers
 
 
-def test_a_job_names_the_worker_that_its_pool_lacks():
+def test_a_job_names_the_worker_that_its_pool_lacks(fleet):
+    fleet = replace(fleet, workspaces_on=lambda reader: Mock(view=AsyncMock(return_value=None)))
     job = job_in("api").state
     reason = standstill(job, Observations(absent_roles=awaited_roles(job) - {"codex", "codex.web"}))
     assert reason == "No worker of role codex in pool api is running. Start one: convoy worker codex.api"
-    step = step_of(JobView(job, Observations(absent_roles=["runner.api"])), None)
-    assert "convoy worker runner.api" in step.before
+    assert "convoy worker codex.api" in str(list(summary(asyncio.run(read_job_view(fleet, job)), 0)))
 
 
 def test_tasks_are_counted_by_pool_and_a_ceiling_pauses_all_pools():

@@ -4,6 +4,7 @@ import asyncio
 import os
 import shutil
 import sys
+import threading
 from functools import partial
 
 import pytest
@@ -17,6 +18,7 @@ from codeconvoy.workers.prepared import prepared
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.namespaces import Namespaces
 from codeconvoy.workers.sandbox.sandbox import open_sandbox
+from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.preparing import Project, plant
 
 FILES = {"uv.lock": b"1\n", "src/a.py": b"good\n", "b.py": b"b\n", ".gitignore": b"deps/\n*.so\n"}
@@ -142,6 +144,28 @@ def test_symlinks_in_a_result_lead_the_worker_nowhere(project):
     command = f"rm -r src ~/.config; ln -s {project.home}/private src; ln -s {project.home}/private ~/.config"
     assert "canary" not in project.check("cat src/* ~/.config/*; true", command)
     assert os.listdir(project.home / "private") == ["secret"]
+
+
+def test_a_new_result_links_no_file_through_a_symlink_of_the_older_one(tmp_path):
+    plant(tmp_path, {"host/file": "secret", "root/home/link/file": "public", "root/checkout/a": ""})
+    shutil.copystat(tmp_path / "host/file", tmp_path / "root/home/link/file")
+    (tmp_path / "old/copies/home").mkdir(parents=True)
+    (tmp_path / "old/copies/home/link").symlink_to(tmp_path / "host")
+    older = prepared.Prepared(tmp_path / "old", prepared.Manifest("", (), 0))
+    prepared.store_files(tmp_path / "root", {"home/link": 0}, tmp_path / "new", older, sys.maxsize)
+    assert (tmp_path / "new/copies/home/link/file").read_text() == "public"
+
+
+def test_the_removal_of_replaced_results_holds_up_no_check(project, monkeypatch):
+    both = threading.Barrier(2, timeout=WAIT_SECONDS)
+    monkeypatch.setattr(prepared_cache.PreparedCache, "remove", lambda *_: both.wait())
+
+    async def prepare(tree):
+        await project.preparations.get("true", tree)
+        await asyncio.to_thread(both.wait)
+
+    asyncio.run(prepare(project.tree()))
+    assert not both.broken
 
 
 def test_a_command_that_fails_leaves_nothing(project):

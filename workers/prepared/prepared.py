@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 
 import msgspec
@@ -28,7 +28,7 @@ from codeconvoy.workers.sandbox.places import in_pages
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 from codeconvoy.workers.snapshots.file_table import FileTable
 
-SHARED_FROM_BYTES = 64 * 1024**2
+SHARED_FROM_BYTES = 16 * 1024**2
 """A folder of this size is shared instead of copied. Smaller ones are copied because rename(2) fails with
 EXDEV for a shared directory, as it does in a container."""
 COPY_SECONDS = 1800.0
@@ -206,14 +206,21 @@ def store_files(
         begun_ns: when the command has begun.
     """
 
+    @cache
+    def stored_folders(folder: str) -> list[str]:
+        places = map(str, older.find(folder.removeprefix(f"{root}/"))) if older else ()
+        # A symlink on the way could lead to any file of the host.
+        return [place for place in places if os.path.isdir(place) and os.path.realpath(place) == place]
+
     def link(source: str, target: str, status: os.stat_result) -> bool:
-        if older is None or not stat.S_ISREG(status.st_mode) or status.st_ctime_ns >= begun_ns:
+        if not stat.S_ISREG(status.st_mode) or status.st_ctime_ns >= begun_ns:
             return False
-        for stored in older.find(source.removeprefix(f"{root}/")):
-            # A symlink on the way could lead to any file of the host.
-            if os.path.realpath(stored) == str(stored) and stored.is_file():
-                known = stored.stat()
-                if (known.st_size, known.st_mtime_ns) == (status.st_size, status.st_mtime_ns):
+        folder, _, name = source.rpartition("/")
+        for stored in (f"{place}/{name}" for place in stored_folders(folder)):
+            with contextlib.suppress(FileNotFoundError):
+                known = os.lstat(stored)
+                is_same = (known.st_size, known.st_mtime_ns) == (status.st_size, status.st_mtime_ns)
+                if is_same and stat.S_ISREG(known.st_mode):
                     os.link(stored, target)
                     return True
         return False

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import logging
 import os
 import time
 from collections.abc import Sequence
@@ -48,6 +49,8 @@ _FIRST_RUN = "this worker has no result of it for these tools"
 _FRESH_RUN = "a run from scratch reuses only downloads"
 _CONTROL_RUN = "a run without earlier downloads shows whether the package index is down"
 _OTHER_EDITS = "its earlier result was made on other changes"
+
+logger = logging.getLogger(__name__)
 
 
 class PrepareFailed(AgentError):
@@ -236,8 +239,15 @@ class Preparations:
         prepared = await self._make(replace(run, log=CommandLog(run.log.write)), older)
         if self.outages is not None and older is None:  # downloads can hide an outage
             self.outages.note_pass(run.command, run.tree)
-        await asyncio.to_thread(self._cache.remove, run.key, partial(_is_replaced_by, prepared.manifest))
+        # Removing thousands of files takes seconds, for which no check has to wait.
+        asyncio.get_running_loop().run_in_executor(None, self._remove_replaced, run.key, prepared)
         return prepared
+
+    def _remove_replaced(self, key: str, new: Prepared) -> None:
+        try:
+            self._cache.remove(key, partial(_is_replaced_by, new.manifest))
+        except OSError as error:  # the cache removes them when it needs room
+            logger.warning("earlier results of prepare were not removed: %s", error)
 
     def estimate(self, command: str, tree: SnapshotTree, directory: str, inputs: Sequence[str]) -> float:
         """Return the seconds of a command's latest run; 0 if a result can be reused. This blocks."""

@@ -215,6 +215,13 @@ def test_old_tests_begin_before_the_batch_has_passed(tmp_path):
     assert adapted_by(shop, "a") == ["test_label_a"]
 
 
+def test_no_old_test_runs_on_code_that_fails_at_once(tmp_path):
+    shop = Shop(labels(UNITTEST), tmp_path)
+    shop.queue("a", "sed -i s/old/new/ tests/test_a.py; echo raise > a.py")
+    shop.drain(Checked(passed=True, executed=True, exit_code=0, scratch_seconds=LIMIT_SECONDS))
+    assert [(request.prefix, request.unedited) for request in shop.requests] == [(1, ())]
+
+
 def test_in_a_batch_only_the_author_goes_back(tmp_path):
     shop = Shop(PYTEST, tmp_path)
     (script, findings) = PYTEST.cheats["edit the data"]

@@ -61,14 +61,14 @@ class BatchRuns:
         whole = CheckRequest(
             self.stack, prefix, seconds, unedited=tuple(diff.test_paths), reuse=Reuse.SAME_TREE
         )
-        if arguments := await self._arguments_for(head, selected):
+        if arguments := await self.arguments_for(head, selected):
             named = replace(whole, tests=tuple(map(str, selected)), arguments=arguments)
             old = await self._run(named, attempt)
             if old.has_passed or (await self._run(replace(named, unedited=()), attempt)).has_passed:
                 return by_runs.with_unselected(_result_of(old), await self.result(0), selected)
         return _result_of(await self._run(whole, attempt))
 
-    async def _arguments_for(self, head: SnapshotTree, tests: list[SourceTest]) -> tuple[str, ...]:
+    async def arguments_for(self, head: SnapshotTree, tests: list[SourceTest]) -> tuple[str, ...]:
         """Return the arguments that select all of these tests; none if that is impossible."""
         if not 0 < len(tests) <= MAX_SELECTED or self.settings.other_checks:
             return ()

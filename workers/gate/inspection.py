@@ -15,6 +15,7 @@ from codeconvoy.schemas.findings import CheckFinding, FindingKind, for_record
 from codeconvoy.schemas.gate_records import Basis, GateSettings
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.workspace.protection import must_explain
+from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.runs.causes import find_failed_tests
 from codeconvoy.workers.checks.weakening import judge_edits_of
@@ -31,6 +32,10 @@ from codeconvoy.workers.weakening.by_diff import TestDiff
 from codeconvoy.workers.weakening.by_runs import RunResult
 from codeconvoy.workers.weakening.judge import Judgement
 from codeconvoy.workers.weakening.source_tests import SourceTest
+
+HEAD_START = 0.2
+"""Old tests that run by name begin after this share of the batch's own run. Any sooner, they would slow down
+its install, and be wasted on code that fails at once."""
 
 
 @dataclass(slots=True)
@@ -55,16 +60,22 @@ class Inspection:
         if self.memory.slowest is None:  # their time limit has to come from that run
             await verdict
             return
+        head_start = HEAD_START * self.memory.slowest
+        has_passed = asyncio.Event()
 
         async def run_old_tests() -> None:
             head = await self.snapshots.read(self.stack.head.name, self.stack.head.changes)
             diff = (await self._diff(head, 0, prefix)).tests
-            if self._needs_old_tests(diff):
-                await self._with_old_tests(head, prefix, diff, 0)
+            if not self._needs_old_tests(diff):
+                return
+            if await self._runs.arguments_for(head, await self._select(head, prefix, diff)):
+                await sleep_unless(has_passed, head_start)
+            await self._with_old_tests(head, prefix, diff, 0)
 
         running = asyncio.create_task(run_old_tests())
         try:
             if (await verdict).has_passed:
+                has_passed.set()
                 await running
         finally:
             running.cancel()
@@ -201,10 +212,13 @@ class Inspection:
     ) -> RunResult:
         known = self.memory.old_tests
         if (prefix, attempt) not in known:
-            # Other files may import a fixture, so all tests run if one was edited after a failure.
-            selected = [] if None in await self._late_edits(head, prefix) else diff.affected
+            selected = await self._select(head, prefix, diff)
             known[prefix, attempt] = await self._runs.with_old_tests(head, prefix, diff, selected, attempt)
         return known[prefix, attempt]
+
+    async def _select(self, head: SnapshotTree, prefix: int, diff: TestDiff) -> list[SourceTest]:
+        # Other files may import a fixture, so all tests run if one was edited after a failure.
+        return [] if None in await self._late_edits(head, prefix) else diff.affected
 
     async def _needs_proof(self, head: SnapshotTree, prefix: int) -> bool:
         """Return whether one failed run is not enough: it may be flaky, or would send a proposal back."""

@@ -15,7 +15,7 @@ ROUND_SECONDS = 4.0
 QUICK_SECONDS = ROUND_SECONDS
 """A command that takes less also runs after each turn: that costs less than a return from the gate."""
 WAIT_FOR_OTHERS = 0.2
-"""A change waits this share of a check's duration for working agents, whose changes could join its run."""
+"""For this share of a check's duration, the changes of working agents can still join a change's run."""
 MAX_WAIT_SECONDS = 15.0
 OVERDUE_FACTOR = 3
 MIN_OVERDUE_SECONDS = 120.0
@@ -37,13 +37,17 @@ def is_much_cheaper(warm_seconds: float, scratch_seconds: float) -> bool:
     return ROUND_SECONDS + 2 * warm_seconds <= scratch_seconds
 
 
-def wait_for_others(scratch_seconds: float) -> float:
-    """Return how long queued changes wait for a further one, which would otherwise need a run of its own.
+def wait_alone(scratch_seconds: float) -> float:
+    """Return how long a single change waits for a second one before its run begins.
 
     Agents with equal work end seconds apart however short the check is, since they get checkouts in turn.
     """
-    least = min(ROUND_SECONDS, scratch_seconds / 2)
-    return max(least, min(WAIT_FOR_OTHERS * scratch_seconds, MAX_WAIT_SECONDS))
+    return min(ROUND_SECONDS, scratch_seconds / 2)
+
+
+def wait_for_others(scratch_seconds: float) -> float:
+    """Return how long a batch is open to further changes, which would otherwise need a run of their own."""
+    return max(wait_alone(scratch_seconds), min(WAIT_FOR_OTHERS * scratch_seconds, MAX_WAIT_SECONDS))
 
 
 def overdue_after(usual_seconds: float) -> float:

@@ -4,6 +4,7 @@ It decides nothing by itself: the workspace's fold ignores its records if the he
 it may die at any moment, and two of them may serve one workspace.
 
 Before a run, a change waits briefly for the job's other agents, so that their changes can share that run.
+A slow run of a single change begins before that wait is over, and is stopped if a second one comes in time.
 """
 
 import asyncio
@@ -41,6 +42,7 @@ from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.time_limits import (
     is_much_cheaper,
     patience_within,
+    wait_alone,
     wait_for_others,
 )
 from codeconvoy.workers.gate.authors import follow_authors
@@ -195,7 +197,19 @@ class Gate:
             memory.last_expected = now
         waited_in_vain = min(waited, (now - memory.last_expected) / 1000)
         may_get_more = working is None or len(working) > 0
+        if len(chosen) == 1 and memory.last_expected <= chosen[0].since:  # see `_is_joined`
+            patience = wait_alone(memory.latest)
         return may_get_more and waited_in_vain < patience
+
+    async def _is_joined(self, head: WorkspaceView, memory: CheckMemory) -> bool:
+        """Return whether a second change has come so soon that a single one's first run should restart."""
+        first, *others = head.gate.queue
+        waited = abs(self._writer.now() - first.since) / 1000
+        is_open = wait_alone(memory.latest) <= waited < wait_for_others(memory.latest)
+        if others or memory.runs_on(1) or not is_open:
+            return False
+        now = await self._workspaces.view(head.name)
+        return now is not None and len(now.gate.queue) > 1
 
     async def _lacks_only(self, returned: QueueEntry | None, chosen: Sequence[QueueEntry]) -> bool:
         """Return whether a change that was sent back is the last one of the job that has these proposals."""
@@ -557,7 +571,8 @@ class Gate:
             return True
 
         async def is_wanted() -> bool:
-            if move.is_proof and await self._gives_way(stack, memory):
+            gives_way = move.is_proof and await self._gives_way(stack, memory)
+            if gives_way or await self._is_joined(stack.head, memory):
                 return False
             now = await self._workspaces.view(stack.head.name) if is_slow else None
             if now is not None and memory.backlog.choose(now.gate.queue, _now()) != (first,):

@@ -13,18 +13,26 @@ def play(*ends: float, seconds: float = 50) -> GateJob:
     return GateJob(Project(Random(0), seconds=seconds), {"base": Trait.SOUND}, goals).play()
 
 
-@pytest.mark.parametrize(("second_end", "batches"), [(9, [2]), (11, [1, 1])])
-def test_a_change_waits_for_a_fifth_of_a_run(second_end, batches):
+@pytest.mark.parametrize(("second_end", "batches"), [(3, [2]), (8.5, [1, 2]), (11, [1, 1])])
+def test_a_change_can_be_joined_for_a_fifth_of_a_run(second_end, batches):
     assert [request.prefix for request in play(0, second_end).requests] == batches
+
+
+def test_a_single_change_does_not_sit_out_that_time():
+    assert play(0, 30).answered_at["new0"] == [54]
+
+
+def test_a_run_restarts_only_once():
+    assert [request.prefix for request in play(0, 5, 7, 9, 30).requests] == [1, 4, 1]
 
 
 @pytest.mark.parametrize(
     ("others", "first_batch"),
     [
-        pytest.param([(60, (5, 55))], 2, id="it comes soon after its check"),
-        pytest.param([(60, (5, 45))], 1, id="its agent works again"),
-        pytest.param([(110, (5, 110))], 1, id="its check takes over two runs"),
-        pytest.param([(60, (5, 55)), (70, (0, 0))], 1, id="another agent still works"),
+        pytest.param([(60, (3, 55))], 2, id="it comes soon after its check"),
+        pytest.param([(60, (3, 45))], 1, id="its agent works again"),
+        pytest.param([(110, (3, 110))], 1, id="its check takes over two runs"),
+        pytest.param([(60, (3, 55)), (70, (0, 0))], 1, id="another agent still works"),
     ],
 )
 def test_a_change_waits_for_the_last_ones_while_they_are_checked_after_their_turns(others, first_batch):

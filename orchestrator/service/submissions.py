@@ -23,7 +23,7 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.commands import action_of
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unencodable
-from codeconvoy.schemas.group.record import LABEL, with_ticket_workspace
+from codeconvoy.schemas.group.record import LABEL, ticket_digest, with_ticket_workspace
 from codeconvoy.schemas.job_facts import CommandAction, CommandSubmitted, JobFact, JobSubmitted, Submission
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import Role
@@ -31,6 +31,7 @@ from codeconvoy.schemas.submissions import answer_to
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.roles.bounds import UNBOUNDED, JobBounds
 from codeconvoy.workers.roles.pools import NO_POOLS, PoolMap
+from codeconvoy.workers.runtime.bus.forgotten import TICKETS, ForgetMarks, MarkedKeys
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.record_limits import key_bytes
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Wanted, not_loaded
@@ -114,6 +115,16 @@ class Submissions(FoldConsumer[int]):
         self._open_jobs = open_jobs
         self.topic = topics.submissions
         self._turns = TurnCounter()
+        self._pruned = MarkedKeys()
+
+    @override
+    def note_marks(self, marks: ForgetMarks) -> None:
+        self._pruned = marks.hidden
+
+    @property
+    @override
+    def starts_jobs(self) -> bool:
+        return True
 
     @override
     def empty(self, key: str) -> int:
@@ -179,6 +190,9 @@ class Submissions(FoldConsumer[int]):
         spec = read_job(value, self._roles)
         check_ci_allowed(spec.pull_request.ci if spec.pull_request else None, allows_ci=self._allows_ci)
         self._bounds.check(spec)
+        if spec.ticket and not spec.issue and self._pruned.has(TICKETS, ticket_digest(spec)):
+            reason = f"{spec.ticket!r} was finished, and `convoy prune` has deleted its jobs"
+            raise BadInput("ticket", reason, "For new work, use another ticket or group")
         return submitted_job(job_id, spec, submission, now, self._pools.pool_of(spec.repository))
 
     def _submitted(self, submission: Submission, value: bytes, now: int) -> Outgoing:

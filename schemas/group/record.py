@@ -164,11 +164,17 @@ def target_of(spec: JobSpec) -> str:
     return f"{place}#{spec.ticket}" if spec.ticket else place
 
 
+def ticket_digest(spec: JobSpec) -> str:
+    """Identify a job's target among those of all groups and owners."""
+    group = spec.group.name if spec.group else ""
+    return ids.sha256(ascii((spec.owner, group, target_of(spec))).encode())[:32]
+
+
 def with_ticket_workspace(spec: JobSpec) -> JobSpec:
     """Give a ticket that names no workspace one that no other ticket shares."""
     if spec.workspace or not spec.ticket or spec.group is None:
         return spec
-    digest = ids.sha256(ascii((spec.owner, spec.group.name, target_of(spec))).encode())[:8]
+    digest = ticket_digest(spec)[:8]
     return msgspec.structs.replace(spec, workspace=f"{spec.group.name[:30]}-{spec.ticket[:30]}-{digest}")
 
 

@@ -11,13 +11,18 @@ _AMOUNT = re.compile(r"(\d+(?:\.\d+)?) *(seconds?|secs?|s|minutes?|mins?|m|hours
 _DURATION = re.compile(f"(?:{_AMOUNT.pattern})+")
 
 
-def duration_seconds(given: object) -> int:
+def parse_duration(given: object, field: str = "duration") -> float:
     """Read a duration such as `90s` or `1h30m`. A bare number is refused, since it may mean any unit."""
     text = str(given).strip().lower()
     if not _DURATION.fullmatch(text):
         remedy = "Give a number with a unit, such as 90s, 45m, 1h30m or 2d"
-        raise BadInput("duration", f"{given!r} is not a duration", remedy)
-    seconds = sum(float(number) * _UNIT_SECONDS[unit[0]] for number, unit in _AMOUNT.findall(text))
+        raise BadInput(field, f"{given!r} is not a duration", remedy)
+    return sum(float(number) * _UNIT_SECONDS[unit[0]] for number, unit in _AMOUNT.findall(text))
+
+
+def duration_seconds(given: object) -> int:
+    """Read a duration that limits a job."""
+    seconds = parse_duration(given)
     if not 1 <= seconds <= MAX_SECONDS:
         remedy = f"Give a duration from 1s to {MAX_SECONDS // _UNIT_SECONDS['d']}d"
         raise BadInput("duration", f"{given!r} is out of range", remedy)

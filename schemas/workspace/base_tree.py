@@ -6,7 +6,8 @@
    The state then has the same values for them as after a whole listing, so the same rules decide.
 4. The fold refuses edits of a name that was not listed. Readers take such names from the two listings.
 
-Listings are read by their offsets, which `convoy forget` leaves readable.
+Listings are read by their offsets, which `convoy forget` leaves readable. `convoy prune` keeps those
+that are extended.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -21,6 +22,8 @@ from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, BaseListed, BaseNam
 from codeconvoy.schemas.workspace.path_names import Names, Spelling, count_name
 from codeconvoy.schemas.workspace.state import File, Workspace
 
+MAX_LISTING_AGE_MS = 7 * 86_400_000
+"""An older listing is not extended, or it would keep `convoy prune` from ever cutting its partition."""
 LISTED_BYTES = 120
 """The most bytes that a listed file takes in a record, without its path."""
 

@@ -95,7 +95,10 @@ class Refold(Generic[S]):
                 self._on_outputs(record, hidden.remaining(record, outputs))
         changes = self._archiver.note_batch(folded) if self._archiver else {}
         changes[LIVE] = b"1"
-        for key in {record.key for record in records if hidden.covers(record)}:
+        forgotten = {record.key for record in records if hidden.covers(record)}
+        if self.position == 0:
+            forgotten.update(self._consumer.forgotten_keys(hidden, number))
+        for key in forgotten:
             changes.update(self._consumer.dump_forgotten(key, hidden.ends_of(self._at.topic, key)))
         for key, state in after.items():
             changes.update(self._consumer.dump(key, self._states[number, key], state))

@@ -8,7 +8,14 @@ from confluent_kafka import KafkaError, KafkaException, TopicCollection
 from confluent_kafka.admin import AdminClient, ConfigResource  # type: ignore[attr-defined]
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.runtime.bus.kafka.client import DENIED, GROUP_REQUEST_SECONDS, admin_settings, persist
+from codeconvoy.workers.runtime.bus.kafka.client import (
+    DENIED,
+    GROUP_REQUEST_SECONDS,
+    admin_settings,
+    as_kafka,
+    persist,
+)
+from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 
 T = TypeVar("T")
 
@@ -182,6 +189,21 @@ class BrokerAdmin:
             Unavailable: the broker does not answer, or refuses.
         """
         self._ask(lambda client: self._delete(client, topics, groups))
+
+    def cut(self, offsets: Mapping[TopicPartition, int]) -> None:
+        """Delete the records below an offset in each of these partitions.
+
+        Raises:
+            Unavailable: the broker does not answer, or refuses.
+        """
+
+        def ask(client: AdminClient) -> None:
+            asked = [as_kafka(at, offset) for at, offset in offsets.items()]
+            for future in client.delete_records(asked, request_timeout=self._seconds).values():
+                self._result(future)
+
+        if offsets:
+            self._ask(ask)
 
     def _delete(self, client: AdminClient, topics: Sequence[str], groups: Sequence[str]) -> None:
         if topics:

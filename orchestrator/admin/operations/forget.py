@@ -9,9 +9,9 @@ import asyncio
 import dataclasses
 import uuid
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
+from functools import cached_property, partial
 
 from codeconvoy.orchestrator.admin.audit.refold import Refold
 from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
@@ -31,10 +31,10 @@ from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState
 from codeconvoy.schemas.job.work_kinds import queue_of
 from codeconvoy.schemas.job_facts import CostsForgotten
 from codeconvoy.schemas.queues import queue_name
-from codeconvoy.schemas.topics import Topics, check_queue, file_key, partition_of
+from codeconvoy.schemas.topics import Topics, check_queue, file_key, partition_of, split_file_key
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.llm.safeguards.budget_scopes import group_name
-from codeconvoy.workers.runtime.bus.forgotten import Ends, ForgetMark
+from codeconvoy.workers.runtime.bus.forgotten import Ends, ForgetMark, MarkedKeys
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.engine.archive import ARCHIVED, archived_in
 from codeconvoy.workers.runtime.engine.recent_outputs import PREFIX as SENT
@@ -71,6 +71,42 @@ KEYS_PER_MARK = 10_000
 FindChanges = Callable[[RedisStore, int], Awaitable[Mapping[str, bytes | None]]]
 
 
+@dataclass(frozen=True)
+class Erasure:
+    """The keys that are erased together."""
+
+    workspaces: frozenset[str]
+    jobs: frozenset[str]
+    tasks: frozenset[str]
+
+    @cached_property
+    def ids(self) -> frozenset[str]:
+        return self.jobs | self.tasks
+
+    def keys_by_topic(self, topics: Topics) -> Mapping[str, Collection[str]]:
+        return {
+            topics.results: self.tasks,
+            topics.jobs: self.jobs,
+            topics.events: self.workspaces,
+            topics.proposals: self.workspaces,
+        }
+
+    def has_field(self, field: str) -> bool:
+        """Return whether a field of a partition's hash is erased.
+
+        A field is KIND:KEY, where the key is a file key or an id, with more behind a separator for some.
+        """
+        _, colon, rest = field.partition(":")
+        key = rest.partition("\x1f")[0]
+        return bool(colon) and (split_file_key(key)[0] in self.workspaces or key in self.ids)
+
+    def has_entry(self, entry: str) -> bool:
+        if entry.startswith(ARCHIVED):
+            return self.has_field(entry)
+        subject = job_of(entry)  # an entry of `workspace_index` ends with its workspace instead
+        return subject in self.workspaces or subject in self.ids
+
+
 @dataclass(frozen=True, slots=True)
 class Known:
     """The data about a workspace that exists in the logs and elsewhere."""
@@ -96,6 +132,10 @@ class Known:
     """The costs that each job of another workspace has to remember, since it shares their ceiling."""
     group_usd: Mapping[str, float] = dataclasses.field(default_factory=dict)
     """The dollars that each group will no longer count, by its name. Those in its history stay."""
+
+    @property
+    def erasure(self) -> Erasure:
+        return Erasure(frozenset({self.workspace}), self.jobs, self.tasks)
 
 
 async def look(fleet: Fleet, workspace: str) -> Known:
@@ -238,33 +278,42 @@ async def erase_states(fleet: Fleet, known: Known) -> int:
     """
     for job_id, costs in known.handed_on.items():
         await write_fact(fleet, job_id, costs, known.workspace)
-    await _hand_on_groups(fleet, known)
+    if known.group_scopes:
+        await hand_on_groups(fleet, known.jobs, known.workspace)
     await _mark(fleet, known, is_final=False)
-    erased = 0
-    for name in WRITERS:
-        erased += await _change_all(fleet, name, partial(_recent_outputs_of, known))
-    await asyncio.sleep(SETTLE_SECONDS)
+    erased = await stop_repeats(fleet, known.erasure)
     await _mark(fleet, known, is_final=True)
-    ends = (await reader_of(fleet).marks()).hidden.ends_of(fleet.topics.proposals, known.workspace)
+    return erased + await erase_fields(fleet, known.erasure)
+
+
+async def stop_repeats(fleet: Fleet, erasure: Erasure) -> int:
+    """After the first marks, erase the outputs that folds would write again. Return the number of fields."""
+    erased = sum([await _change_all(fleet, name, partial(_recent_outputs_of, erasure)) for name in WRITERS])
+    await asyncio.sleep(SETTLE_SECONDS)
+    return erased
+
+
+async def erase_fields(fleet: Fleet, erasure: Erasure) -> int:
+    """After the final marks, erase the states. Return the number of fields."""
+    hidden = (await reader_of(fleet).marks()).hidden
+    erased = 0
     for name in STORES:
-        find = partial(_erasure_of, known)
-        if name == WORKSPACES and known.proposals:
-            find = partial(_erasure_of_projection, known, ends, fleet.topics.partitions)
+        find = partial(_erasure_of, erasure)
+        if name == WORKSPACES:
+            find = partial(_erasure_of_projection, erasure, hidden, fleet.topics)
         erased += await _change_all(fleet, name, find)
     return erased
 
 
-async def _hand_on_groups(fleet: Fleet, known: Known) -> None:
+async def hand_on_groups(fleet: Fleet, leaving: frozenset[str], nonce: str) -> None:
     """Give each group's limits and history to a job that stays, since these jobs may hold the only copy."""
-    if not known.group_scopes:
-        return
     projection = await _jobs_of(fleet)
-    own = list(filter(None, map(member_of, await projection.load(known.jobs))))
+    own = list(filter(None, map(member_of, await projection.load(leaving))))
     for owner, name in {(member.owner, member.group.name) for member in own}:
         group = await projection.group(owner, name, tickets={member.ticket for member in own})
-        if group and (heir := await _find_heir(projection, group, known.jobs)):
+        if group and (heir := await _find_heir(projection, group, leaving)):
             fact = plan_handover(group)
-            await write_fact(fleet, heir.job_id, fact, f"{known.workspace} {fact.at}")
+            await write_fact(fleet, heir.job_id, fact, f"{nonce} {fact.at}")
 
 
 async def _find_heir(projection: StoredJobs, group: JobGroup, leaving: frozenset[str]) -> GroupMember | None:
@@ -286,18 +335,18 @@ async def _mark(fleet: Fleet, known: Known, *, is_final: bool) -> None:
     if await _is_projected(fleet) and (new := await _jobs_using(fleet.jobs(), known.workspace, known.jobs)):
         reason = f"job {new[0].job_id} has begun in {known.workspace!r} meanwhile"
         raise BadInput("WORKSPACE", reason, "It is not forgotten. Try again after the job's end")
-    keys = {
-        topics.results: sorted(known.tasks),
-        topics.jobs: sorted(known.jobs),
-        topics.events: [known.workspace],
-        topics.proposals: [known.workspace],
-    }
-    marks = (
-        ForgetMark(topic, some, ends, is_final)
-        for topic in keys
-        for some in batches(keys[topic], KEYS_PER_MARK)
-    )
+    marks = marks_of(known.erasure.keys_by_topic(topics), ends, is_final=is_final)
     await write(fleet, [mark.outgoing(topics.dead_letters) for mark in marks])
+
+
+def marks_of(
+    keys: Mapping[str, Collection[str]], ends: Ends, *, is_final: bool, run: str = ""
+) -> list[ForgetMark]:
+    return [
+        ForgetMark(topic, some, ends, is_final, run)
+        for topic in keys
+        for some in batches(sorted(keys[topic]), KEYS_PER_MARK)
+    ]
 
 
 async def _read_ends(fleet: Fleet, known: Known) -> Ends:
@@ -305,6 +354,10 @@ async def _read_ends(fleet: Fleet, known: Known) -> Ends:
     runners = (queue_name(RUNNER_ROLE, pool) for pool in (await fleet_pools(fleet)).names)
     queues = map(topics.tasks, sorted(filter(None, {*fleet.all_roles(), *known.roles, *runners})))
     names = [topics.submissions, topics.jobs, topics.proposals, topics.results, topics.events, *queues]
+    return await read_ends(fleet, names)
+
+
+async def read_ends(fleet: Fleet, names: Sequence[str]) -> Ends:
     counts = await fleet.bus.partition_counts(names)
     partitions = [TopicPartition(name, number) for name, count in counts.items() for number in range(count)]
     ends: dict[str, dict[int, int]] = {}
@@ -320,7 +373,10 @@ async def _change_all(fleet: Fleet, name: str, find: FindChanges) -> int:
     Its process notices the loss, drops what it holds in memory, and reads the marks again.
     """
     store = fleet.store(name)
-    loaded = await load_live_marks(store, fleet.topics.partitions)
+    partitions = fleet.topics.partitions
+    if name == SUBMISSIONS:  # users may have created that topic, with any number
+        partitions = max((await fleet.bus.partition_counts([fleet.topics.submissions])).values(), default=0)
+    loaded = await load_live_marks(store, partitions)
     return sum([await _change(store, number, find) for number, state in loaded.items() if state.owner])
 
 
@@ -337,55 +393,37 @@ async def _change(store: RedisStore, partition: int, find: FindChanges, attempts
     return sum(1 for value in changes.values() if value is None)
 
 
-async def _recent_outputs_of(known: Known, store: RedisStore, partition: int) -> dict[str, bytes | None]:
-    named = [name.encode() for name in (file_key(known.workspace, ""), *known.jobs)]
+async def _recent_outputs_of(erasure: Erasure, store: RedisStore, partition: int) -> dict[str, bytes | None]:
+    files = (file_key(workspace, "") for workspace in erasure.workspaces)
+    named = [name.encode() for name in (*files, *erasure.jobs) if name]
     return {
         field: None async for field, raw in store.scan(partition, SENT) if any(name in raw for name in named)
     }
 
 
-async def _erasure_of(known: Known, store: RedisStore, partition: int) -> dict[str, bytes | None]:
-    ids = known.jobs | known.tasks
+async def _erasure_of(erasure: Erasure, store: RedisStore, partition: int) -> dict[str, bytes | None]:
     fields = [
         name
         async for name, _ in store.scan(partition, "")
-        if not name.startswith((FORGOTTEN, SENT)) and belongs(name, known.workspace, ids)
+        if not name.startswith((FORGOTTEN, SENT)) and erasure.has_field(name)
     ]
-    entries = await store.find(partition, [INDEX])
-    fields += [name for name in entries if _is_entry_of(name, known.workspace, ids)]
-    return dict.fromkeys(fields) | await _recent_outputs_of(known, store, partition)
+    fields += filter(erasure.has_entry, await store.find(partition, [INDEX]))
+    return dict.fromkeys(fields) | await _recent_outputs_of(erasure, store, partition)
 
 
 async def _erasure_of_projection(
-    known: Known, ends: Ends, partitions: int, store: RedisStore, partition: int
+    erasure: Erasure, hidden: MarkedKeys, topics: Topics, store: RedisStore, partition: int
 ) -> dict[str, bytes | None]:
     """Return the changes that leave the projection of workspaces as a rebuild would."""
-    name = known.workspace
-    changes = await _erasure_of(known, store, partition)
-    if partition == partition_of(name, partitions):
-        head, archived = (await store.load(partition, [head_field(name), ARCHIVED + name])).fields
-        if head is None and archived is not None:
-            head = archived_in(archived).kept.get(head_field(name))
-        changes.update(dict.fromkeys(entries_of(name, head_in(head).base)))
-        changes.update(dump_forgotten(name, ends))
+    changes = await _erasure_of(erasure, store, partition)
+    for name in erasure.workspaces:
+        if partition == partition_of(name, topics.partitions):
+            head, archived = (await store.load(partition, [head_field(name), ARCHIVED + name])).fields
+            if head is None and archived is not None:
+                head = archived_in(archived).kept.get(head_field(name))
+            changes.update(dict.fromkeys(entries_of(name, head_in(head).base)))
+            changes.update(dump_forgotten(name, hidden.ends_of(topics.proposals, name)))
     return changes
-
-
-def _is_entry_of(entry: str, workspace: str, ids: frozenset[str]) -> bool:
-    if entry.startswith(ARCHIVED):
-        return belongs(entry, workspace, ids)
-    subject = job_of(entry)  # an entry of `workspace_index` ends with its workspace instead
-    return subject == workspace or subject in ids
-
-
-def belongs(field: str, workspace: str, ids: frozenset[str]) -> bool:
-    """Return whether a field of a partition's hash is about a file of the workspace, or one of these jobs and
-    tasks.
-
-    A field is KIND:KEY, where the key is a file key or an id, with more behind a separator for some.
-    """
-    key = field.partition(":")[2].partition("\x1f")[0]
-    return key == workspace or key.startswith(file_key(workspace, "")) or key in ids
 
 
 def check_alone(known: Known, *, is_local: bool = False) -> None:
@@ -445,23 +483,26 @@ async def erase_caches(fleet: Fleet, known: Known) -> int:
     A submission's key determines the ids of its job and tasks. So a job with the same key would inherit the
     spent budget, and its agents the old briefings and snapshots.
     """
-    ids = known.jobs | known.tasks
+    return await erase_keys(fleet, known.erasure, known.group_scopes)
 
+
+async def erase_keys(fleet: Fleet, erasure: Erasure, group_scopes: Collection[str] = ()) -> int:
     def is_own(name: str) -> bool:
         kind, _, subject = name.partition(":")
         if kind == "blob":
-            return subject.startswith(file_key(known.workspace, ""))
-        return subject.partition(":")[0] in ids or subject in known.group_scopes
+            return split_file_key(subject)[0] in erasure.workspaces
+        first = subject.partition(":")[0]
+        return (bool(first) and first in erasure.ids) or subject in group_scopes
 
-    return await _delete_keys(fleet, is_own)
+    return await delete_keys(fleet, is_own)
 
 
 async def erase_redis(fleet: Fleet) -> int:
     """Delete all keys of the fleet in Redis, and return their number."""
-    return await _delete_keys(fleet, lambda _: True)
+    return await delete_keys(fleet, lambda _: True)
 
 
-async def _delete_keys(fleet: Fleet, is_chosen: Callable[[str], bool]) -> int:
+async def delete_keys(fleet: Fleet, is_chosen: Callable[[str], bool]) -> int:
     """Delete some keys of the fleet. `is_chosen` gets each name without the prefix and without braces."""
     patterns = (f"{fleet.redis_prefix}:*", f"{{{fleet.redis_prefix}:*")  # some keys begin with a hash tag
     keys = [

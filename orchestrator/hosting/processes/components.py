@@ -164,17 +164,17 @@ class ComponentMaker:
         async def start() -> Engine:
             loops = [self._fold(consumer, name, healths[name]) for name, consumer in engines.items()]
             if kind == "orchestrator":
-                loops.append(partial(_run_until_stopped, self._ceiling_watch.run))
-                loops.append(partial(_run_until_stopped, partial(publish_pools, self._fleet)))
+                loops.append(partial(run_until_stopped, self._ceiling_watch.run))
+                loops.append(partial(run_until_stopped, partial(publish_pools, self._fleet)))
             return partial(run_all, loops)
 
         return Component(kind, FOLDS[kind], healths, start)
 
     async def listen(self, stop: asyncio.Event) -> None:
-        await _run_until_stopped(partial(self._fleet.change_feed().listen, self._waiters), stop)
+        await run_until_stopped(partial(self._fleet.change_feed().listen, self._waiters), stop)
 
     async def watch_redis(self, stop: asyncio.Event) -> None:
-        await _run_until_stopped(partial(RedisMetrics(self._registry).watch, self._fleet.redis), stop)
+        await run_until_stopped(partial(RedisMetrics(self._registry).watch, self._fleet.redis), stop)
 
     def _fold(self, consumer: FoldConsumer[Any], name: str, health: Health) -> Engine:
         context = self._context(name, consumer.name, health)
@@ -231,11 +231,11 @@ class ComponentMaker:
         reach = partial(
             ReachChannel(fleet.redis, fleet.redis_prefix).serve, role, fleet.settings.bounds.places
         )
-        loops.append(partial(_run_until_stopped, reach))
+        loops.append(partial(run_until_stopped, reach))
         if role == GIT_ROLE:
             poller = PullPoller(fleet, FleetPullWork(fleet, os.environ), self._pulls.count)
-            loops.append(partial(_run_until_stopped, poller.run))
-            loops.append(partial(_run_until_stopped, Admissions(fleet).run))
+            loops.append(partial(run_until_stopped, poller.run))
+            loops.append(partial(run_until_stopped, Admissions(fleet).run))
         return partial(run_all, loops)
 
     def _chain(self, agent_id: str) -> Chain:
@@ -401,7 +401,7 @@ async def run_all(engines: Sequence[Engine], stop: asyncio.Event) -> None:
             raise outcome
 
 
-async def _run_until_stopped(work: Callable[[], Awaitable[None]], stop: asyncio.Event) -> None:
+async def run_until_stopped(work: Callable[[], Awaitable[None]], stop: asyncio.Event) -> None:
     running = asyncio.ensure_future(work())
     stopped = asyncio.ensure_future(stop.wait())
     both: set[asyncio.Future[Any]] = {running, stopped}

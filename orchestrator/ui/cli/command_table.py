@@ -139,6 +139,7 @@ COMMANDS: Mapping[str, Command | Group] = {
     "rebuild": Command("rebuild", "rebuild_projection", HelpSection.OPERATIONS),
     "migrate": Command("migrate", "migrate", HelpSection.OPERATIONS, is_local=True),
     "clean": Command("clean", "clean", HelpSection.OPERATIONS, is_local=True),
+    "prune": Command("prune", "prune_history", HelpSection.OPERATIONS, is_local=True),
     "forget": Command("forget", "forget", HelpSection.OPERATIONS, is_local=True),
     "shell": Command("shell", "shell", HelpSection.ALONE, _OPTIONS_FIRST, is_local=True),
     "container": Command("container", "container", HelpSection.ALONE, _OPTIONS_FIRST, is_local=True),

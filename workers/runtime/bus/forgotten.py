@@ -1,4 +1,4 @@
-"""The marks of `convoy forget`, by which readers pass over records as if Kafka had deleted them.
+"""The marks of `convoy forget` and `prune`, by which readers pass over records as if Kafka had deleted them.
 
 A mark on the forgotten log itself would come too late: a fold would first run the old job again. So marks are
 on the dead-letters topic, which every process may read, and a fold reads them before its first record. They
@@ -11,17 +11,19 @@ from contextlib import suppress
 import msgspec
 
 from codeconvoy.schemas import decoding
-from codeconvoy.schemas.topics import split_file_key
+from codeconvoy.schemas.topics import partition_of, split_file_key
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
 
 FORGET = "forget"
 """The header of a mark."""
+TICKETS = "tickets"
+"""Takes the place of the topic in a mark whose keys are the digests of pruned tickets."""
 
 Ends = Mapping[str, Mapping[int, int]]
 """The next offset of each partition that has records, by topic."""
 
 
-class ForgetMark(msgspec.Struct, frozen=True):
+class ForgetMark(msgspec.Struct, frozen=True, omit_defaults=True):
     """Names the records of some keys on one topic. On `events`, a workspace stands for all its files."""
 
     topic: str
@@ -30,6 +32,9 @@ class ForgetMark(msgspec.Struct, frozen=True):
     """The ends of all logs and queues when the mark was written."""
     is_final: bool
     """A final mark hides the records. Any mark stops folds from writing them, or their outputs, again."""
+    run: str = ""
+    """The run of `convoy prune` that has written the mark. No job starts while one is open."""
+    ends_run: bool = False
 
     def outgoing(self, dead_letters: str) -> Outgoing:
         at = partition_of_marks(dead_letters)
@@ -44,6 +49,15 @@ def is_before(record: Record, ends: Ends) -> bool:
     return record.offset < ends.get(record.topic, {}).get(record.partition, 0)
 
 
+def _latest(first: Ends, second: Ends) -> Ends:
+    """Join the ends of two marks in either order, since `convoy prune` appends copies of old ones."""
+    joined = {topic: dict(offsets) for topic, offsets in first.items()}
+    for topic, offsets in second.items():
+        known = joined.setdefault(topic, {})
+        known.update({number: max(end, known.get(number, 0)) for number, end in offsets.items()})
+    return {topic: dict(sorted(joined[topic].items())) for topic in sorted(joined)}
+
+
 class MarkedKeys:
     """The keys that marks name, each with the ends of its latest mark."""
 
@@ -51,9 +65,19 @@ class MarkedKeys:
         self._ends: dict[tuple[str, str], Ends] = {}
 
     def add(self, mark: ForgetMark) -> None:
+        joined: dict[int, tuple[Ends, Ends]] = {}  # thousands of keys share the same ends
         for key in mark.keys:
-            earlier = self._ends.get((mark.topic, key))  # it may name the queues of former roles
-            self._ends[mark.topic, key] = {**earlier, **mark.ends} if earlier else mark.ends
+            earlier = self._ends.get((mark.topic, key), mark.ends)
+            if id(earlier) not in joined:
+                joined[id(earlier)] = earlier, _latest(earlier, mark.ends)
+            self._ends[mark.topic, key] = joined[id(earlier)][1]
+
+    def has(self, topic: str, key: str) -> bool:
+        return (topic, key) in self._ends
+
+    def keys_in(self, at: TopicPartition, partitions: int) -> list[str]:
+        keys = (key for topic, key in self._ends if topic == at.topic)
+        return [key for key in keys if partition_of(key, partitions) == at.partition]
 
     def ends_of(self, topic: str, key: str) -> Ends:
         return self._ends.get((topic, split_file_key(key)[0]), {})
@@ -79,6 +103,9 @@ class ForgetMarks:
         """The keys of all marks."""
         self.hidden = MarkedKeys()
         """The keys of the final marks."""
+        self.open_runs: dict[str, list[ForgetMark]] = {}
+        """The marks of each run of `convoy prune` that has not ended."""
+        self._ended_runs: set[str] = set()
         self.count = 0
         self._position = 0
 
@@ -95,6 +122,11 @@ class ForgetMarks:
 
     def _add(self, mark: ForgetMark) -> None:
         self.count += 1
+        if mark.ends_run:
+            self._ended_runs.add(mark.run)
+            self.open_runs.pop(mark.run, None)
+        elif mark.run and mark.run not in self._ended_runs:
+            self.open_runs.setdefault(mark.run, []).append(mark)
         self.muted.add(mark)
         if mark.is_final:
             self.hidden.add(mark)

@@ -6,7 +6,7 @@ from typing import Generic, Protocol, TypeVar
 
 from typing_extensions import override
 
-from codeconvoy.workers.runtime.bus.forgotten import Ends
+from codeconvoy.workers.runtime.bus.forgotten import Ends, ForgetMarks, MarkedKeys
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.store.reads import ReadFields
 
@@ -59,6 +59,18 @@ class FoldConsumer(Protocol[S]):
     def dump(self, key: str, before: S | None, after: S) -> Mapping[str, bytes | None]:
         """Return the fields that differ between two states (None: to be deleted)."""
         ...
+
+    def note_marks(self, marks: ForgetMarks) -> None:
+        """Receive the engine's marks, which it reads again whenever it takes partitions."""
+
+    @property
+    def starts_jobs(self) -> bool:
+        """Whether the fold has to wait while `convoy prune` erases workspaces."""
+        return False
+
+    def forgotten_keys(self, hidden: MarkedKeys, partition: int) -> Sequence[str]:
+        """Return the keys for which `dump_forgotten` has fields, even if their records were deleted."""
+        return ()
 
     def dump_forgotten(self, key: str, ends: Ends) -> Mapping[str, bytes]:
         """Return the fields that remain of a key whose records before `ends` were forgotten."""

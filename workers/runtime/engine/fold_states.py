@@ -10,7 +10,7 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from codeconvoy.schemas.errors import PartitionLost, TornState
+from codeconvoy.schemas.errors import PartitionLost, TornState, Unavailable
 from codeconvoy.workers.runtime.bus.forgotten import ForgetMarks
 from codeconvoy.workers.runtime.bus.protocol import Committed, Reader, Record, TopicPartition
 from codeconvoy.workers.runtime.bus.ranges import read_range
@@ -50,6 +50,7 @@ class FoldStates(Generic[S]):
         self._cache = StateCache[S](limits.states, limits.state_bytes, fold.weigh)
         self.partitions: dict[int, Partition] = {}
         self.marks = ForgetMarks(context.dead_letters)
+        fold.note_marks(self.marks)
         self._reader: Reader | None = None
         self._reading = asyncio.Lock()
 
@@ -148,6 +149,8 @@ class FoldStates(Generic[S]):
             PartitionLost: the stored states are damaged, or another process has taken them.
         """
         number = partition.at.partition
+        if self._fold.starts_jobs:
+            await self._check_not_pruning(partition)
         wanted = {key: Wanted(self._cache.get((number, key)), some) for key, some in records.items()}
         read = in_parts(partial(self.read, partition))
         async with self._discarding_damage(number):
@@ -156,6 +159,16 @@ class FoldStates(Generic[S]):
             states = await self._fold.load(wanted, read)
         for key, state in states.items():
             self._cache[number, key] = state
+
+    async def _check_not_pruning(self, partition: Partition) -> None:
+        await self.read(partition, (LIVE,))  # `convoy prune` takes the partitions once it has opened a run
+        if self.marks.open_runs:
+            limits = await watermarks(self._context.bus, [self.marks.at])
+            await self.marks.read_up_to(limits[self.marks.at][1], self._read_log)
+        if self.marks.open_runs:
+            raise Unavailable(
+                self._fold.name, "`convoy prune` is erasing old work", "They are read afterwards"
+            )
 
     async def read(self, partition: Partition, fields: Sequence[str]) -> Sequence[bytes | None]:
         """Read stored fields, and check that they are this process's own."""
@@ -207,6 +220,8 @@ class FoldStates(Generic[S]):
         for key, state in batch.states.items():
             changes.update(self._fold.dump(key, batch.before[key], state))
             changes.update(partition.note_wait(key, self._fold.wait(state)))
+        if partition.position == 0:
+            batch.forgotten.update(self._fold.forgotten_keys(self.marks.hidden, number))
         for key in batch.forgotten:
             changes.update(self._fold.dump_forgotten(key, self.marks.hidden.ends_of(self._fold.topic, key)))
         if partition.needs_mark(batch.position):

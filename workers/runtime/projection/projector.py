@@ -15,8 +15,8 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.schemas.workspace.landing import Verdict, fold
 from codeconvoy.schemas.workspace.state import File, Workspace
-from codeconvoy.workers.runtime.bus.forgotten import Ends
-from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
+from codeconvoy.workers.runtime.bus.forgotten import Ends, MarkedKeys
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
 from codeconvoy.workers.runtime.bus.records import ReadAhead, decoded
 from codeconvoy.workers.runtime.engine.fold_consumer import (
     Changes,
@@ -116,6 +116,10 @@ class WorkspaceProjector(workspace_fields.WorkspaceFold[ProjectedWorkspace], Sil
         for path, file in after.replaced:
             changes[version_field(key, path, file.versions)] = _pack(file)
         return changes
+
+    @override
+    def forgotten_keys(self, hidden: MarkedKeys, partition: int) -> Sequence[str]:
+        return hidden.keys_in(TopicPartition(self.topic, partition), self.partitions)
 
     @override
     def dump_forgotten(self, key: str, ends: Ends) -> Mapping[str, bytes]:

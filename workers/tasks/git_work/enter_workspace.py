@@ -178,7 +178,7 @@ async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source:
     access.allowed.check_branch(base.branch)
     await asyncio.to_thread(_check_new_branch, source, name, base)
     files = await asyncio.to_thread(files_of, source.repo, base.commit)
-    for opened in await list_tree(access.workspaces, name, base, files):
+    for opened in await list_tree(access.workspaces, name, base, files, access.writer.now()):
         task_id = ids.derived("open", name, base.commit, opened.part)
         await access.writer.append(access.writer.ownerless(name, task_id, opened))
 

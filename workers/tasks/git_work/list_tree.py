@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, Listed, WorkspaceOpened
-from codeconvoy.schemas.workspace.base_tree import LISTED_BYTES
+from codeconvoy.schemas.workspace.base_tree import LISTED_BYTES, MAX_LISTING_AGE_MS
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.trees import Files, is_utf8
 from codeconvoy.workers.runtime.projection.protocol import Workspaces
@@ -22,7 +22,9 @@ MAX_COMPARED = 8
 logger = logging.getLogger(__name__)
 
 
-async def list_tree(workspaces: Workspaces, name: str, base: Base, files: Files) -> Sequence[WorkspaceOpened]:
+async def list_tree(
+    workspaces: Workspaces, name: str, base: Base, files: Files, now: int
+) -> Sequence[WorkspaceOpened]:
     """Return the records that open a workspace."""
     opened = WorkspaceOpened(
         repository=base.repository,
@@ -47,6 +49,8 @@ async def list_tree(workspaces: Workspaces, name: str, base: Base, files: Files)
     may_extend = opened.shares_tree and await workspaces.view(name) is None
     listings = await workspaces.listings(base, MAX_COMPARED) if may_extend else ()
     for listing in listings:
+        if now - listing.timestamp > MAX_LISTING_AGE_MS:
+            break
         try:
             earlier = (await workspaces.listed_files(listing)).files
         except Unavailable as unavailable:

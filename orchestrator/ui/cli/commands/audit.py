@@ -8,10 +8,19 @@ from rich.table import Table
 
 from codeconvoy.orchestrator.admin.audit.audit import Sources, audit
 from codeconvoy.orchestrator.admin.audit.report import Check, Report
+from codeconvoy.orchestrator.admin.pruning.completion import complete_interrupted
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.arguments import given_job
-from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stderr, stdout, with_fleet
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    OutputOption,
+    print_json,
+    print_note,
+    stderr,
+    stdout,
+    with_fleet,
+)
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 
@@ -36,6 +45,7 @@ def audit_command(
     """
 
     async def work(fleet: Fleet) -> Report:
+        await complete_interrupted(fleet, print_note)
         others = set() if job is None else await _others_than(fleet, job)
         columns = (TextColumn("{task.description}"), BarColumn(), TaskProgressColumn(), TimeElapsedColumn())
         with Progress(*columns, console=stderr(), transient=True, disable=not stderr().is_terminal) as bar:

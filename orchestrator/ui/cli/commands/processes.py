@@ -19,6 +19,7 @@ from prometheus_client.platform_collector import PlatformCollector
 from prometheus_client.process_collector import ProcessCollector
 from redis.exceptions import RedisError
 
+from codeconvoy.orchestrator.admin.pruning.watch import watch_cache, watch_runs
 from codeconvoy.orchestrator.fleet.connection import connect, find_redactor
 from codeconvoy.orchestrator.fleet.fleet_version import publish_version
 from codeconvoy.orchestrator.fleet.logs import log_to_stderr
@@ -31,6 +32,7 @@ from codeconvoy.orchestrator.hosting.processes.components import (
     ComponentMaker,
     Engine,
     run_all,
+    run_until_stopped,
     service_slots,
 )
 from codeconvoy.orchestrator.hosting.processes.drain import begin_drain, begin_graceful_drain
@@ -256,8 +258,10 @@ async def _serve(
         engines: list[Engine] = [run_host]
         if has_workers:
             engines.append(listen)
+            engines.append(partial(run_until_stopped, partial(watch_cache, fleet, settings.data)))
         if has_orchestrator:
             engines += [maker.watch_redis, partial(keep_version, fleet)]
+            engines.append(partial(run_until_stopped, partial(watch_runs, fleet)))
         try:
             await run_all(engines, asyncio.Event())
         finally:

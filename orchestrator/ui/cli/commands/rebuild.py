@@ -4,9 +4,18 @@ import typer
 from rich.progress import Progress
 
 from codeconvoy.orchestrator.admin.operations.rebuild import Rebuilt, length, rebuild
+from codeconvoy.orchestrator.admin.pruning.completion import complete_interrupted
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stderr, stdout, with_fleet
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    OutputOption,
+    print_json,
+    print_note,
+    stderr,
+    stdout,
+    with_fleet,
+)
 
 NAMED = 3
 """The number of differing fields that are named; `-o json` has more."""
@@ -25,6 +34,7 @@ def rebuild_projection(output: OutputOption = Output.TEXT) -> None:
     """
 
     async def work(fleet: Fleet) -> list[Rebuilt]:
+        await complete_interrupted(fleet, print_note)
         with Progress(console=stderr(), transient=True, disable=not stderr().is_terminal) as bar:
             task = bar.add_task("Folding the logs", total=await length(fleet))
             return list(await rebuild(fleet, lambda passed: bar.advance(task, passed)))

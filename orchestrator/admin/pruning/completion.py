@@ -1,0 +1,82 @@
+"""Ends a run of `convoy prune` from its marks alone, so that any process can do that if the command dies.
+
+The first final mark decides. With one, all that the run has named is erased. Without one, nothing is.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
+
+from msgspec.structs import replace
+from redis.asyncio.lock import Lock
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.admin.operations.forget import Erasure, erase_fields, erase_keys
+from codeconvoy.orchestrator.fleet.client_records import write
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.runtime.bus.forgotten import ForgetMark
+
+LOCK_SECONDS = 15.0
+"""The time after which the lock of a killed command is free."""
+TURN_SECONDS = 120.0
+
+
+@asynccontextmanager
+async def locked(fleet: Fleet, on_note: Callable[[str], None]) -> AsyncIterator[Lock]:
+    """Hold the lock that lets one process prune at a time."""
+    lock = fleet.redis.lock(f"{{{fleet.redis_prefix}:pruning}}", timeout=LOCK_SECONDS, thread_local=False)
+    if not await lock.acquire(blocking=False):
+        on_note("Waiting for another `convoy prune` to end…")
+        if not await lock.acquire(blocking_timeout=TURN_SECONDS):
+            raise Unavailable("prune", "another one is still running", "Try again after its end")
+
+    async def renew() -> None:
+        with suppress(RedisError):  # the command notices that before its final mark
+            while True:
+                await asyncio.sleep(LOCK_SECONDS / 5)
+                await lock.reacquire()
+
+    renewal = asyncio.create_task(renew())
+    try:
+        yield lock
+    finally:
+        renewal.cancel()
+        with suppress(RedisError):  # it expires
+            await lock.release()
+
+
+async def complete_interrupted(fleet: Fleet, on_note: Callable[[str], None]) -> None:
+    """Return once no run is under way. Until then, Redis has states that a fold of the logs lacks."""
+    log = reader_of(fleet)
+    if (await log.marks()).open_runs:
+        async with locked(fleet, on_note):
+            if await complete_runs(fleet, log):
+                on_note("A `convoy prune` was interrupted. Run it again to delete its records from Kafka")
+
+
+async def complete_runs(fleet: Fleet, log: LogReader) -> bool:
+    """End all open runs, and return whether there were any. The caller holds the lock."""
+    runs = dict((await log.marks()).open_runs)
+    for run, marks in runs.items():
+        if decision := next((mark for mark in marks if mark.is_final), None):
+            named = [mark for mark in marks if mark.keys and not mark.is_final]
+            await write_marks(fleet, [replace(mark, ends=decision.ends, is_final=True) for mark in named])
+            erasure = _erasure_of(fleet, named)
+            await erase_keys(fleet, erasure)
+            await erase_fields(fleet, erasure)
+        await write_marks(fleet, [ForgetMark("", (), {}, is_final=False, run=run, ends_run=True)])
+    return bool(runs)
+
+
+async def write_marks(fleet: Fleet, marks: Sequence[ForgetMark]) -> None:
+    await write(fleet, [mark.outgoing(fleet.topics.dead_letters) for mark in marks])
+
+
+def _erasure_of(fleet: Fleet, marks: Sequence[ForgetMark]) -> Erasure:
+    def keys_on(topic: str) -> frozenset[str]:
+        return frozenset(key for mark in marks if mark.topic == topic for key in mark.keys)
+
+    topics = fleet.topics
+    return Erasure(keys_on(topics.proposals), keys_on(topics.jobs), keys_on(topics.results))

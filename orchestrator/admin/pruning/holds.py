@@ -1,0 +1,108 @@
+"""The reasons to keep a job or a group, and the subjects that stay with a job."""
+
+from collections.abc import Iterator, Mapping
+
+from codeconvoy.orchestrator.admin.pruning.plan import Hold, Subject, SubjectKind
+from codeconvoy.orchestrator.views.jobs.goals import ResultState
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox
+from codeconvoy.schemas.attachments import joined
+from codeconvoy.schemas.group.history import is_finished
+from codeconvoy.schemas.group.life import plan_group
+from codeconvoy.schemas.group.record import JobGroup, member_of, ticket_digest
+from codeconvoy.schemas.job.cost import account_of
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.pull_request.record import PullRecord, pull_job_of
+from codeconvoy.schemas.tasks import ImportWork
+from codeconvoy.workers.llm.safeguards.budget_scopes import DAY_MS
+
+DRAFT_MS = 30 * DAY_MS
+"""For this long, `results` has the draft from which a stopped goal can continue."""
+
+
+def finished_at(job: JobState) -> int:
+    """Return the later of a job's end and the last news of its pull request."""
+    return max(job.updated_at, job.pull.report.at if job.pull.report else 0)
+
+
+def hold_of_job(job: JobState, *, is_pending: bool) -> Hold | None:
+    if job.spec is not None and not job.ended:
+        return Hold.OPEN_JOB
+    if (part := pull_job_of(job)) is not None and part.needs_polls:
+        return Hold.OPEN_PULL_REQUEST
+    return Hold.PENDING_RESULT if is_pending else None
+
+
+def pending_jobs(inbox: BranchInbox, now: int) -> Iterator[str]:
+    """Yield the jobs with work that the user's branch lacks, or that can be continued."""
+    for goal in inbox.history:
+        is_pending = goal.state.is_pending
+        if goal.state is ResultState.STOPPED and now - goal.jobs[-1].updated_at > DRAFT_MS:
+            ledger = inbox.workspaces.get(goal.workspace)
+            is_pending = ledger is not None and bool(ledger.pending)
+        if is_pending or goal.awaits_apply:
+            yield from (job.job_id for job in goal.jobs)
+
+
+def hold_of_group(group: JobGroup, pulls: Mapping[str, PullRecord]) -> Hold | None:
+    for name, step in plan_group(group, pulls).items():
+        target = group.targets[name]
+        if step.is_busy or step.needs_retry or (target.issue and not is_finished(target, step)):
+            return Hold.UNFINISHED_GROUP
+    # Its next job would find the whole budget unspent.
+    return Hold.GROUP_BUDGET if group.spec.usd and group.ledger.total.usd else None
+
+
+def group_subject(owner: str, name: str) -> Subject:
+    return Subject(SubjectKind.GROUP, f"{name} of {owner}" if owner else name)
+
+
+def listing_subject(repository: str) -> Subject:
+    """All paths share one subject, since the worktrees of a repository share their listings."""
+    return Subject(SubjectKind.LISTING, "" if repository.startswith("/") else repository)
+
+
+def partners_of(job: JobState) -> Iterator[Subject]:
+    """Yield the subjects that go only together with a job, since they share its goals or its budget."""
+    if job.spec is None:
+        return
+    if job.imported is not None:
+        yield Subject(SubjectKind.WORKSPACE, job.spec.workspace)
+    for state in job.tasks.values():
+        if state.unit:
+            yield Subject(SubjectKind.WORKSPACE, state.task.workspace)
+        if state.task.carried:
+            yield Subject(SubjectKind.WORKSPACE, state.task.carried.workspace)
+    for earlier in filter(None, (account_of(job), job.spec.retry.job)):
+        yield Subject(SubjectKind.JOB, earlier)
+    if member := member_of(job):
+        yield Subject(SubjectKind.TARGET, ticket_digest(job.spec))
+        if not member.has_left:  # otherwise the group's history has its costs
+            yield group_subject(member.owner, member.group.name)
+
+
+def needs_of(job: JobState) -> Iterator[Subject]:
+    """Yield the further subjects that stay as long as a job does."""
+    if job.spec is None:
+        return
+    tasks = [state.task for state in job.tasks.values()]
+    files = joined(job.spec.all_attachments, *(task.all_attachments for task in tasks))
+    for key in (*job.tasks, *(file.key for file in files)):
+        yield Subject(SubjectKind.RESULT, key)
+    if group := job.membership.group:
+        yield group_subject(job.owner, group.name)
+    if not job.ended:
+        yield Subject(SubjectKind.WORKSPACE, job.spec.workspace)
+        yield listing_subject(job.spec.repository)
+        for state in job.tasks.values():
+            if state.status.is_open:
+                yield Subject(SubjectKind.WORKSPACE, state.task.workspace)
+
+
+def may_choose_workspace(job: JobState) -> bool:
+    """Return whether a job may still enter any workspace of its repository."""
+    if job.ended:
+        return False
+    if job.membership.is_waiting:
+        return job.membership.chooses_workspace
+    works = (state.task.work for state in job.tasks.values() if state.status.is_open)
+    return any(isinstance(work, ImportWork) and work.chooses_workspace for work in works)

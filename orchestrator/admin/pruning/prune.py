@@ -1,0 +1,130 @@
+"""Carries out a plan, in steps after each of which the command may be killed.
+
+1. Marks name the subjects, and open the run. Until its end, the orchestrator leaves submissions unread.
+2. As for `convoy forget`, the folds read these marks, and stop repeating the subjects' records.
+3. If all of these are still finished, one final mark decides. Otherwise the run ends, and another begins.
+4. `completion` erases the states, and ends the run.
+5. The partitions are cut. No fold uses those records any more, so any part of the cuts may be missing.
+"""
+
+import asyncio
+import re
+import uuid
+from collections.abc import Callable, Sequence
+
+from redis.asyncio.lock import Lock
+
+from codeconvoy.orchestrator.admin.operations import forget
+from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
+from codeconvoy.orchestrator.admin.pruning.completion import complete_runs, locked, write_marks
+from codeconvoy.orchestrator.admin.pruning.holds import group_subject
+from codeconvoy.orchestrator.admin.pruning.log_scan import is_mark
+from codeconvoy.orchestrator.admin.pruning.plan import PrunePlan, SubjectKind
+from codeconvoy.orchestrator.admin.pruning.survey import Survey
+from codeconvoy.orchestrator.admin.pruning.watch import request_cleaning
+from codeconvoy.orchestrator.fleet.client_records import write
+from codeconvoy.orchestrator.fleet.fleet import STATES_VERSION
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.group.record import ticket_digest
+from codeconvoy.workers.runtime.bus.forgotten import TICKETS, ForgetMark
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
+
+ATTEMPTS = 3
+_STATE_KEY = re.compile(r"([^:]+)\.(\d+):\d+")
+
+
+def check_deletable(admin: BrokerAdmin, topics: Sequence[str]) -> None:
+    """Check that the broker will delete records of these topics. Blocks.
+
+    Raises:
+        BadInput: this user lacks the right, or a topic is compacted.
+    """
+    for topic, operations in admin.allowed_on_topics(topics).items():
+        if operations and operations.isdisjoint({"DELETE", "ALL"}):  # not every broker reports them
+            reason = f"this Kafka user lacks the right Delete on {topic}"
+            raise BadInput("CONVOY_KAFKA_OPTIONS", reason, "Use the administrator's settings")
+    for topic, settings in admin.settings(topics).items():
+        if "delete" not in settings.get("cleanup.policy", "delete"):
+            reason = f"{topic} is compacted, so Kafka refuses to delete its records"
+            raise BadInput("cleanup.policy", reason, "Set it to delete")
+
+
+async def prune(
+    survey: Survey, agreed: PrunePlan, admin: BrokerAdmin, on_note: Callable[[str], None]
+) -> PrunePlan:
+    """Remove what the user has agreed to, unless it has come into use since. Return what was done.
+
+    Raises:
+        Unavailable: a service or a process of the fleet does not answer.
+    """
+    fleet = survey.fleet
+    async with locked(fleet, on_note) as lock:
+        if (await survey.log.marks()).count != survey.mark_count:
+            raise Unavailable("prune", "another command has erased data meanwhile", "Run this one again")
+        plan = await _remove_subjects(survey, agreed, lock)
+        await forget.delete_keys(fleet, _is_state_of_older_version)
+        await request_cleaning(fleet, survey.before)
+        await _copy_marks(survey, plan)
+        await asyncio.to_thread(admin.cut, {at: cut.offset for at, cut in plan.cuts.items() if cut.records})
+    return plan
+
+
+async def _remove_subjects(survey: Survey, plan: PrunePlan, lock: Lock) -> PrunePlan:
+    fleet = survey.fleet
+    for _ in range(ATTEMPTS):
+        await survey.update()
+        plan = survey.plan(plan.removed)
+        if not plan.removed:
+            return plan
+        for workspace in plan.names(SubjectKind.WORKSPACE):
+            await fleet.prompts().forget(workspace)
+        run = uuid.uuid4().hex
+        await _open_run(survey, plan, run)
+        await survey.update()
+        latest = survey.plan(plan.removed)
+        is_unchanged = latest.removed == plan.removed
+        if is_unchanged:
+            await lock.reacquire()
+            await write_marks(fleet, [ForgetMark("", (), survey.ends, is_final=True, run=run)])
+        await complete_runs(fleet, survey.log)
+        if is_unchanged:
+            return latest
+    raise Unavailable(
+        "prune", "new jobs keep continuing the old work", "Try again when the fleet is less busy"
+    )
+
+
+async def _open_run(survey: Survey, plan: PrunePlan, run: str) -> None:
+    fleet = survey.fleet
+    erasure = forget.Erasure(*map(plan.names, (SubjectKind.WORKSPACE, SubjectKind.JOB, SubjectKind.RESULT)))
+    jobs = [survey.jobs[job_id] for job_id in erasure.jobs if job_id in survey.jobs]
+    leaving_groups = frozenset(
+        job.job_id
+        for job in jobs
+        if (group := job.membership.group) and group_subject(job.owner, group.name) in plan.kept
+    )
+    await forget.hand_on_groups(fleet, leaving_groups, run)
+    # An issue needs no mark: its status comment shows that the label has had its effect.
+    tickets = {ticket_digest(job.spec) for job in jobs if job.spec and job.spec.ticket and not job.spec.issue}
+    keys = {**erasure.keys_by_topic(fleet.topics), TICKETS: tickets}
+    await write_marks(fleet, forget.marks_of(keys, survey.ends, is_final=False, run=run))
+    await forget.stop_repeats(fleet, erasure)
+
+
+def _is_state_of_older_version(key: str) -> bool:
+    match = _STATE_KEY.match(key)
+    return match is not None and match[1] in forget.STORES and int(match[2]) < STATES_VERSION
+
+
+async def _copy_marks(survey: Survey, plan: PrunePlan) -> None:
+    """Append the marks that would be deleted together with dead letters."""
+    copies = [
+        Outgoing(at.topic, record.key, record.value, record.headers, at.partition)
+        for at, cut in plan.cuts.items()
+        if at.topic == survey.fleet.topics.dead_letters
+        async for record in survey.log.records(at, 0, cut.offset)
+        if is_mark(record)
+    ]
+    if copies:
+        await write(survey.fleet, copies)
+        await asyncio.sleep(forget.SETTLE_SECONDS)  # for a reader that has seen the end before the copies

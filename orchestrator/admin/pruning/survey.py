@@ -1,0 +1,134 @@
+"""Gathers the facts for a plan: from the logs, the projection and git."""
+
+import asyncio
+from collections.abc import Mapping, Sequence, Set
+
+from codeconvoy.orchestrator.admin.operations.forget import read_ends
+from codeconvoy.orchestrator.admin.pruning import holds
+from codeconvoy.orchestrator.admin.pruning.log_scan import LogScan
+from codeconvoy.orchestrator.admin.pruning.plan import (
+    Hold,
+    PrunePlan,
+    Subject,
+    SubjectKind,
+    SubjectUse,
+    plan_pruning,
+)
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
+from codeconvoy.orchestrator.service.submissions import SUBMISSIONS
+from codeconvoy.orchestrator.views.pull_requests.pull_status import read_group_pulls
+from codeconvoy.orchestrator.views.results.inbox import read_inboxes
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.workers.detector.answers import DETECTOR
+from codeconvoy.workers.llm.safeguards.budget_scopes import DAY_MS
+from codeconvoy.workers.runtime.bus.forgotten import Ends
+from codeconvoy.workers.runtime.projection.job_projector import JOBS
+from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
+
+CATCH_UP_SECONDS = 60.0
+_POLL_SECONDS = 0.1
+
+
+class Survey:
+    """The state of a fleet at its last `update`. Later updates read only what is new, and lift no hold."""
+
+    def __init__(self, fleet: Fleet, topics: Sequence[str], before: int) -> None:
+        self.fleet = fleet
+        self.log = reader_of(fleet)
+        self.before = before
+        self.jobs: dict[str, JobState] = {}
+        self.ends: Ends = {}
+        """The offsets up to which the topics were read. On `submissions`, those of the orchestrator."""
+        self.unread_submissions = 0
+        self.mark_count = 0
+        self._topics = topics
+        self._scan = LogScan(fleet, self.log, before)
+        self._subjects = self._scan.subjects
+
+    def plan(self, allowed: Set[Subject] | None = None) -> PrunePlan:
+        return plan_pruning(self._subjects, self._scan.partitions, self.before, allowed)
+
+    async def update(self) -> None:
+        """Read up to the present.
+
+        Raises:
+            Unavailable: a log can't be read, or a process of the fleet does not catch up with it.
+        """
+        self.mark_count = (await self.log.marks()).count
+        self.ends = await self._read_ends()
+        await self._scan.read_up_to(self.ends)
+        jobs = await self.fleet.jobs().load(self._scan.changed_jobs)
+        pending: set[str] = set()
+        if not self.jobs:  # a job that comes later is recent
+            for inbox in await read_inboxes(self.fleet, jobs):
+                pending.update(holds.pending_jobs(inbox, self.fleet.now()))
+        for job in jobs:
+            self._add_job(job, is_pending=job.job_id in pending)
+        for owner, name in {(job.owner, job.membership.group.name) for job in jobs if job.membership.group}:
+            await self._add_group(owner, name)
+        self._hold_new_attachments()
+
+    async def _read_ends(self) -> Ends:
+        topics = self.fleet.topics
+        # These come first, so that the ends of `jobs` include the job of each submission that was read.
+        submitted = (await read_ends(self.fleet, [topics.submissions])).get(topics.submissions, {})
+        read = {
+            number: min(end, await self._offset(SUBMISSIONS, number)) for number, end in submitted.items()
+        }
+        self.unread_submissions = sum(submitted.values()) - sum(read.values())
+        ends = {**await read_ends(self.fleet, self._topics), topics.submissions: read}
+        folds = {
+            ORCHESTRATOR: topics.jobs,
+            JOBS: topics.jobs,
+            DETECTOR: topics.proposals,
+            WORKSPACES: topics.proposals,
+            RESULTS: topics.results,
+        }
+        for name, topic in folds.items():
+            await self._wait_for(name, topic, ends.get(topic, {}))
+        return ends
+
+    async def _offset(self, fold: str, partition: int) -> int:
+        return (await self.fleet.store(fold).load(partition, ())).offset
+
+    async def _wait_for(self, fold: str, topic: str, ends: Mapping[int, int]) -> None:
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + CATCH_UP_SECONDS
+        for number, end in ends.items():
+            while (offset := await self._offset(fold, number)) < end:
+                if clock() > deadline:
+                    reason = f"it has read {topic}/{number} only up to offset {offset} of {end}"
+                    raise Unavailable(fold, reason, "Pruning needs a running fleet: see `convoy doctor`")
+                await asyncio.sleep(_POLL_SECONDS)
+
+    def _add_job(self, job: JobState, *, is_pending: bool) -> None:
+        self.jobs[job.job_id] = job
+        subject = Subject(SubjectKind.JOB, job.job_id)
+        use = self._subjects[subject]
+        use.active_at = holds.finished_at(job)
+        use.hold = use.hold or holds.hold_of_job(job, is_pending=is_pending)
+        for partner in holds.partners_of(job):
+            use.needs.add(partner)
+            self._subjects[partner].needs.add(subject)
+        for needed in holds.needs_of(job):
+            use.needs.add(needed)
+            self._subjects.setdefault(needed, SubjectUse())
+        if job.spec is not None and holds.may_choose_workspace(job):
+            use.needs |= self._scan.workspaces[job.spec.repository]
+
+    async def _add_group(self, owner: str, name: str) -> None:
+        projection = self.fleet.jobs()
+        if group := await projection.group(owner, name):
+            use = self._subjects[holds.group_subject(owner, name)]
+            use.hold = use.hold or holds.hold_of_group(group, await read_group_pulls(projection, group))
+
+    def _hold_new_attachments(self) -> None:
+        """Keep a file that no job names yet: it is stored before its job is submitted."""
+        named = {needed for use in self._subjects.values() for needed in use.needs}
+        since = self.fleet.now() - DAY_MS
+        for subject, use in self._subjects.items():
+            if subject.kind is SubjectKind.RESULT and subject not in named and use.active_at > since:
+                use.hold = Hold.NEW_ATTACHMENT

@@ -73,6 +73,7 @@ nav:
           - guides/pools.md
           - guides/kubernetes.md
           - guides/runbook.md
+          - guides/retention.md
           - guides/upgrading.md
   - Reference:
       - reference/commands.md

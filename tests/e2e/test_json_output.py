@@ -178,4 +178,5 @@ def operations(session):
     for command in ("audit", "doctor", "roles", "acl", "rebuild", "migrate"):
         ask(command)
     ask("clean", "--dry-run")
+    ask("prune", "--older-than", "0s", "--dry-run")
     ask("forget", "votes", "--yes")

@@ -12,7 +12,6 @@ import pytest
 from codeconvoy.orchestrator.admin.operations import forget
 from codeconvoy.orchestrator.admin.pruning import completion, prune, watch
 from codeconvoy.orchestrator.fleet.client_records import write
-from codeconvoy.orchestrator.fleet.fleet import STATES_VERSION
 from codeconvoy.orchestrator.hosting.processes import components
 from codeconvoy.schemas import ids
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
@@ -85,8 +84,6 @@ def kill_prune(fleet, step):
 
 def test_a_secret_is_nowhere_afterwards_although_the_command_was_killed(fleet):
     old = run_job(fleet, "old", SECRET, is_merged=True)
-    stale_state = f"{{{fleet.prefix}:{forget.JOBS}.{STATES_VERSION - 1}:0}}"
-    fleet.ask(lambda own: own.redis.hset(stale_state, "spec", SECRET))
     history = fleet.directory / "cache" / "history" / f"{40 * 'a'}-{12 * 'b'}"
     history.mkdir(parents=True)
     pending = run_job(fleet, "pending", "harmless", is_merged=False)
@@ -106,8 +103,8 @@ def test_a_secret_is_nowhere_afterwards_although_the_command_was_killed(fleet):
     # This dead letter comes after the marks in their partition, which have to outlive its deletion.
     fleet.ask(lambda own: write(own, [Outgoing(own.topics.dead_letters, "x", SECRET.encode(), partition=0)]))
     places = places_with_secret(fleet)
-    for topic in ("submissions", "jobs", "tasks.unused-imports", "dead-letters"):
-        assert f"{fleet.prefix}.{topic}" in places
+    for topic in ("submissions", "jobs", "proposals", "results", "tasks.unused-imports", "dead-letters"):
+        assert topic in places
     fleet.convoy(*PRUNE, "--yes", CONVOY_CACHE=str(fleet.directory / "another-host")).good()
     assert places_with_secret(fleet) == ""
     assert fleet.proposals(old.spec.workspace) == []

@@ -1211,6 +1211,32 @@ class DiskUse(Shape):
     bytes: int = "The space that it takes now."
 
 
+class KeptWorkspace(Shape):
+    """A workspace that is not pruned, whatever its age."""
+
+    workspace: str = CommonKeys.workspace
+    reason: str = "Why it stays."
+
+
+class HeldRecords(Shape):
+    """Records that Kafka can't delete yet."""
+
+    topic: str = "Their topic."
+    records: int = "Their number."
+    by: str = "What holds them back."
+
+
+class Pruning(Shape):
+    """The result of [deleting old data](../guides/retention.md)."""
+
+    dry_run: bool = "Whether this is only a plan."
+    workspaces: list[str] = "The names of the deleted workspaces."
+    jobs: int = "The number of deleted jobs."
+    records: dict[str, int] = "The number of deleted records, by topic."
+    kept: list[KeptWorkspace] = "The workspaces that are still needed."
+    held_back: list[HeldRecords] = "The records that stay behind a needed one."
+
+
 class Erasure(Shape):
     """The result of erasing a workspace."""
 
@@ -1325,6 +1351,7 @@ OUTPUTS = (
     (("rebuild",), "", Rebuild),
     (("migrate",), "", Migration),
     (("clean",), "", list[DiskUse]),
+    (("prune",), "", Pruning),
     (("forget",), "", Erasure),
 )
 """The commands, the condition under which they print a value, and the value's type."""

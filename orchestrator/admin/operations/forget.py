@@ -494,15 +494,15 @@ async def erase_keys(fleet: Fleet, erasure: Erasure, group_scopes: Collection[st
         first = subject.partition(":")[0]
         return (bool(first) and first in erasure.ids) or subject in group_scopes
 
-    return await delete_keys(fleet, is_own)
+    return await _delete_keys(fleet, is_own)
 
 
 async def erase_redis(fleet: Fleet) -> int:
     """Delete all keys of the fleet in Redis, and return their number."""
-    return await delete_keys(fleet, lambda _: True)
+    return await _delete_keys(fleet, lambda _: True)
 
 
-async def delete_keys(fleet: Fleet, is_chosen: Callable[[str], bool]) -> int:
+async def _delete_keys(fleet: Fleet, is_chosen: Callable[[str], bool]) -> int:
     """Delete some keys of the fleet. `is_chosen` gets each name without the prefix and without braces."""
     patterns = (f"{fleet.redis_prefix}:*", f"{{{fleet.redis_prefix}:*")  # some keys begin with a hash tag
     keys = [

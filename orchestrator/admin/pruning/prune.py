@@ -8,7 +8,6 @@
 """
 
 import asyncio
-import re
 import uuid
 from collections.abc import Callable, Sequence
 
@@ -23,14 +22,12 @@ from codeconvoy.orchestrator.admin.pruning.plan import PrunePlan, SubjectKind
 from codeconvoy.orchestrator.admin.pruning.survey import Survey
 from codeconvoy.orchestrator.admin.pruning.watch import request_cleaning
 from codeconvoy.orchestrator.fleet.client_records import write
-from codeconvoy.orchestrator.fleet.fleet import STATES_VERSION
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.group.record import ticket_digest
 from codeconvoy.workers.runtime.bus.forgotten import TICKETS, ForgetMark
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 
 ATTEMPTS = 3
-_STATE_KEY = re.compile(r"([^:]+)\.(\d+):\d+")
 
 
 def check_deletable(admin: BrokerAdmin, topics: Sequence[str]) -> None:
@@ -62,7 +59,6 @@ async def prune(
         if (await survey.log.marks()).count != survey.mark_count:
             raise Unavailable("prune", "another command has erased data meanwhile", "Run this one again")
         plan = await _remove_subjects(survey, agreed, lock)
-        await forget.delete_keys(fleet, _is_state_of_older_version)
         await request_cleaning(fleet, survey.before)
         await _copy_marks(survey, plan)
         await asyncio.to_thread(admin.cut, {at: cut.offset for at, cut in plan.cuts.items() if cut.records})
@@ -109,11 +105,6 @@ async def _open_run(survey: Survey, plan: PrunePlan, run: str) -> None:
     keys = {**erasure.keys_by_topic(fleet.topics), TICKETS: tickets}
     await write_marks(fleet, forget.marks_of(keys, survey.ends, is_final=False, run=run))
     await forget.stop_repeats(fleet, erasure)
-
-
-def _is_state_of_older_version(key: str) -> bool:
-    match = _STATE_KEY.match(key)
-    return match is not None and match[1] in forget.STORES and int(match[2]) < STATES_VERSION
 
 
 async def _copy_marks(survey: Survey, plan: PrunePlan) -> None:

@@ -226,7 +226,9 @@ class _Poll:
         if seen.is_wanted and seen.labelling is None:
             raise Unavailable("label", "the forge does not show who has added it", "Add it again")
         if seen.shown_event:
-            self._intake.on_news(name, "Skipped: another group has had it. To take it, add the label again")
+            self._intake.on_news(
+                name, "Skipped: another group has had it, or it was pruned. To take it, add the label again"
+            )
 
     async def _users_of(self, forge: Forge) -> TrustedUsers:
         if forge.url not in self._users:

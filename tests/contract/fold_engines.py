@@ -13,7 +13,14 @@ from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.errors import Flaw, PartitionLost, TornState, Undecodable
 from codeconvoy.workers.runtime.bus.protocol import Bus, Consumer, Outgoing, Reader, Record, TopicPartition
 from codeconvoy.workers.runtime.bus.tracing import OFF, Headers, Tracing
-from codeconvoy.workers.runtime.engine.fold_consumer import Changes, FoldLimits, Observer, Wanted, not_loaded
+from codeconvoy.workers.runtime.engine.fold_consumer import (
+    Changes,
+    FoldConsumer,
+    FoldLimits,
+    Observer,
+    Wanted,
+    not_loaded,
+)
 from codeconvoy.workers.runtime.engine.fold_engine import FoldEngine
 from codeconvoy.workers.runtime.engine.health import Health
 from codeconvoy.workers.runtime.store.partition_state import MemoryStore, RedisStore, StateStore
@@ -25,7 +32,7 @@ LIMITS = FoldLimits(poll_seconds=0.05, tick_seconds=0.2, skip_check_seconds=0.2,
 
 
 @dataclass
-class Counting:
+class Counting(FoldConsumer[int]):
     """Counts the records of each key, and says each count."""
 
     topic: str

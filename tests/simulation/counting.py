@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 
 from codeconvoy.schemas.errors import Flaw, Undecodable
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
-from codeconvoy.workers.runtime.engine.fold_consumer import Wanted, not_loaded
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Wanted, not_loaded
 from codeconvoy.workers.runtime.store.reads import ReadFields
 
 NAME = "counter"
@@ -52,7 +52,7 @@ class Count:
     """How many records were folded, repeated ones too: none may be folded twice."""
 
 
-class Counting:
+class Counting(FoldConsumer[Count]):
     """The declaration of the counter."""
 
     def __init__(self, events: str, counts: str, keys: Sequence[str]) -> None:

@@ -91,6 +91,12 @@ class Erasure:
             topics.proposals: self.workspaces,
         }
 
+    def in_store(self, name: str) -> "Erasure":
+        """Return the keys of one fold, since a workspace may be named after a job that stays."""
+        if name in (DETECTOR, WORKSPACES):
+            return Erasure(self.workspaces, frozenset(), frozenset())
+        return Erasure(frozenset(), self.jobs, self.tasks)
+
     def has_field(self, field: str) -> bool:
         """Return whether a field of a partition's hash is erased.
 
@@ -298,7 +304,7 @@ async def erase_fields(fleet: Fleet, erasure: Erasure) -> int:
     hidden = (await reader_of(fleet).marks()).hidden
     erased = 0
     for name in STORES:
-        find = partial(_erasure_of, erasure)
+        find = partial(_erasure_of, erasure, name)
         if name == WORKSPACES:
             find = partial(_erasure_of_projection, erasure, hidden, fleet.topics)
         erased += await _change_all(fleet, name, find)
@@ -401,13 +407,16 @@ async def _recent_outputs_of(erasure: Erasure, store: RedisStore, partition: int
     }
 
 
-async def _erasure_of(erasure: Erasure, store: RedisStore, partition: int) -> dict[str, bytes | None]:
+async def _erasure_of(
+    erasure: Erasure, fold: str, store: RedisStore, partition: int
+) -> dict[str, bytes | None]:
+    own = erasure.in_store(fold)
     fields = [
         name
         async for name, _ in store.scan(partition, "")
-        if not name.startswith((FORGOTTEN, SENT)) and erasure.has_field(name)
+        if not name.startswith((FORGOTTEN, SENT)) and own.has_field(name)
     ]
-    fields += filter(erasure.has_entry, await store.find(partition, [INDEX]))
+    fields += filter(own.has_entry, await store.find(partition, [INDEX]))
     return dict.fromkeys(fields) | await _recent_outputs_of(erasure, store, partition)
 
 
@@ -415,7 +424,7 @@ async def _erasure_of_projection(
     erasure: Erasure, hidden: MarkedKeys, topics: Topics, store: RedisStore, partition: int
 ) -> dict[str, bytes | None]:
     """Return the changes that leave the projection of workspaces as a rebuild would."""
-    changes = await _erasure_of(erasure, store, partition)
+    changes = await _erasure_of(erasure, WORKSPACES, store, partition)
     for name in erasure.workspaces:
         if partition == partition_of(name, topics.partitions):
             head, archived = (await store.load(partition, [head_field(name), ARCHIVED + name])).fields

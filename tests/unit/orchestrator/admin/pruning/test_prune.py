@@ -9,13 +9,16 @@ import pytest
 
 from codeconvoy.orchestrator.admin.operations import forget
 from codeconvoy.orchestrator.admin.pruning import completion, prune
+from codeconvoy.orchestrator.admin.pruning.holds import hold_of_job
 from codeconvoy.orchestrator.admin.pruning.plan import Hold, SubjectKind
 from codeconvoy.orchestrator.admin.pruning.survey import Survey
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group import history
+from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import CallBegun, CancelRequested
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline
+from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
 from codeconvoy.workers.tasks.git_work import list_tree
@@ -148,6 +151,17 @@ def test_a_group_keeps_its_spending_and_refuses_a_pruned_ticket(fleet, monkeypat
         assert [b"convoy prune" in answer.value for answer in answers if answer.key == "again"] == [True]
 
     asyncio.run(run())
+
+
+def test_a_job_stays_until_its_pull_request_is_over(fleet):
+    async def run():
+        async with fleet.running():
+            return await fleet.do("job", fleet.spec("w"))
+
+    job = asyncio.run(run())
+    for is_over, hold in ((False, Hold.OPEN_PULL_REQUEST), (True, None)):
+        pull = PullNotes(link=PullRequestLink(number=7), is_over=is_over)
+        assert hold_of_job(msgspec.structs.replace(job, pull=pull), is_pending=False) is hold
 
 
 @pytest.mark.parametrize(

@@ -205,7 +205,7 @@ channels:
         bindingVersion: 0.5.0
   tasks:
     address: convoy.tasks.{role}
-    description: Return the topic of a role's tasks.
+    description: Return the topic of a queue's tasks.
     messages:
       tasks:
         contentType: application/avro
@@ -222,7 +222,7 @@ channels:
             bindingVersion: 0.5.0
     parameters:
       role:
-        description: A role of `convoy roles`.
+        description: A role, or ROLE.POOL.
     bindings:
       kafka:
         partitions: 12
@@ -2218,6 +2218,15 @@ components:
           items:
             type: string
           default: []
+        pool:
+          description: The pool of an accepted job, if its repository has one.
+          type: string
+          default: ''
+        queued:
+          description: The accepted job waits for room among its owner's open jobs. Its repository has not been
+            read yet.
+          type: boolean
+          default: false
       required:
       - partition
       - offset

@@ -101,6 +101,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """See `Switches.names_sections`. False in records from before that rule."""
     pool: str = ""
     """The pool whose workers run the job's agents and commands; empty: the workers without a pool."""
+    queued_at: int = 0
+    """If not 0, the job waits for `JobAdmitted`, and this time is its place in its owner's queue."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):
@@ -385,6 +387,8 @@ class CommandSubmitted(
     action: CommandAction
     digest: str = ""
     """A hash of the action, which distinguishes a repetition from another command under the same key."""
+    queued_at: int = 0
+    """The `JobSubmitted.queued_at` of the follow-up, if the command starts one."""
 
 
 class Heartbeat(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Heartbeat"):
@@ -427,7 +431,7 @@ class TasksWaiting(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
 
 
 class JobAdmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.JobAdmitted"):
-    """The job's group has room for it."""
+    """The job's group has room for it or, if the job is queued, its owner has."""
 
     usd: float = 0.0
     """The group's budget at this time."""

@@ -25,6 +25,8 @@ class SubmissionAnswer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
     """A warning for each role in `roles` that has no running worker, and for a budget above the ceiling."""
     pool: str = ""
     """The pool of an accepted job, if its repository has one."""
+    queued: bool = False
+    """The accepted job waits for room among its owner's open jobs. Its repository has not been read yet."""
 
 
 def answer_to(
@@ -33,6 +35,7 @@ def answer_to(
     roles: tuple[str, ...] = (),
     warnings: tuple[str, ...] = (),
     pool: str = "",
+    is_queued: bool = False,
 ) -> bytes:
     """Encode the answer as JSON. `outcome` is the id of the job, or why there is none."""
     partition = submission.partition
@@ -40,7 +43,13 @@ def answer_to(
     if isinstance(outcome, str):
         return msgspec.json.encode(
             SubmissionAnswer(
-                partition=partition, offset=offset, job_id=outcome, roles=roles, warnings=warnings, pool=pool
+                partition=partition,
+                offset=offset,
+                job_id=outcome,
+                roles=roles,
+                warnings=warnings,
+                pool=pool,
+                queued=is_queued,
             )
         )
     return msgspec.json.encode(

@@ -179,6 +179,9 @@ async def wait_for_import(fleet: Fleet, job_id: str) -> Imported | None:
     """Return the git worker's answer for a job that was just submitted; None if it is not known yet."""
     try:
         async with asyncio.timeout(CHOICE_SECONDS):
+            job = await wait_for(lambda: fleet.jobs().job(job_id), CHOICE_SECONDS)
+            if job is None or job.is_queued:
+                return None
             return await wait_for(lambda: fleet.jobs().imported(job_id), CHOICE_SECONDS)
     except (Unavailable, RedisError, TimeoutError):  # the job is submitted all the same
         return None

@@ -26,7 +26,7 @@ from codeconvoy.workers.git.allowed import AllowedPlaces, check_repository_patte
 from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.git.linked_worktrees import main_worktree
 from codeconvoy.workers.llm.prompt_store import KEEP_MEGABYTES, KEEP_SECONDS
-from codeconvoy.workers.roles.bounds import JobBounds
+from codeconvoy.workers.roles.bounds import MAX_QUEUED_JOBS, JobBounds
 from codeconvoy.workers.roles.pools import PoolMap, parse_rule
 from codeconvoy.workers.roles.worker_settings import SandboxSettings, WorkerSettings
 from codeconvoy.workers.runtime.engine.handler import GRACE_SECONDS
@@ -277,6 +277,8 @@ class Settings(BaseSettings):
     """The highest priority of a job or a task."""
     max_open_jobs: Annotated[int, Field(ge=0)] = 0
     """The most open jobs of one owner; 0: no limit."""
+    max_queued_jobs: Annotated[int, Field(ge=0, le=MAX_QUEUED_JOBS)] = 0
+    """The most jobs of one owner that wait for room among the open ones; 0: such jobs are refused."""
 
     @property
     def names_fleet(self) -> bool:
@@ -319,7 +321,12 @@ class Settings(BaseSettings):
     @property
     def bounds(self) -> JobBounds:
         places = AllowedPlaces(repositories=self.allow_repositories, branches=self.allow_branches)
-        return JobBounds(places=places, priority=self.max_priority, open_jobs=self.max_open_jobs)
+        return JobBounds(
+            places=places,
+            priority=self.max_priority,
+            open_jobs=self.max_open_jobs,
+            queued_jobs=self.max_queued_jobs,
+        )
 
     @property
     def pool_map(self) -> PoolMap:
@@ -367,6 +374,9 @@ def load_settings(**overrides: object) -> Settings:
     """
     try:
         settings = Settings(**overrides)  # type: ignore[arg-type]
+        if settings.max_queued_jobs and not settings.max_open_jobs:
+            reason = "no job is ever queued without CONVOY_MAX_OPEN_JOBS"
+            raise BadInput("CONVOY_MAX_QUEUED_JOBS", reason, "Set both, or neither")
         prefix = migrated_prefixes(settings.data, settings.kafka).get(settings.prefix)
         if prefix:
             return settings.model_copy(update={"prefix": prefix})

@@ -115,7 +115,7 @@ class JobMetrics(Collector, Observer[JobState]):
             for job_id, (before, after) in jobs.items():
                 if before is not None:
                     self._count(before, after)
-                if after.spec is None or after.ended:
+                if after.spec is None or after.ended or after.is_queued:
                     known.pop(job_id, None)
                 else:
                     known[job_id] = self._follow(known.get(job_id), before, after)

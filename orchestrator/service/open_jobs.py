@@ -1,4 +1,4 @@
-"""Counts each owner's open jobs, so that submissions beyond CONVOY_MAX_OPEN_JOBS are refused.
+"""Counts each owner's open jobs, so that submissions beyond CONVOY_MAX_OPEN_JOBS are queued or refused.
 
 Before each batch of submissions, the counts are read from an index that has reached the end of `jobs`. They
 therefore include all earlier batches, and only the jobs of this batch are counted in memory.
@@ -21,6 +21,23 @@ from codeconvoy.workers.runtime.projection.protocol import Jobs
 class _NewJob(NamedTuple):
     job_id: str
     owner: str
+    sent_at: int
+    """The timestamp of its submission, which orders the records of different partitions."""
+    offset: int
+
+
+class _OwnerJobs(NamedTuple):
+    open: set[str]
+    queued: set[str]
+
+    def add(self, job_id: str, bounds: JobBounds) -> None:
+        """Count a new job if there is room for it. It never overtakes a queued one."""
+        if job_id in self.open:
+            return
+        if bounds.has_room(self.open) and not self.queued:
+            self.open.add(job_id)
+        elif len(self.queued) < bounds.queued_jobs:
+            self.queued.add(job_id)
 
 
 class OpenJobs:
@@ -33,37 +50,49 @@ class OpenJobs:
         self._ends = ends
         self._new: dict[str, _NewJob] = {}
         """The jobs that the batch would start, by the id of the fact."""
-        self._open: dict[str, set[str]] = {}
+        self._owners: dict[str, _OwnerJobs] = {}
         self._is_used = False
 
     async def read(self, facts: Sequence[JobFact]) -> None:
-        """Read what `count` needs for these facts. All partitions of a batch are read before it is counted.
+        """Read what `place` needs for these facts. All partitions of a batch are read before it is counted.
 
         Raises:
             Unavailable: the broker can't be reached, or the projection is too far behind.
         """
         if self._is_used:
             self._new.clear()
-            self._open.clear()
+            self._owners.clear()
             self._is_used = False
         started = {fact.fact_id: job for fact in facts if (job := await self._job_started_by(fact))}
         if not started:
             return
         ends = await self._ends()
         for owner in {job.owner for job in started.values()}:
-            self._open[owner] = set(await self._jobs.open_jobs(owner, ends))
+            # In this order, a job that is admitted between the two reads is not missed.
+            queued = set(await self._jobs.queued_jobs(owner, ends))
+            running = set(await self._jobs.open_jobs(owner))
+            self._owners[owner] = _OwnerJobs(running, queued - running)
         self._new.update(await self._without_existing(started))
 
-    def count(self, fact: JobFact) -> None:
-        """Count the job that a fact starts, if any. Raise `BadInput` if its owner has no room for it."""
-        self._is_used = True
-        if (job := self._new.get(fact.fact_id)) is None:
-            return
-        others = self._open[job.owner] - {job.job_id}
-        if not self._bounds.has_room(others):
-            reason = f"{job.owner!r} has reached CONVOY_MAX_OPEN_JOBS, which is {self._bounds.open_jobs}"
-            raise BadInput("owner", reason, "Submit it again when a job has ended; the key is still free")
-        self._open[job.owner].add(job.job_id)
+    def place(self, fact: JobFact) -> int:
+        """Return the `queued_at` of the job that a fact starts; 0 if it need not wait, or there is none.
+
+        Raises:
+            BadInput: its owner has room for it neither among the open jobs nor in the queue.
+        """
+        if not self._is_used:
+            self._is_used = True
+            for new in sorted(self._new.values(), key=lambda new: (new.sent_at, new.offset)):
+                self._owners[new.owner].add(new.job_id, self._bounds)
+        job = self._new.get(fact.fact_id)
+        if job is None or job.job_id in self._owners[job.owner].open:
+            return 0
+        if job.job_id in self._owners[job.owner].queued:
+            return max(1, job.sent_at)  # a record may have no timestamp
+        reason = f"{job.owner!r} has reached CONVOY_MAX_OPEN_JOBS, which is {self._bounds.open_jobs}"
+        if self._bounds.queued_jobs:
+            reason += f", and CONVOY_MAX_QUEUED_JOBS, which is {self._bounds.queued_jobs}"
+        raise BadInput("owner", reason, "Submit it again when a job has ended; the key is still free")
 
     async def _without_existing(self, started: Mapping[str, _NewJob]) -> dict[str, _NewJob]:
         """Leave out repeated submissions, which get the first one's answer."""
@@ -87,10 +116,11 @@ class OpenJobs:
     async def _job_started_by(self, fact: JobFact) -> _NewJob | None:
         """The jobs of a group are left out, because `Admissions` lets them wait for room."""
         match fact.payload:
-            case JobSubmitted(spec=spec) if spec.group is None:
-                return _NewJob(fact.job_id, spec.owner)
-            case CommandSubmitted(action=MessageSent(task_id=task_id)):
+            case JobSubmitted(spec=spec, submission=submission) if spec.group is None:
+                return _NewJob(fact.job_id, spec.owner, fact.timestamp, submission.offset)
+            case CommandSubmitted(action=MessageSent(task_id=task_id), submission=submission):
                 job = await self._jobs.job(fact.job_id)
                 if job and job.membership.group is None and not takes_messages(job) and task_id in job.tasks:
-                    return _NewJob(ids.job_id(follow_up_key([task_id]).encode(), 0, 0), job.owner)
+                    job_id = ids.job_id(follow_up_key([task_id]).encode(), 0, 0)
+                    return _NewJob(job_id, job.owner, fact.timestamp, submission.offset)
         return None

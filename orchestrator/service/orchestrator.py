@@ -10,7 +10,7 @@ from typing_extensions import override
 
 from codeconvoy.orchestrator.job_file.loading import roles_called
 from codeconvoy.orchestrator.service.spread import partition_for, turns_in
-from codeconvoy.orchestrator.service.submissions import submitted_job
+from codeconvoy.orchestrator.service.submissions import submitted_job, with_queue_time
 from codeconvoy.orchestrator.service.updates import updates_between
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
@@ -105,23 +105,31 @@ class Orchestrator(JobConsumer):
                 case AnswerSubmission(submission=submission, refusal=refusal):
                     is_command = isinstance(fact.payload, CommandSubmitted)
                     spec = None if is_command else job.spec
-                    outputs.append(self._answer(submission, refusal or job.job_id, spec, job.pool))
+                    outputs.append(
+                        self._answer(submission, refusal or job.job_id, spec, job.pool, job.is_queued)
+                    )
                 case StartFollowUp():
-                    outputs.append(self._follow_up(command, now))
+                    assert isinstance(fact.payload, JobSubmitted | CommandSubmitted), "only these start jobs"
+                    outputs.append(self._follow_up(command, fact.payload.queued_at, now))
         return outputs
 
     def _answer(
-        self, submission: Submission, outcome: str | Refusal, spec: JobSpec | None = None, pool: str = ""
+        self,
+        submission: Submission,
+        outcome: str | Refusal,
+        spec: JobSpec | None = None,
+        pool: str = "",
+        is_queued: bool = False,
     ) -> Outgoing:
         roles = roles_called(spec) if spec else ()
         warnings = self._ceilings.warnings_for(spec.budget) if spec else ()
-        answer = answer_to(submission, outcome, roles, warnings, pool)
+        answer = answer_to(submission, outcome, roles, warnings, pool, is_queued)
         return Outgoing(self._topics.submission_answers, key_text(submission.key), answer)
 
-    def _follow_up(self, command: StartFollowUp, now: int) -> Outgoing:
+    def _follow_up(self, command: StartFollowUp, queued_at: int, now: int) -> Outgoing:
         job_id = command.job_id or ids.job_id(command.spec.retry.follow_up.encode(), 0, 0)
         pool = self._pools.pool_of(command.spec.repository)
-        fact = submitted_job(job_id, command.spec, command.submission, now, pool)
+        fact = with_queue_time(submitted_job(job_id, command.spec, command.submission, now, pool), queued_at)
         try:
             return Outgoing(self._topics.jobs, job_id, self._codec.encode(fact))
         except Unencodable as error:

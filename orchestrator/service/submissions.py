@@ -82,6 +82,12 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int, 
     return _fact(job_id, submitted, now)
 
 
+def with_queue_time(fact: JobFact, queued_at: int) -> JobFact:
+    """Return a submission's fact with this `JobSubmitted.queued_at`."""
+    assert isinstance(fact.payload, JobSubmitted | CommandSubmitted), "only these start jobs"
+    return msgspec.structs.replace(fact, payload=msgspec.structs.replace(fact.payload, queued_at=queued_at))
+
+
 def _fact(job_id: str, payload: JobSubmitted | CommandSubmitted, now: int) -> JobFact:
     fact_id = ids.derived("submitted", payload.submission.partition, payload.submission.offset)
     return JobFact(fact_id=fact_id, job_id=job_id, timestamp=now, source=SUBMISSIONS, payload=payload)
@@ -198,13 +204,13 @@ class Submissions(FoldConsumer[int]):
     def _submitted(self, submission: Submission, value: bytes, now: int) -> Outgoing:
         """Return the record that passes a job or a command on to the job's log."""
         fact = self._read(submission, value, now)
+        if self._open_jobs is not None:
+            fact = with_queue_time(fact, min(now, self._open_jobs.place(fact)))
         try:
             encoded = self._codec.encode(fact)
         except Unencodable as error:
             reason = f"it does not fit into a record: {error}"
             raise BadInput("job", reason, "Shorten or correct its texts") from error
-        if self._open_jobs is not None:
-            self._open_jobs.count(fact)
         headers: Mapping[str, bytes] = {}
         if isinstance(fact.payload, JobSubmitted):
             headers = self._turns.header_for(

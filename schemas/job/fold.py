@@ -187,7 +187,7 @@ def _on_heartbeat(step: Step, beat: Heartbeat) -> tuple[JobState, tuple[Command,
 
 
 def _run_passes(step: Step) -> None:
-    if step.job.waits_for_group:
+    if step.job.awaits_admission:
         return
     for run_pass in PASSES:
         run_pass(step)

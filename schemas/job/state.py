@@ -487,13 +487,24 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
         return self.planned.setup if self.planned else None
 
     @property
-    def waits_for_group(self) -> bool:
+    def awaits_admission(self) -> bool:
         return self.membership.is_waiting and self.status is JobStatus.RUNNING and self.ends_as is None
+
+    @property
+    def waits_for_group(self) -> bool:
+        return self.awaits_admission and self.membership.group is not None
+
+    @property
+    def is_queued(self) -> bool:
+        """Whether the job waits, outside any group, for room among its owner's open jobs."""
+        return self.awaits_admission and self.membership.group is None
 
     def pause_reason(self, now: int) -> str:
         """Return why a worker waits at this time; empty if none does."""
         if self.waits_for_group and (group := self.membership.group):
             return f"waiting for its turn in a group: convoy status {group.name}"
+        if self.is_queued:
+            return "queued, because its owner has reached CONVOY_MAX_OPEN_JOBS"
         pause = self.pauses.reported
         if now < pause.until and not self.ended:
             return pause.reason

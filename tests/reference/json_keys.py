@@ -139,6 +139,7 @@ class Job(Shape):
     changed_tests: list[str] = "The tests that agents have adapted to the code without weakening them."
     campaign: Campaign | None = "The progress of a campaign; null for other jobs."
     facts: int = "The number of the job's records on the log. It grows with every update."
+    queued: bool = "The job waits for room among its owner's open jobs. Its `status` is `running`."
     paused: str = "Why the job can't run at present; empty if it can."
     paused_seconds: float = "The total time for which the job was paused."
 

@@ -1,11 +1,14 @@
 """The bounds that a fleet's operator sets for all jobs."""
 
-from collections.abc import Sized
+from collections.abc import Sequence, Sized
 from dataclasses import dataclass, field
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import MAX_PRIORITY, JobSpec
 from codeconvoy.workers.git.allowed import AllowedPlaces
+
+MAX_QUEUED_JOBS = 10_000
+"""The longest queue that an operator can allow. Lists of the open jobs read every queued one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -15,7 +18,9 @@ class JobBounds:
     places: AllowedPlaces = field(default_factory=AllowedPlaces)
     priority: int = MAX_PRIORITY
     open_jobs: int = 0
-    """The most open jobs of one owner, without those that wait in a group; 0: no limit."""
+    """The most open jobs of one owner, without those that are queued or wait in a group; 0: no limit."""
+    queued_jobs: int = 0
+    """The most jobs of one owner that wait for room among the open ones; 0: such jobs are refused."""
 
     def check(self, spec: JobSpec) -> None:
         """Raise `BadInput` if a job names anything outside the bounds.
@@ -38,6 +43,12 @@ class JobBounds:
     def has_room(self, open_jobs: Sized) -> bool:
         """Return whether an owner with these open jobs may start another."""
         return not self.open_jobs or len(open_jobs) < self.open_jobs
+
+    def fitting(self, waiting: Sequence[str], open_jobs: Sized) -> Sequence[str]:
+        """Return the first of the waiting jobs, as many as an owner with these open jobs may start."""
+        if not self.open_jobs:
+            return waiting
+        return waiting[: max(0, self.open_jobs - len(open_jobs))]
 
 
 UNBOUNDED = JobBounds()

@@ -54,6 +54,7 @@ defaults:
   #   CONVOY_ALLOW_BRANCHES: "convoy/*"
   #   CONVOY_MAX_PRIORITY: "10"
   #   CONVOY_MAX_OPEN_JOBS: "20"
+  #   CONVOY_MAX_QUEUED_JOBS: "1000"
   env: {}
   # Secrets whose keys all become variables.
   envFromSecrets: []

@@ -27,6 +27,7 @@ from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WOR
 from codeconvoy.orchestrator.hosting.processes.redis_metrics import RedisMetrics
 from codeconvoy.orchestrator.service.ceiling_watch import CeilingMetrics, CeilingWatch
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
+from codeconvoy.orchestrator.service.job_queue import JobQueue, QueueMetrics
 from codeconvoy.orchestrator.service.open_jobs import OpenJobs
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.orchestrator import Orchestrator
@@ -143,6 +144,10 @@ class ComponentMaker:
         return SubmissionMetrics(self._registry, self._fleet.topics)
 
     @cached_property
+    def _job_queue(self) -> JobQueue:
+        return JobQueue(self._fleet, QueueMetrics(self._registry))
+
+    @cached_property
     def _ceiling_watch(self) -> CeilingWatch:
         return CeilingWatch(self._fleet, self._ceilings, self._jobs, CeilingMetrics(self._registry))
 
@@ -166,6 +171,7 @@ class ComponentMaker:
             if kind == "orchestrator":
                 loops.append(partial(run_until_stopped, self._ceiling_watch.run))
                 loops.append(partial(run_until_stopped, partial(publish_pools, self._fleet)))
+                loops.append(partial(run_until_stopped, self._job_queue.run))
             return partial(run_all, loops)
 
         return Component(kind, FOLDS[kind], healths, start)

@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.actions.groups.next_job import NextJob, read_spec, 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.pools import current_pool
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
+from codeconvoy.orchestrator.service.job_queue import admission_lock
 from codeconvoy.orchestrator.service.submissions import submitted_job
 from codeconvoy.orchestrator.upkeep.groups.advancing import AddressedFact, GroupFleet, advance_group
 from codeconvoy.orchestrator.views.groups.group import reached_bound_key
@@ -35,7 +36,6 @@ from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
 SOURCE = "admissions"
 BUSY_SECONDS = 0.3
 IDLE_SECONDS = 2.0
-LOCK_SECONDS = 30.0
 NOTICE_SECONDS = 5
 
 logger = logging.getLogger(__name__)
@@ -90,8 +90,7 @@ class _LoggedGroup(GroupFleet):
 
     @cached_property
     def _lock(self) -> Lock:
-        key = f"{{{self.fleet.redis_prefix}:admission}}:{self.owner}"  # an owner's groups share one limit
-        return self.fleet.redis.lock(key, timeout=LOCK_SECONDS, thread_local=False)
+        return admission_lock(self.fleet, self.owner)
 
     @override
     async def read(self, *, is_current: bool) -> tuple[JobGroup, Mapping[str, PullRecord]] | None:

@@ -109,6 +109,7 @@ def job_json(view: JobView, now: int, inbox: "BranchInbox | None" = None) -> dic
         "changed_tests": view.changed_tests,
         "campaign": _campaign_json(view.campaign),
         "facts": job.facts,
+        "queued": job.is_queued,
         "paused": job.pause_reason(now),
         "paused_seconds": job.pauses.total_ms / 1000,
     }

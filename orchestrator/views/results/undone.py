@@ -37,6 +37,8 @@ def shown_status(job: JobState, undone: UndoneFiles | None, pull: PullRecord | N
     """Return the status that people are shown. An undo replaces that of a job that has ended."""
     if undone and job.ended:
         return undone.status
+    if job.is_queued:
+        return "queued"
     return status_with_ci(job, pull)
 
 

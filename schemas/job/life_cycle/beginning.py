@@ -18,7 +18,7 @@ from codeconvoy.schemas.job.life_cycle.project_setup import end_setup, start_set
 from codeconvoy.schemas.job.life_cycle.submission_replies import refuse
 from codeconvoy.schemas.job.reviews.stages import start_units
 from codeconvoy.schemas.job.reviews.test_paths import test_path_for
-from codeconvoy.schemas.job.scheduling.membership import admit, join_group
+from codeconvoy.schemas.job.scheduling.membership import admit, join_group, join_queue
 from codeconvoy.schemas.job.scheduling.needs import order_tasks
 from codeconvoy.schemas.job.scheduling.task_graph import order_problems
 from codeconvoy.schemas.job.state import GIT_ROLE, TaskState
@@ -59,10 +59,12 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
         ),
         gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),
     )
-    if spec.group is None:
-        _import(step, globs_of(spec), named_paths(spec.tasks), chooses_workspace=fact.chooses_workspace)
-    else:
+    if spec.group is not None:
         join_group(step, fact)
+    elif fact.queued_at:
+        join_queue(step, fact)
+    else:
+        _import(step, globs_of(spec), named_paths(spec.tasks), chooses_workspace=fact.chooses_workspace)
 
 
 def _may_watch_ref(spec: JobSpec) -> bool:
@@ -75,7 +77,7 @@ def _may_watch_ref(spec: JobSpec) -> bool:
 
 
 def on_admitted(step: Step, fact: JobAdmitted) -> None:
-    if step.job.waits_for_group:
+    if step.job.awaits_admission:
         if fact.spec is not None:
             _replace_spec(step, fact.spec)
         admit(step, fact)

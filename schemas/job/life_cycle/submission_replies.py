@@ -105,7 +105,7 @@ def reply(step: Step) -> None:
     """Answer the waiting submissions, once it is known whether the job can begin."""
     job = step.job
     refusal = refusal_of(job)
-    is_accepted = job.imported is not None or job.waits_for_group  # its turn may be days away
+    is_accepted = job.imported is not None or job.awaits_admission  # its turn may be days away
     if job.submissions.unanswered and (refusal is not None or is_accepted):
         step.commands += [
             AnswerSubmission(submission, _refusal_for(job, submission))

@@ -1,6 +1,6 @@
-"""A job of a group waits, without a task or a deadline, until it is admitted.
+"""A job that is queued or in a group waits, without a task or a deadline, until it is admitted.
 
-Its log also keeps wishes for the group and its target. `schemas.group.life` decides what follows from them.
+Its log also keeps wishes for its group and target. `schemas.group.life` decides what follows from them.
 """
 
 from codeconvoy.schemas.errors import BadInput
@@ -23,6 +23,13 @@ def join_group(step: Step, fact: JobSubmitted) -> None:
         cause=fact.cause,
         planned_version=fact.version,
         version=0 if step.spec.purpose.is_continuation else fact.version,
+    )
+    step.change(membership=membership, deadline=NEVER)
+
+
+def join_queue(step: Step, fact: JobSubmitted) -> None:
+    membership = Membership(
+        is_waiting=True, chooses_workspace=fact.chooses_workspace, queued_at=fact.queued_at
     )
     step.change(membership=membership, deadline=NEVER)
 

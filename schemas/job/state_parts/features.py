@@ -150,7 +150,7 @@ class InboxState(Part, frozen=True, kw_only=True):
 
 
 class Membership(Part, frozen=True, kw_only=True):
-    """A job's place in its group. The rules are in `membership`."""
+    """A job's place in its group, or in its owner's queue. The rules are in `membership`."""
 
     group: GroupSpec | None = None
     stated_at: int = 0
@@ -187,6 +187,8 @@ class Membership(Part, frozen=True, kw_only=True):
     shown_state: str = ""
     history: GroupHistory = GroupHistory()
     finished: FinishMark | None = None
+    queued_at: int = 0
+    """See `JobSubmitted.queued_at`."""
 
     @property
     def only_counts(self) -> bool:

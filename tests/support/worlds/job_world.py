@@ -127,7 +127,7 @@ class JobWorld:
             assert [value.number for value in values] == list(range(len(values)))
         waits = [task.deadline for task in state.tasks.values() if task.status.is_open]
         if state.spec is not None and not state.ended:
-            assert next_wait(state) == (None if state.waits_for_group else min([*waits, state.own_deadline]))
+            assert next_wait(state) == (None if state.awaits_admission else min([*waits, state.own_deadline]))
 
     def pass_deadline(self) -> None:
         """Let the clock reach the next deadline."""

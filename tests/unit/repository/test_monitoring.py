@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.hosting.processes.redis_metrics import RedisMetrics
 from codeconvoy.orchestrator.hosting.processes.status_server import StatusServer
 from codeconvoy.orchestrator.service.ceiling_watch import CeilingMetrics
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
+from codeconvoy.orchestrator.service.job_queue import QueueMetrics
 from codeconvoy.orchestrator.service.pull_metrics import PullMetrics
 from codeconvoy.orchestrator.service.submission_metrics import SubmissionMetrics
 from codeconvoy.orchestrator.service.ticket_metrics import TicketMetrics
@@ -94,6 +95,7 @@ def exposed() -> str:
     PullMetrics(registry)
     TicketMetrics(registry, "backlog", 0)
     CeilingMetrics(registry)
+    QueueMetrics(registry)
     RedisMetrics(registry)
     SubmissionMetrics(registry, Topics("p"))
     ModelMetrics(registry)

@@ -12,7 +12,8 @@
     ~k:OWNER KEY NAME JOB   it is for a ticket with this key, finished or not; holds its `GroupMember`
     ~e:NAME OWNER RANK JOB  it holds a `GroupHistory` of this group
     ~q:NAME OWNER JOB       it waits for its turn in this group, or the fleet has yet to look at its change
-    ~r:OWNER JOB            it is open, and does not wait in a group
+    ~r:OWNER JOB            it is open, and is neither queued nor waits in a group
+    ~u:OWNER PLACE JOB      it is queued; the next job to start has the lowest place
     ~s:KEY RANK JOB         it has an agent's settings for this owner and project
     ~p:WORKSPACE JOB        it has worked for the workspace's pull request; holds its `PullJob`
     ~o:WORKSPACE JOB        it has not heard of the end of that pull request
@@ -37,6 +38,7 @@ from codeconvoy.workers.runtime.store.partition_state import INDEX
 SUMMARY = f"{INDEX}j:"
 WAITING = f"{INDEX}q:"
 OPEN = f"{INDEX}r:"
+QUEUED = f"{INDEX}u:"
 OPEN_PULL = f"{INDEX}o:"
 _END = "\x1f"
 _ID_CHARS = 8
@@ -119,6 +121,14 @@ def by_setup(key: str) -> str:
 
 def open_of(owner: str) -> str:
     return f"{OPEN}{owner}{_END}"
+
+
+def queued_of(owner: str) -> str:
+    return f"{QUEUED}{owner}{_END}"
+
+
+def owner_of(queued_entry: str) -> str:
+    return queued_entry.removeprefix(QUEUED).partition(_END)[0]
 
 
 def by_pull_request(workspace: str) -> str:
@@ -214,6 +224,9 @@ def _of_job(job: JobState) -> dict[str, bytes]:
 
 
 def _of_open(job: JobState) -> dict[str, bytes]:
+    if job.is_queued:
+        place = f"{job.membership.queued_at:011x}{job.submissions.first.offset:016x}{_END}"
+        return {queued_of(job.owner) + place + job.job_id: b""}
     if job.spec is None or job.ended or job.membership.is_waiting:
         return {}
     return {open_of(job.owner) + job.job_id: b""}

@@ -1,6 +1,7 @@
 """Reads jobs from the projection."""
 
 import asyncio
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from heapq import nlargest
@@ -105,6 +106,15 @@ class StoredJobs(Jobs):
     async def open_jobs(self, owner: str, ends: Sequence[int] = ()) -> Sequence[str]:
         await self._reach(ends)
         return await self.find([job_index.open_of(owner)])
+
+    @override
+    async def queued_jobs(self, owner: str, ends: Sequence[int] = ()) -> Sequence[str]:
+        await self._reach(ends)
+        return await self.find([job_index.queued_of(owner)])
+
+    @override
+    async def queue_lengths(self) -> Mapping[str, int]:
+        return Counter(map(job_index.owner_of, await self.fields.find(self.partitions, [job_index.QUEUED])))
 
     @override
     async def carrying_jobs(self) -> Sequence[JobState]:

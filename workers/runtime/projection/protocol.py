@@ -290,7 +290,15 @@ class Jobs(Protocol):
         ...
 
     async def open_jobs(self, owner: str, ends: Sequence[int] = ()) -> Sequence[str]:
-        """Return the ids of an owner's open jobs that don't wait in a group. `ends` is as for `group`."""
+        """Return the ids of an owner's open jobs that await no admission. `ends` is as for `group`."""
+        ...
+
+    async def queued_jobs(self, owner: str, ends: Sequence[int] = ()) -> Sequence[str]:
+        """Return the ids of an owner's queued jobs, the next to start first. `ends` is as for `group`."""
+        ...
+
+    async def queue_lengths(self) -> Mapping[str, int]:
+        """Return the number of queued jobs of each owner who has any."""
         ...
 
     async def carrying_jobs(self) -> Sequence[JobState]:

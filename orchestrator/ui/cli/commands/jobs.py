@@ -141,7 +141,7 @@ def _print_jobs(
         row = _row(view, goals, length)
         if is_shared:
             row += _owner_cells(summaries[view.job.job_id])
-        if reason := view.job.pause_reason(now_ms()):
+        if not view.job.is_queued and (reason := view.job.pause_reason(now_ms())):
             row += (f"paused: {one_line(reason)}",)
         rows.append(row)
     print_table(names, rows, cut="about")

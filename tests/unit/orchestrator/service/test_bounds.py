@@ -14,7 +14,8 @@ from codeconvoy.orchestrator.service.submissions import Submissions
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, Outage
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job.timing.waits import next_wait
+from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.roles.registry import load_roles
@@ -75,11 +76,15 @@ def test_the_doctor_warns_only_on_a_shared_fleet(tmp_path):
 
 
 async def refused_keys(fleet):
+    return await keys_answered_with(fleet, b"CONVOY_MAX_OPEN_JOBS")
+
+
+async def keys_answered_with(fleet, text):
     await fleet.settle()
     reader = fleet.bus.reader()
     ends = await reader.ends([TopicPartition(TOPICS.submission_answers, number) for number in range(2)])
     answers = [record for at, end in ends.items() async for record in read_range(reader, at, 0, end)]
-    return {record.key for record in answers if b"CONVOY_MAX_OPEN_JOBS" in record.value}
+    return {record.key for record in answers if text in record.value}
 
 
 @pytest.mark.extended
@@ -131,3 +136,40 @@ def test_keys_that_an_outage_has_left_free_count_against_the_limit(tmp_path):
         for key, refused in (("x", set()), ("y", {"y"}), ("x", {"y"})):
             jobs.submit("a.txt", key=key)
             assert jobs.wait(refused_keys(jobs.fleet)) == refused
+
+
+def test_a_queue_needs_a_limit_of_open_jobs():
+    with pytest.raises(BadInput, match="Set both"):
+        load_settings(max_queued_jobs=1)
+
+
+@pytest.mark.extended
+def test_jobs_and_follow_ups_queue_without_a_deadline_and_are_not_overtaken(tmp_path):
+    with daily_jobs(repository(tmp_path / "shop", {"a.txt": b"a"})) as jobs:
+        jobs.set_bounds(max_open_jobs=1, max_queued_jobs=2)
+        released = asyncio.Event()
+        write = jobs.write
+
+        async def write_later(context):
+            await released.wait()
+            return write(context)
+
+        jobs.write = write_later
+        first = jobs.submit("a.txt", owner="ann")
+        jobs.wait(jobs.fleet.settle())
+        second = jobs.submit("a.txt", key="second", owner="ann")
+        jobs.wait(jobs.fleet.settle())
+        released.set()
+        (author,) = (
+            one.task.task_id for one in jobs.end_of(first).tasks.values() if one.task.role == "writer"
+        )
+        tell = {"command": "tell", "job_id": first, "task_id": author, "text": "More"}
+        jobs.wait(jobs.fleet.write(Outgoing(TOPICS.submissions, "tell", msgspec.json.encode(tell))))
+        assert jobs.wait(keys_answered_with(jobs.fleet, b'"queued":true')) == {"second", "tell"}
+        queued = jobs.wait(jobs.fleet.jobs().queued_jobs("ann"))
+        assert queued[0] == second
+        for job_id in queued:
+            assert next_wait(jobs.wait(jobs.fleet.jobs().job(job_id))) is None
+            admission = jobs.fleet.facts("test").outgoing(job_id, job_id, JobAdmitted(), jobs.fleet.now())
+            jobs.wait(jobs.fleet.write(admission))
+            assert jobs.end_of(job_id).status is JobStatus.SUCCEEDED

@@ -1,0 +1,108 @@
+"""Starts each owner's queued jobs, the oldest first, as that owner's open jobs end.
+
+The queue is no store of its own: a queued job is on `jobs`, and waits there for a `JobAdmitted`. That fact is
+decided under the owner's lock, from an index that has reached the end of the log. Nothing is remembered, so
+an admission that is lost is made again.
+"""
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from functools import cached_property
+
+from prometheus_client import CollectorRegistry, Gauge
+from redis.asyncio.lock import Lock
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import ConvoyError
+from codeconvoy.schemas.job_facts import JobAdmitted
+from codeconvoy.workers.runtime.bus.protocol import Producer
+from codeconvoy.workers.runtime.projection.protocol import Jobs
+from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
+
+SOURCE = "queue"
+POLL_SECONDS = 1.0
+UNUSED_POLL_SECONDS = 30.0
+"""The interval without CONVOY_MAX_QUEUED_JOBS. Jobs may be left from a time when that was set."""
+LOCK_SECONDS = 30.0
+
+logger = logging.getLogger(__name__)
+
+
+def admission_lock(fleet: Fleet, owner: str) -> Lock:
+    """Return the lock for starting an owner's waiting jobs. Its queue and its groups share one limit."""
+    key = f"{{{fleet.redis_prefix}:admission}}:{owner}"
+    return fleet.redis.lock(key, timeout=LOCK_SECONDS, thread_local=False)
+
+
+class QueueMetrics:
+    """Every orchestrator reports the whole fleet's figure, so take their maximum."""
+
+    def __init__(self, registry: CollectorRegistry) -> None:
+        text = "Jobs of the whole fleet that are queued behind their owner's open jobs"
+        self.jobs = Gauge("convoy_queued_jobs", text, registry=registry)
+
+
+class JobQueue:
+    """One orchestrator's part in starting queued jobs."""
+
+    def __init__(self, fleet: Fleet, metrics: QueueMetrics) -> None:
+        self._fleet = fleet
+        self._bounds = fleet.settings.bounds
+        self._metrics = metrics
+
+    @cached_property
+    def _jobs(self) -> Jobs:
+        return self._fleet.jobs()
+
+    @cached_property
+    def _producer(self) -> Producer:
+        return self._fleet.bus.producer(SOURCE)
+
+    @cached_property
+    def _ends(self) -> LogEnds:
+        return self._fleet.job_log_ends(self._fleet.bus.reader())
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        has_jobs = False
+        while True:
+            await asyncio.sleep(POLL_SECONDS if has_jobs or self._bounds.queued_jobs else UNUSED_POLL_SECONDS)
+            try:
+                has_jobs = await self.update()
+            except (ConvoyError, RedisError, OSError) as error:
+                level = logging.WARNING if has_jobs else logging.DEBUG
+                logger.log(level, "starting queued jobs later: %s", error)
+
+    async def update(self) -> bool:
+        """Start the jobs for which there is room. Return whether any job was queued."""
+        lengths = await self._jobs.queue_lengths()
+        self._metrics.jobs.set(sum(lengths.values()))
+        for owner in lengths:
+            if self._bounds.has_room(await self._jobs.open_jobs(owner)):
+                await self._advance(owner)
+        return bool(lengths)
+
+    async def _advance(self, owner: str) -> None:
+        lock = admission_lock(self._fleet, owner)
+        if not await lock.acquire(blocking=False):
+            return
+        try:
+            queued = await self._jobs.queued_jobs(owner, await self._ends.of_all())
+            due = self._bounds.fitting(queued, await self._jobs.open_jobs(owner))
+            await lock.reacquire()  # raises if the lock has expired, or was lost with Redis
+            await self._admit(due)
+        finally:
+            await lock.release()
+
+    async def _admit(self, job_ids: Sequence[str]) -> None:
+        facts = self._fleet.facts(SOURCE)
+        now = self._fleet.now()
+        await self._producer.write(
+            [
+                facts.outgoing(job_id, ids.derived("admitted", job_id), JobAdmitted(), now)
+                for job_id in job_ids
+            ]
+        )

@@ -71,6 +71,7 @@ nav:
           - guides/clones.md
           - guides/shared-fleet.md
           - guides/pools.md
+          - guides/github-app.md
           - guides/kubernetes.md
           - guides/runbook.md
           - guides/retention.md

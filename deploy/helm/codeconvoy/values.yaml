@@ -22,7 +22,7 @@ redis:
   existingSecret: ""
 
 # Secrets for private repositories. Each has the key `git-credentials` for HTTPS, or `ssh-privatekey` and
-# `known_hosts` for SSH. All keys are files in /etc/codeconvoy/git.
+# `known_hosts` for SSH. All keys are files in /etc/codeconvoy/git, and git includes the one named `gitconfig`.
 git:
   # May push. Only the git worker and `tickets` get it.
   writeSecret: ""

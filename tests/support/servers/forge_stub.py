@@ -55,6 +55,9 @@ class ForgeStub:
     violations: list[str] = field(default_factory=list)
     _ids: Iterator[int] = field(default_factory=lambda: count(1_000))
 
+    def accepts(self, secret: str, target: str) -> bool:
+        return secret == self.token
+
     def answer(self, method: str, target: str, body: Any) -> Reply:
         raise NotImplementedError
 
@@ -107,9 +110,9 @@ class _Handler(BaseHTTPRequestHandler):
 
     def _answer(self, content: bytes) -> Reply:
         scheme, _, secret = self.headers.get("Authorization", "").partition(" ")
-        if (
-            base64.b64decode(secret).decode().partition(":")[2] if scheme == "Basic" else secret
-        ) != self.stub.token:
+        if scheme == "Basic":
+            secret = base64.b64decode(secret).decode().partition(":")[2]
+        if not self.stub.accepts(secret, self.path):
             return Reply(401, {"message": "Bad credentials"}, {"WWW-Authenticate": 'Basic realm="forge"'})
         if self.path.startswith("/api/"):
             return self.stub.answer(self.command, self.path, json.loads(content) if content else None)

@@ -27,6 +27,7 @@ from tests.bench import (
     bytecode,
     campaign,
     coding_agents,
+    company,
     crowd,
     failover,
     fleet_year,
@@ -53,6 +54,7 @@ Measure = Callable[[BenchTestbed], Iterator[Figure]]
 ALL: Mapping[str, Measure] = {
     "agents": coding_agents.measure,
     "crowd": crowd.measure,
+    "company": company.measure,
     "campaign": campaign.measure,
     "groups": groups.measure,
     "pull-requests": pull_requests.measure,

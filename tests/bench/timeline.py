@@ -7,6 +7,7 @@ from pathlib import Path
 from threading import Thread
 
 from tests.bench.user import User
+from tests.support.processes.fleets import ProcessFleet
 
 DONE = "BENCH_DONE"
 """Marks each file below `tests` that an agent has worked on."""
@@ -45,7 +46,7 @@ class Run:
 class Timeline:
     """Reads a pipe in a directory that the user's sandboxes see."""
 
-    def __init__(self, user: User, directory: Path) -> None:
+    def __init__(self, user: User | ProcessFleet, directory: Path) -> None:
         directory.mkdir()
         self.script = directory / "record"
         """Runs a command and reports that. Its arguments are the kind of run, and the command."""

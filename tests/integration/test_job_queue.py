@@ -14,6 +14,7 @@ from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
 from codeconvoy.workers.roles.bounds import JobBounds
 from tests.support.processes.fleets import ProcessFleet, until
 from tests.support.servers.services import erase_prefix
+from tests.support.waits import WAIT_SECONDS
 
 ROLES = '[roles.script]\nkind = "edit"\nprovider = "agent"\noptions.argv = ["true"]\n'
 BOUNDS = {"CONVOY_MAX_OPEN_JOBS": "1", "CONVOY_MAX_QUEUED_JOBS": "4"}
@@ -26,8 +27,14 @@ def job_of(owner):
 async def queue_after_race(fleet, bounds):
     """Let two more orchestrators admit jobs at once, and return the jobs that are still queued."""
     fleet = replace(fleet, settings=replace(fleet.settings, bounds=bounds))
-    await asyncio.gather(*(JobQueue(fleet, QueueMetrics(CollectorRegistry())).update() for _ in range(2)))
-    return await fleet.jobs().queued_jobs("ann", await fleet.job_log_ends(fleet.bus.reader()).of_all())
+    racers = [JobQueue(fleet, QueueMetrics(CollectorRegistry())) for _ in range(2)]
+    ends = fleet.job_log_ends(fleet.bus.reader())
+    before = await fleet.jobs().queued_jobs("ann")
+    async with asyncio.timeout(WAIT_SECONDS):
+        # The fleet's own orchestrator may hold the lock.
+        while (queued := await fleet.jobs().queued_jobs("ann", await ends.of_all())) == before:
+            await asyncio.gather(*(racer.update() for racer in racers))
+    return queued
 
 
 def test_a_burst_waits_in_order_although_redis_is_lost(kafka, redis_url, prefix, tmp_path):

@@ -19,7 +19,8 @@ class Submitter:
         """The last state of each key's pull request."""
 
     def _kcat(self, *arguments, text=""):
-        command = ["kcat", "-b", self._kafka, *arguments]
+        # kcat would wait only five seconds for metadata, which a busy machine exceeds.
+        command = ["kcat", "-b", self._kafka, "-m", f"{WAIT_SECONDS:.0f}", *arguments]
         return subprocess.run(
             command,
             input=text,

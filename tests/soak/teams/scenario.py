@@ -270,6 +270,7 @@ def run_teams(seed: int, _minutes: float, directory: Path, say: Callable[[str], 
             roles=ROLES_FILE.format(agent=AGENT, url=server.url),
             environment={
                 "OPENAI_API_KEY": server.key,
+                "CONVOY_GRACE_SECONDS": "60",  # the guide asks for the length of a turn
                 "no_proxy": "127.0.0.1",
                 **forge_access(account, directory),
             },

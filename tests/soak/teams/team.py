@@ -18,7 +18,8 @@ class Team:
         self._api = f"/repos/{path}"
         maintainer("POST", "/user/repos", name=name, default_branch="main")
         maintainer("PUT", f"{self._api}/collaborators/{FLEET_LOGIN}", permission="write")
-        self._clone = repository(fleet.directory.parent / name, FILES | {"README": name.encode()})
+        # The workspaces of a large repository share a list of files, which holds back pruning.
+        self._clone = repository(fleet.directory.parent / name, {FILE: FILES[FILE], "README": name.encode()})
         git(self._clone, "push", "--quiet", maintainer.git_url(path), "main")
         until(lambda: not maintainer("GET", self._api)["empty"], "Gitea has seen the push")
 

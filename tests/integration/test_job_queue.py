@@ -59,6 +59,7 @@ def test_a_burst_waits_in_order_although_redis_is_lost(kafka, redis_url, prefix,
         assert listed.good().out.count("queued") == 4
         cancelling.good()
         assert not processes.ended(cancelled).tasks
+        rest.append(processes.ask(lambda fleet: submit(fleet, job_of("ann"), key="e")))
 
         erase_prefix(redis_url, prefix)
         processes.ask(lambda fleet: cancel(fleet, running, "ann", ""))

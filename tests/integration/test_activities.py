@@ -37,3 +37,15 @@ def test_tasks_are_checking_only_if_each_of_them_is(redis_server):
             return [await activities.are_checking(["checking", other]) for other in others]
 
     assert asyncio.run(ask()) == [True, False, False]
+
+
+def test_agents_share_one_read_of_the_requests_for_drafts():
+    redis = AsyncMock()
+    redis.mget.side_effect = [[None, b"1", None], OSError()]
+    activities = RedisActivities(redis, "")
+
+    async def story():
+        assert await asyncio.gather(*map(activities.is_draft_requested, "abc")) == [False, True, False]
+        assert not await activities.is_draft_requested("b")
+
+    asyncio.run(story())

@@ -53,7 +53,8 @@ class SharedObjects:
         self.repo = pygit2.Repository(str(self.directory), RepositoryOpenFlag.BARE)
 
     def read(self, blob: str) -> bytes:
-        return self.repo[blob].read_raw()
+        # `repo[blob].read_raw()` takes twice as long, and this runs for each file of a checkout.
+        return self.repo.odb.read(blob)[1]
 
     def copy_tags(self, source: pygit2.Repository) -> Mapping[str, str]:
         """Copy the tags of the commits in this store. Returns their ids, by the full names of their refs."""

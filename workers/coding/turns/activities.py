@@ -66,6 +66,9 @@ class RedisActivities:
         self._prefix = prefix
         self._redact = redact
         self._written: TTLCache[str, Activity] = TTLCache(math.inf, RENEW_SECONDS)
+        self._asking: list[str] = []
+        """The tasks that share the next read of the requests for drafts."""
+        self._next_read: asyncio.Task[set[str]] | None = None
 
     async def write(self, task_id: str, activity: Activity) -> None:
         """Store the activity of a task's agent. If Redis is unavailable, the update is dropped."""
@@ -120,9 +123,20 @@ class RedisActivities:
         return False
 
     async def is_draft_requested(self, task_id: str) -> bool:
+        """Return whether a user waits for a draft. Agents that ask on the same tick share one request."""
+        self._asking.append(task_id)
+        if self._next_read is None:
+            self._next_read = asyncio.create_task(self._read_requests())
+        return task_id in await asyncio.shield(self._next_read)
+
+    async def _read_requests(self) -> set[str]:
+        task_ids = self._asking
+        self._asking = []
+        self._next_read = None
         with suppress(RedisError, OSError):
-            return bool(await self._redis.exists(self._request_key(task_id)))
-        return False
+            requests = await self._redis.mget([self._request_key(task_id) for task_id in task_ids])
+            return {task_id for task_id, request in zip(task_ids, requests, strict=True) if request}
+        return set()
 
     async def confirm_draft(self, task_id: str) -> None:
         with suppress(RedisError, OSError):

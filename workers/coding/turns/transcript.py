@@ -36,10 +36,12 @@ class Transcript:
         self._now = now
         self._redact = redact
         self._pending: deque[tuple[EntryKind, str]] = deque(maxlen=MAX_PENDING)
+        self._wake = asyncio.Event()
 
     def add(self, kind: EntryKind, text: str) -> None:
         # The final cut follows the redaction, which would not recognise half a secret.
         self._pending.append((kind, text[: 2 * MAX_ENTRY_CHARS]))
+        self._wake.set()
 
     @asynccontextmanager
     async def recording(self) -> AsyncIterator[None]:
@@ -49,7 +51,9 @@ class Transcript:
 
         async def flush_until_stopped() -> None:
             while self._pending or not stop.is_set():
+                await self._wake.wait()  # a silent agent costs no timer
                 await sleep_unless(stop, until_tick(clock(), FLUSH_SECONDS))
+                self._wake.clear()
                 await self._flush()
 
         flushing = asyncio.create_task(flush_until_stopped())
@@ -57,6 +61,7 @@ class Transcript:
             yield
         finally:
             stop.set()
+            self._wake.set()
             await flushing
 
     async def _flush(self) -> None:

@@ -198,7 +198,7 @@ class AgentTurn:
         while (left := until - clock()) > 0:
             if self.is_awaited is not None and await self.is_awaited():
                 return
-            await asyncio.sleep(min(left, LOOK_SECONDS))
+            await asyncio.sleep(min(left, until_tick(clock(), LOOK_SECONDS)))
 
     def _is_reachable(self) -> bool:
         """Return whether a message would reach the agent now. If not, it gets that after this turn."""

@@ -62,6 +62,7 @@ class FoldConsumer(Protocol[S]):
 
     def note_marks(self, marks: ForgetMarks) -> None:
         """Receive the engine's marks, which it reads again whenever it takes partitions."""
+        return
 
     @property
     def starts_jobs(self) -> bool:

@@ -25,8 +25,8 @@ from codeconvoy.workers.runtime.bus.kafka.retriable import is_retriable
 from codeconvoy.workers.runtime.bus.protocol import Reader, Record, TopicPartition
 
 _SLICE_SECONDS = 0.05
-_IDLE_SECONDS = 1.0
-"""The reader stops fetching this long after the last read."""
+_IDLE_SECONDS = 0.1
+"""The reader stops fetching this long after the last read. At a log's end, it fetches 100 times a second."""
 _CALL_SECONDS = 5.0
 _LATEST = -1
 """The timestamp that selects the end of a partition."""
@@ -99,6 +99,7 @@ class KafkaReader(Reader):
         Raises:
             BusError: the offset is not on the log (any more).
         """
+        self._cancel_idle_timer()
         try:
             return await self._owner.run(partial(self._read, partition, offset, max_records, timeout))
         finally:
@@ -112,13 +113,15 @@ class KafkaReader(Reader):
     async def close(self) -> None:
         if not self.is_closed:
             self.is_closed = True
-            if self._idle_timer is not None:
-                self._idle_timer.cancel()
+            self._cancel_idle_timer()
             await self._owner.run(self._close)
 
-    def _unassign_when_idle(self) -> None:
+    def _cancel_idle_timer(self) -> None:
         if self._idle_timer is not None:
             self._idle_timer.cancel()
+
+    def _unassign_when_idle(self) -> None:
+        self._cancel_idle_timer()
         if not self.is_closed:
             loop = asyncio.get_running_loop()
             self._idle_timer = loop.call_later(_IDLE_SECONDS, self._owner.call, self._unassign)

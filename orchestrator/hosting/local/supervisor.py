@@ -25,7 +25,7 @@ PROBE_EVERY_SECONDS = 1.0
 PROBE_QUIET_EVERY_SECONDS = 5.0
 """The interval between probes while all processes are healthy, and their reports don't change."""
 PROBE_STARTING_EVERY_SECONDS = 0.05
-"""The interval between probes while a process starts."""
+"""The interval between probes of a process that starts."""
 _LOG_TAIL_BYTES = 4_000
 _BAD_INPUT_STATUS = 2
 _ERROR_LINES = 2
@@ -89,6 +89,7 @@ class Child:
     restarts: int = 0
     ends_in_a_row: int = 0
     status: Probe | None = None
+    probed_at: float = 0.0
     last_exit: str = ""
     """How the process last exited by itself, with the last line of its log."""
     hangs_since: float | None = None
@@ -96,6 +97,12 @@ class Child:
     draining: asyncio.Event = field(default_factory=asyncio.Event)
     refusal: str = ""
     """The error with which the process has refused its settings; empty once it has started."""
+
+    def needs_probe(self, now: float) -> bool:
+        """A healthy process is spared the frequent probes during the start of another."""
+        if self.pid is None:
+            return False
+        return self.state is not State.RUNNING or now - self.probed_at >= PROBE_EVERY_SECONDS
 
 
 class Supervisor:
@@ -245,13 +252,15 @@ class Supervisor:
     async def _probe_all(self) -> None:
         while True:
             self._state_changed.clear()
-            alive = [child for child in self.children if child.pid is not None]
-            statuses = await asyncio.gather(*(probe(child.port) for child in alive))
-            is_same = statuses == [child.status for child in alive]
-            for child, status in zip(alive, statuses, strict=True):
+            now = time.monotonic()
+            due = [child for child in self.children if child.needs_probe(now)]
+            statuses = await asyncio.gather(*(probe(child.port) for child in due))
+            is_same = statuses == [child.status for child in self.children]
+            for child, status in zip(due, statuses, strict=True):
                 if child.pid is None or child.draining.is_set():
                     continue
                 child.status = status
+                child.probed_at = now
                 if status is not None:
                     child.refusal = ""
                     self._set_state(child, State.UNHEALTHY if status.problems else State.RUNNING)

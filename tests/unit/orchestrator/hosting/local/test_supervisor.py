@@ -11,6 +11,8 @@ from pathlib import Path
 import pytest
 
 from codeconvoy.orchestrator.hosting.local.supervisor import (
+    PROBE_EVERY_SECONDS,
+    PROBE_STARTING_EVERY_SECONDS,
     Child,
     Service,
     State,
@@ -89,6 +91,14 @@ def gone(pid: int) -> bool:
     except ProcessLookupError:
         return True
     return False
+
+
+def test_a_healthy_process_is_probed_less_often_than_one_that_starts(tmp_path: Path) -> None:
+    healthy = Child(service(tmp_path, "a", SERVES), State.RUNNING, pid=os.getpid())
+    assert not healthy.needs_probe(PROBE_STARTING_EVERY_SECONDS)
+    assert healthy.needs_probe(PROBE_EVERY_SECONDS)
+    assert replace(healthy, state=State.STARTING).needs_probe(PROBE_STARTING_EVERY_SECONDS)
+    assert not replace(healthy, state=State.WAITING, pid=None).needs_probe(PROBE_EVERY_SECONDS)
 
 
 @pytest.mark.extended

@@ -14,7 +14,7 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.proposals import StoredResult, Void
 from codeconvoy.workers.runtime.projection.draft_parts import split_draft
 
-_NO_WORKSPACE = "attachments"
+NO_WORKSPACE = "attachments"
 """A record needs the name of a workspace, but a content is stored before its job has one."""
 
 
@@ -31,7 +31,7 @@ async def store_uploads(fleet: Fleet, attachments: Iterable[Attachment]) -> None
     writer = fleet.writer(SOURCE)
     try:
         for key, content in contents.items():
-            header = writer.of_round(_NO_WORKSPACE, "", key, 1, Void(reason="an attachment"))
+            header = writer.of_round(NO_WORKSPACE, "", key, 1, Void(reason="an attachment"))
             await writer.store_parts(
                 split_draft(StoredResult(proposal=header, is_draft=True, attached=content))
             )

@@ -5,6 +5,7 @@ from contextlib import suppress
 
 import msgspec
 
+from codeconvoy.orchestrator.actions.uploads import NO_WORKSPACE
 from codeconvoy.orchestrator.admin.pruning.holds import listing_subject
 from codeconvoy.orchestrator.admin.pruning.plan import (
     Hold,
@@ -22,7 +23,7 @@ from codeconvoy.schemas.dead_letters import RETRIED_TO
 from codeconvoy.schemas.errors import Undecodable
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobFact
-from codeconvoy.schemas.proposals import ProposalRecord, Proposed, WorkspaceOpened
+from codeconvoy.schemas.proposals import ProposalRecord, Proposed, StoredResult, WorkspaceOpened
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import partition_of, split_file_key
 from codeconvoy.schemas.workspace.base_tree import MAX_LISTING_AGE_MS
@@ -58,6 +59,9 @@ class LogScan:
         self.partitions = defaultdict[TopicPartition, PartitionUse](PartitionUse)
         self.workspaces = defaultdict[str, set[Subject]](set)
         """The opened workspaces of each repository."""
+        self.attachments: set[Subject] = set()
+        self.results = defaultdict[Subject, set[Subject]](set)
+        """The keys on `results` of each workspace. No job names those of the gate's runs."""
         self.changed_jobs: set[str] = set()
         """The jobs of which the last `read_up_to` has found facts."""
 
@@ -85,7 +89,7 @@ class LogScan:
         if record.topic == topics.events:
             return self._about(record, Subject(SubjectKind.WORKSPACE, split_file_key(record.key)[0]))
         if record.topic == topics.results:
-            return self._about(record, self._note(SubjectKind.RESULT, record.key, record.timestamp))
+            return self._of_result(record)
         if record.topic in (topics.submissions, topics.submission_answers, topics.submission_updates):
             return self._of_job(record, _job_in_json(record))
         return self._of_task_or_letter(record)
@@ -125,6 +129,16 @@ class LogScan:
             self.partitions[at].borrowed.setdefault(workspace, min(listing.offsets))
         elif opened.shares_tree and self._now - record.timestamp < MAX_LISTING_AGE_MS + DAY_MS:
             self.partitions[record.at].borrowed.setdefault(listing_subject(opened.repository), record.offset)
+
+    def _of_result(self, record: Record) -> RecordUse:
+        subject = self._note(SubjectKind.RESULT, record.key, record.timestamp)
+        with suppress(Undecodable):
+            header = self._fleet.codec.decode(record.value, StoredResult).proposal
+            if header.workspace == NO_WORKSPACE and not header.job_id:
+                self.attachments.add(subject)
+            elif not is_before(record, self._hidden.ends_of(self._topics.proposals, header.workspace)):
+                self.results[Subject(SubjectKind.WORKSPACE, header.workspace)].add(subject)
+        return self._about(record, subject)
 
     def _of_task_or_letter(self, record: Record) -> RecordUse:
         try:

@@ -69,6 +69,8 @@ class Survey:
             self._add_job(job, is_pending=job.job_id in pending)
         for owner, name in {(job.owner, job.membership.group.name) for job in jobs if job.membership.group}:
             await self._add_group(owner, name)
+        for workspace in self._scan.results.keys() & self._subjects.keys():
+            self._subjects[workspace].needs |= self._scan.results[workspace]
         self._hold_new_attachments()
 
     async def _read_ends(self) -> Ends:
@@ -129,6 +131,7 @@ class Survey:
         """Keep a file that no job names yet: it is stored before its job is submitted."""
         named = {needed for use in self._subjects.values() for needed in use.needs}
         since = self.fleet.now() - DAY_MS
-        for subject, use in self._subjects.items():
-            if subject.kind is SubjectKind.RESULT and subject not in named and use.active_at > since:
+        for subject in self._scan.attachments - named:
+            use = self._subjects[subject]
+            if use.active_at > since:
                 use.hold = Hold.NEW_ATTACHMENT

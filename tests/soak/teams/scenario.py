@@ -187,14 +187,14 @@ class Journey:
         pruned = fleet.convoy("prune", "--older-than", "0s", "--yes", "-o", "json").good().json()
         self._say(f"pruning: removed {pruned['workspaces']}")
         topics = team.tickets.topics_with(SECRET)
-        assert not topics, f"the secret is still in {topics}: {pruned}"
         stored = raw_values(fleet.environment["CONVOY_REDIS"], fleet.prefix)
         keys = {key for key, value in stored if SECRET.encode() in value}
-        assert not keys, f"the secret is still in Redis: {keys}"
         fleet.convoy("rebuild").good()
         goal = team.request_line(self._open_pull, 4)
         self._wait("the open pull request has its fix", lambda: goal in team.read_branch(self._open_pull))
         self._audit()
+        assert not topics, f"the secret is still in {topics}: {pruned['held_back']}"
+        assert not keys, f"the secret is still in Redis: {keys}"
 
     def _add_host(self, roles, tools, release=None):
         number = len(self._hosts) + 1

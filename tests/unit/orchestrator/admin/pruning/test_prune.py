@@ -7,17 +7,20 @@ from unittest.mock import AsyncMock
 import msgspec
 import pytest
 
+from codeconvoy.orchestrator.actions.uploads import NO_WORKSPACE
 from codeconvoy.orchestrator.admin.operations import forget
 from codeconvoy.orchestrator.admin.pruning import completion, prune
 from codeconvoy.orchestrator.admin.pruning.holds import hold_of_job
 from codeconvoy.orchestrator.admin.pruning.plan import Hold, SubjectKind
 from codeconvoy.orchestrator.admin.pruning.survey import Survey
+from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group import history
 from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import CallBegun, CancelRequested
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline
+from codeconvoy.schemas.proposals import StoredResult, Void
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
@@ -90,6 +93,24 @@ def test_todays_spending_a_shared_listing_and_an_unread_submission_stay(fleet, m
     assert (cuts[topics.proposals].records, cuts[topics.proposals].holder.hold) == (0, Hold.PENDING_RESULT)
     assert cuts[topics.proposals].held_back > 0
     assert cuts[topics.submissions].records == 0
+
+
+def test_output_that_no_job_names_goes_with_its_workspace(fleet, monkeypatch):
+    monkeypatch.setattr(f"{Survey.__module__}.DAY_MS", 2 * fleet.now())  # this bus dates its records to 1970
+    keys = {workspace: ids.derived("output", workspace) for workspace in ("old", "pending", NO_WORKSPACE)}
+
+    async def run():
+        async with fleet.running():
+            await fleet.merge_job("old")
+            await fleet.do("pending", fleet.spec("pending"))
+            writer = fleet.connect().writer("gate")
+            for workspace, key in keys.items():
+                header = writer.of_round(workspace, "", key, 1, Void(reason="output"))
+                await writer.store_draft(StoredResult(proposal=header, is_draft=True, output="passed"))
+            return (await fleet.survey()).plan()
+
+    holds = {subject.name: holder.hold for subject, holder in asyncio.run(run()).kept.items()}
+    assert [holds.get(key) for key in keys.values()] == [None, Hold.PENDING_RESULT, Hold.NEW_ATTACHMENT]
 
 
 def test_a_job_that_begins_just_before_the_marks_keeps_its_workspace(fleet, monkeypatch):

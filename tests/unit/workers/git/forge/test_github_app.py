@@ -87,3 +87,5 @@ def test_a_job_outlives_the_tokens_of_git_and_of_the_forge(tmp_path, monkeypatch
     assert texts_of(server, branch) == {"a.txt": "one"}
     assert len(github.pulls) == 1
     assert len(github.valid) == 2, "git and the forge's client have each renewed their token once"
+    refused = [login for _, status, login in github.requests if status == 401]
+    assert not any(login.startswith("Basic") for login in refused), "git has sent an expired token"

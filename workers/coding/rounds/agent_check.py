@@ -60,9 +60,11 @@ class JobChecks:
     durations: dict[str, float] = field(default_factory=dict)
     """The duration of each command, by its name: with a gate the shortest, and otherwise the latest."""
     scratch_seconds: float = 0.0
-    """See `Checked.scratch_seconds`."""
+    """See `Checked.scratch_seconds`. If the gate has measured a longer time, that counts."""
     failures: LRUCache[Hashable, CheckFailure] = field(default_factory=lambda: LRUCache(64))
     """The failures that agents were shown, by snapshot and edits."""
+    stopped: set[str] = field(default_factory=set)
+    """The commands that were stopped at their time limit after a turn, and have not passed since."""
 
 
 class CacheTrust(Protocol):
@@ -167,6 +169,8 @@ class AgentCheck:
         setup = commands.setup
         named = check_commands(setup.check)
         due = {name: command for name, command in named.items() if self._is_due(name)}
+        for name in sorted(self.job.stopped.intersection(named).difference(due)):
+            commands.log.note(f"[left to the gate: {name or 'the check'} is too slow to run after each turn]")
         if not (due and setup.check):
             return None
         if is_deciding:
@@ -199,7 +203,10 @@ class AgentCheck:
         if first.timed_out:
             # Otherwise each agent that waits for a core would find out the same before the next run begins.
             durations.update(first.durations | durations)
-        if self.is_gated and (first.timed_out or first.may_be_outage):  # the gate asks for free
+        if self.is_gated and first.timed_out:
+            self._note_stop(first, limit)
+            return None
+        if self.is_gated and first.may_be_outage:  # the gate asks for free
             return None
         if first.is_lasting_outage:
             return None
@@ -225,9 +232,22 @@ class AgentCheck:
             return CheckFailure(command, runs[-1])
         return None
 
+    def _note_stop(self, run: CommandOutcome, limit: float) -> None:
+        """Record a stopped run. One stop may be a hang in the edits, but a second shows a slow command."""
+        self.commands.log.note(
+            f"[left to the gate, which has more time: a run after a turn gets {limit:g} s]"
+        )
+        for name, seconds in run.durations.items():
+            if seconds < self._allowance or name in run.passed_commands:
+                continue
+            if name in self.job.stopped:
+                self.job.durations[name] = seconds
+            self.job.stopped.add(name)
+
     def _measure(self, passed: CommandOutcome) -> None:
         """Record a run's durations. With a gate the shortest count, since agents slow each other down."""
         durations = self.job.durations
+        self.job.stopped.difference_update(passed.durations)
         for name, seconds in passed.durations.items():
             durations[name] = min(seconds, durations.get(name, seconds)) if self.is_gated else seconds
 

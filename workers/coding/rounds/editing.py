@@ -113,6 +113,9 @@ async def _check_for(runs: AgentRuns, run: AgentRun, ends: float) -> AgentCheck:
     if briefing.borrowed_check is not None:
         commands = commands.with_setup(check=briefing.borrowed_check.check, **briefing.borrowed_check.setup)
     measured = JobChecks(dict(briefing.durations), briefing.scratch_seconds)
+    job = tools.job_checks.setdefault(task.job_id, measured)
+    if view is not None:
+        job.scratch_seconds = max(job.scratch_seconds, view.gate.usual_seconds)
     # A campaign's briefing leaves out its other tasks, which are many.
     agents = math.inf if task.terms.quota else 1 + len(briefing.other_goals) + briefing.more_goals
     return AgentCheck(
@@ -121,7 +124,7 @@ async def _check_for(runs: AgentRuns, run: AgentRun, ends: float) -> AgentCheck:
         task.deadline_seconds / CHECK_SHARE,
         runs.warnings.append,
         is_gated=task.terms.is_gated and gate is not None,
-        job=tools.job_checks.setdefault(task.job_id, measured),
+        job=job,
         agents=agents,
         caches=LoggedCacheTrust(tools.writer, task),
         may_be_slow=task.terms.may_be_slow,

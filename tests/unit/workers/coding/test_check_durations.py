@@ -137,6 +137,17 @@ def test_a_hang_is_left_to_the_gate_and_spares_no_other_agent_its_run(turn):
     assert durations == {"": 1}
 
 
+def test_a_command_that_is_stopped_twice_is_left_to_the_gate_although_it_once_was_quick(turn):
+    check = turn.check({"lint": "1 1", "test": "80 80"}, {"lint": 1, "test": 3.4}, agents=3)
+    for _ in range(5):
+        assert turn.end(check) is None
+    assert (turn.runs.count(("1 1", 1)), turn.runs.count(("80 80", 12))) == (5, 2)
+    assert check.commands.log.content().decode().splitlines() == [
+        *["[left to the gate, which has more time: a run after a turn gets 12 s]"] * 2,
+        *["[left to the gate: test is too slow to run after each turn]"] * 3,
+    ]
+
+
 def test_without_a_gate_the_agent_hears_of_a_hang_after_two_minutes(turn):
     failure = turn.end(turn.check(f"1 {FOREVER}", {"": 1}, is_gated=False))
     assert failure.overdue == "the check was stopped after 120 s; without this change it takes 1 s"

@@ -434,7 +434,9 @@ def _describe_help(helping: Sequence[TaskView]) -> str:
 def _waiting_standing(task: TaskView, wait: Wait) -> _Standing:
     match wait.cause:
         case WaitCause.GATE:
-            return _Standing(GoalState.LANDING, "waits for the check")
+            return _Standing(
+                GoalState.LANDING, short_form(task.state.wait.gate_delay) or "waits for the check"
+            )
         case WaitCause.MERGE:
             return _Standing(GoalState.LANDING, "being merged" if task.state.merge else "accepted")
         case WaitCause.REVIEW:

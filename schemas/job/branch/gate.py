@@ -88,7 +88,8 @@ def on_queued(step: Step, state: TaskState, fact: Queued) -> None:
     if state.merge is not None and state.merge.round == fact.round and fact.merges < state.merge.merge.number:
         return
     fact = msgspec.structs.replace(fact, failed_turns=fact.failed_turns or state.failed_turns)
-    if step.move(state, TaskEvent.QUEUED, queued=fact, wait=state.wait.updated(reminders=0)) is None:
+    wait = state.wait.updated(reminders=0, gate_delay="")
+    if step.move(state, TaskEvent.QUEUED, queued=fact, wait=wait) is None:
         return
     if state.waits_for_person:  # the job's own time has not counted meanwhile
         step.change(deadline=step.no_deadline_yet)

@@ -267,6 +267,8 @@ class WaitState(Part, frozen=True, kw_only=True):
     """The number of deadlines that have passed during the wait for a merge or for the gate."""
     is_delayed: bool = False
     """A worker has begun the merge, and can't finish it now."""
+    gate_delay: str = ""
+    """Why the gate has put off the queued proposal; empty if it has not. No rule of the fold reads it."""
 
     def reminded(self) -> Self:
         """Return a copy with one more reminder."""

@@ -180,6 +180,8 @@ def on_delayed(step: Step, fact: TaskDelayed) -> None:
         return
     begun = state.merge
     state = step.trouble(state, fact.reason)
+    if state.status is TaskStatus.QUEUED:
+        step.put_task(msgspec.structs.replace(state, wait=state.wait.updated(gate_delay=fact.reason)))
     is_merge = state.status is TaskStatus.MERGING and begun is not None and begun.merge.number == fact.merge
     if is_merge and not state.wait.is_delayed:
         wait = state.wait.updated(is_delayed=True, reminders=0)

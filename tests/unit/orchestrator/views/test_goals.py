@@ -116,3 +116,14 @@ def test_steps_are_phrases():
     phrases = ["running pytest -q", "editing a.py", "running make test", "Thinking hard"]
     assert list(map(describe_step, steps)) == phrases
     assert describe_answer("I have looked.\n**ANSWER:** A race.\nIn detail…") == "A race."
+
+
+def test_a_queued_change_shows_why_the_gate_has_put_it_off_and_no_earlier_delay():
+    world = world_of("Add paging")
+    world.imports()
+    (paging,) = world.waiting()
+    world.delay(paging, "HTTP 503")
+    world.queues(paging)
+    assert standings(world) == [(GoalState.LANDING, "waits for the check")]
+    world.delay(paging, "it waits for the repair of another change")
+    assert standings(world) == [(GoalState.LANDING, "it waits for the repair of another change")]

@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows_of_job
 from codeconvoy.orchestrator.ui.cli.terminal.reports import report_lines
 from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
-from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
+from codeconvoy.orchestrator.ui.cli.terminal.summary import git_rows, summary, without_job_commands
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
@@ -39,13 +39,19 @@ def is_worth_review(job: JobState) -> bool:
     )
 
 
-def brief_summary(view: JobView, inbox: BranchInbox | None, now: int, console: Console) -> list[Text]:
+def brief_summary(
+    view: JobView, inbox: BranchInbox | None, now: int, console: Console, *, is_kept: bool = True
+) -> list[Text]:
     """Return the lines that stay in the scrollback. One more is left for the offer of a review."""
     width, height = console.size
     goals = goals_now(view, inbox)
     whole = list(summary(view, now, inbox=inbox))
+    advice = _last_rows(view, inbox, goals)
+    if not is_kept:
+        whole = without_job_commands(whole)
+        advice = git_rows(view, inbox)
     answers = [named_row(name, value) for name, value in whole if name == "answer"]
-    last = [named_row(name, value) for name, value in _last_rows(view, inbox, goals)]
+    last = [named_row(name, value) for name, value in advice]
     last = [line for row in last for line in row.wrap(console, width)]
     room = MAX_LINES - 1 - len(last)
     if is_worth_review(view.job):
@@ -53,6 +59,8 @@ def brief_summary(view: JobView, inbox: BranchInbox | None, now: int, console: C
     if any(goal.authors for goal in goals):  # else `prepare` or the check may have failed before any agent
         whole = [row for row in whole if row[0] != "output"]
     rows = _notable_rows([("reason", _reason(view.job, goals)), *whole], console)
+    if not is_kept:  # no command can show the rest later
+        room = sum(len(lines) for _, lines in rows)
     notable = _fit(rows, room, width, f"convoy watch {view.job.job_id[:SHORT_ID]} -v")
     table = goal_lines(_with_costs(goals, view), width, max(2, height - MAX_LINES - 1))
     return [headline(view, goals, now, width), *table, *report_lines(goals, width), *answers, *notable, *last]

@@ -38,6 +38,7 @@ _URGENCY = {state: rank for rank, state in enumerate(GoalState)}
 _WIDTH_FOR_IDS = 30
 _WIDTH_FOR_ROLES = 100
 _MAX_ROLE_WIDTH = 16
+_MAX_PADDED_PHRASE = 100
 _GAP = "  "
 
 
@@ -88,6 +89,9 @@ def _table(goals: Sequence[GoalView], width: int, chosen: str, is_live: bool) ->
     longest_phrase = room if is_live else max(map(cell_len, phrases))
     title_width = min(max(map(cell_len, titles)), max(room * 9 // 20, room - longest_phrase))
     phrase_width = min(longest_phrase, room - title_width)
+    padded_width = phrase_width
+    if not is_live and phrase_width > _MAX_PADDED_PHRASE:  # as in a file: a long phrase widens only its row
+        padded_width = max((size for size in map(cell_len, phrases) if size <= _MAX_PADDED_PHRASE), default=0)
     lines = []
     for goal, title, role, phrase, cost in zip(
         goals, fitted_distinctly(titles, title_width), roles, phrases, costs, strict=True
@@ -98,7 +102,7 @@ def _table(goals: Sequence[GoalView], width: int, chosen: str, is_live: bool) ->
         cells = (
             (title, title_width, ""),
             (role, role_width, "dim"),
-            (phrase, phrase_width, style),
+            (phrase, min(phrase_width, max(padded_width, cell_len(phrase))), style),
             (cost.rjust(cost_width), cost_width, ""),
             (goal.goal_id[:ID_CHARS], id_width, "dim"),
         )

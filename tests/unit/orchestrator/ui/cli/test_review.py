@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.ui.cli.common import print_table
 from codeconvoy.orchestrator.ui.cli.live.keys import application
 from codeconvoy.orchestrator.ui.cli.live.review import Review
 from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import brief_summary
+from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
@@ -24,7 +25,7 @@ from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.persistent_map import PersistentMap
-from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.results import Published, Worked
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
@@ -65,6 +66,24 @@ def test_the_summary_counts_a_goal_that_has_stopped_in_another_job():
     inbox = dataclasses.replace(inbox, history=[ready, dataclasses.replace(failed, job=other, jobs=[other])])
     lines = [line.plain for line in brief_summary(inbox.views[0], inbox, 0, console())]
     assert "result    for main, with other jobs: 1 of 2 ready" in lines
+
+
+def test_the_summary_of_a_job_on_a_mock_broker_advises_only_git():
+    inbox = partial_result("a long story " * 100)
+    published = Published(branch="convoy/shop", commit="b" * 40, base_commit="a" * 40, commits=1, change=1)
+    view = JobView(replace(inbox.views[0].job, published=published))
+    lines = [line.plain for line in brief_summary(view, inbox, 0, console(), is_kept=False)]
+    assert lines[-2:] == ["diff      git diff aaaaaaaaaaaa convoy/shop", "next      git merge convoy/shop"]
+    assert not any("convoy " in line for line in lines)
+
+
+def test_in_a_file_a_long_phrase_widens_only_its_own_row(monkeypatch):
+    goals = [goal.view for goal in partial_result().goals]
+    phrases = {goals[0].goal_id: "working", goals[1].goal_id: "x" * 200}
+    monkeypatch.setattr(type(goals[0]), "phrase", property(lambda goal: phrases[goal.goal_id]))
+    short, long = goal_lines(goals, 10_000, 10)
+    assert len(short) < 80
+    assert "x" * 200 in long.plain
 
 
 def review_with(keys: str, read_diff) -> tuple[Review, tuple[str, ...]]:

@@ -22,7 +22,11 @@ _ADVICE = {
         "the change exactly as it is, and just say so: further runs then decide."
     ),
 }
-_WITHHELD = "A change with the same failure was sent back first, so your copy may be newer than this run."
+_WITHHELD = (
+    "This output may be out of date. Another change failed in the same way, and yours has waited for its "
+    "repair. If that change has landed, it is in your copy, but the output does not show it. Base your "
+    "repair on the files as they are now, and not on the names or numbers in the output."
+)
 _UNPROVEN = "it fails without the change too, and its merge lands only with a check that passes"
 
 

@@ -11,7 +11,8 @@ _AFTER_EDITS = {
     "first, or 'None'. The user may read nothing else.",
     Section.COMMIT: "the commit message of your whole change, in plain text: a title of at most 72 "
     "characters in the style of the project's history, an empty line, and a few sentences on what changed "
-    "and why. Until it is committed, give it again only if it is no longer true.",
+    "and why. If you get a further turn before your change is merged, this message is kept: repeat the "
+    "heading only to replace it.",
 }
 _IF_NEEDED = {
     Section.ANSWER: "your answer, if the task asks a question or asks for a text that goes into no file; or "
@@ -41,7 +42,9 @@ def open_points_message(points: Sequence[str]) -> str:
         return ""
     numbered = "\n".join(f"({number}) {' '.join(point.split())}" for number, point in enumerate(points, 1))
     return (
-        "Your earlier report is kept, so report only what is new. The user is still shown the points below. "
+        "Your earlier report is kept, and your next one is added to it. If you change files, describe only "
+        f"the new work, under '{Section.SUMMARY}', '{Section.TESTED}' and '{Section.CAVEATS}' ('None' if "
+        "there is no new one). The user is still shown the points below. "
         f"If some no longer hold when you end, write only their numbers under '{Section.RESOLVED}'. If a "
         f"part of such a point still holds, add that as a new caveat.\n{numbered}"
     )

@@ -84,11 +84,20 @@ def again_message(task: Task) -> str:
     """Ask the agent to act on its feedback in a further round."""
     parts = [
         "Act on the following, and finish the task. Your edits are kept, but not merged yet:",
-        *task.feedback[-1:],
+        *map(_without_repeated_cause, task.feedback[-1:]),
     ]
     if task.terms.hold:
         parts.append("Reviewers will read your final message. If you disagree with one, explain why there.")
     return "\n\n".join(parts)
+
+
+def _without_repeated_cause(feedback: str) -> str:
+    """Cut the end of the first line if it only quotes a line below. The job keeps it for its views."""
+    first, _, rest = feedback.partition("\n")
+    quoted = [line for line in map(str.strip, rest.splitlines()) if first.endswith(f": {line}")]
+    if not quoted:
+        return feedback
+    return f"{first.removesuffix(max(quoted, key=len)).rstrip()}\n{rest}"
 
 
 def start_over_message(task: Task) -> str:

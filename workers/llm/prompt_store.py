@@ -7,7 +7,7 @@ hold only hashes, and no decision depends on this store: Redis may lose it at an
 
 import uuid
 import zlib
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from dataclasses import dataclass
 from enum import StrEnum
 from hashlib import sha256
@@ -243,11 +243,16 @@ class RedisPrompts(PromptStore):
 
     @override
     async def forget(self, workspace: str) -> int:
+        return await self.forget_all({workspace})
+
+    async def forget_all(self, workspaces: Set[str]) -> int:
+        """Erase everything of any number of workspaces, in one scan of the keys."""
         keys: list[bytes] = []
         with unavailable_on_error():
-            for kind in ("text", "calls", "transcript"):
-                pattern = self._key(kind, workspace, "*")
-                keys += [key async for key in self._redis.scan_iter(match=pattern, count=_FORGET_BATCH)]
+            async for key in self._redis.scan_iter(match=self._key("*", "*", "*"), count=_FORGET_BATCH):
+                _, workspace, _ = key.decode().removeprefix(f"{self._base}:").split(":", 2)
+                if workspace in workspaces:
+                    keys.append(key)
             for first in range(0, len(keys), _FORGET_BATCH):
                 await self._drop(keys=[*self._accounts(), *keys[first : first + _FORGET_BATCH]])
         return len(keys)

@@ -64,6 +64,7 @@ async def complete_runs(fleet: Fleet, log: LogReader) -> bool:
             named = [mark for mark in marks if mark.keys and not mark.is_final]
             await write_marks(fleet, [replace(mark, ends=decision.ends, is_final=True) for mark in named])
             erasure = _erasure_of(fleet, named)
+            await fleet.prompts().forget_all(erasure.workspaces)
             await erase_keys(fleet, erasure)
             await erase_fields(fleet, erasure)
         await write_marks(fleet, [ForgetMark("", (), {}, is_final=False, run=run, ends_run=True)])

@@ -72,8 +72,6 @@ async def _remove_subjects(survey: Survey, plan: PrunePlan, lock: Lock) -> Prune
         plan = survey.plan(plan.removed)
         if not plan.removed:
             return plan
-        for workspace in plan.names(SubjectKind.WORKSPACE):
-            await fleet.prompts().forget(workspace)
         run = uuid.uuid4().hex
         await _open_run(survey, plan, run)
         await survey.update()

@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.job_file.loading import check, check_absolute
 from codeconvoy.orchestrator.job_file.plans import resolve_planner
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
 from codeconvoy.orchestrator.job_file.task_commands import read_command
+from codeconvoy.orchestrator.service.deleted_jobs import DeletedJobs
 from codeconvoy.orchestrator.service.open_jobs import OpenJobs
 from codeconvoy.orchestrator.service.spread import TurnCounter
 from codeconvoy.schemas import ids
@@ -111,6 +112,7 @@ class Submissions(FoldConsumer[int]):
         bounds: JobBounds = UNBOUNDED,
         pools: PoolMap = NO_POOLS,
         open_jobs: OpenJobs | None = None,
+        deleted_jobs: DeletedJobs | None = None,
     ) -> None:
         self._codec = codec
         self._topics = topics
@@ -119,6 +121,7 @@ class Submissions(FoldConsumer[int]):
         self._bounds = bounds
         self._pools = pools
         self._open_jobs = open_jobs
+        self._deleted_jobs = deleted_jobs
         self.topic = topics.submissions
         self._turns = TurnCounter()
         self._pruned = MarkedKeys()
@@ -138,8 +141,10 @@ class Submissions(FoldConsumer[int]):
 
     @override
     async def load(self, wanted: Mapping[str, Wanted[int]], read: ReadFields) -> Mapping[str, int]:
+        records = [record for request in wanted.values() for record in request.records]
+        if self._deleted_jobs is not None:
+            await self._deleted_jobs.read(records, self._pruned)
         if self._open_jobs is not None:
-            records = (record for request in wanted.values() for record in request.records)
             await self._open_jobs.read(list(self._valid_facts(records)))
         return dict.fromkeys(not_loaded(wanted), 0)
 
@@ -196,6 +201,8 @@ class Submissions(FoldConsumer[int]):
         spec = read_job(value, self._roles)
         check_ci_allowed(spec.pull_request.ci if spec.pull_request else None, allows_ci=self._allows_ci)
         self._bounds.check(spec)
+        if self._deleted_jobs is not None:
+            self._deleted_jobs.check(spec.retry)
         if spec.ticket and not spec.issue and self._pruned.has(TICKETS, ticket_digest(spec)):
             reason = f"{spec.ticket!r} was finished, and `convoy prune` has deleted its jobs"
             raise BadInput("ticket", reason, "For new work, use another ticket or group")

@@ -26,6 +26,7 @@ from codeconvoy.orchestrator.fleet.reach import ReachChannel
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WORKER
 from codeconvoy.orchestrator.hosting.processes.redis_metrics import RedisMetrics
 from codeconvoy.orchestrator.service.ceiling_watch import CeilingMetrics, CeilingWatch
+from codeconvoy.orchestrator.service.deleted_jobs import DeletedJobs
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.orchestrator.service.job_queue import JobQueue, QueueMetrics
 from codeconvoy.orchestrator.service.open_jobs import OpenJobs
@@ -344,6 +345,7 @@ def folds_of(kind: str, fleet: Fleet) -> Mapping[str, FoldConsumer[Any]]:
             bounds=bounds,
             pools=fleet.settings.pools,
             open_jobs=open_jobs,
+            deleted_jobs=DeletedJobs(fleet.jobs(), topics.jobs),
         )
         orchestrator = Orchestrator(
             codec,

@@ -1225,6 +1225,7 @@ class HeldRecords(Shape):
     topic: str = "Their topic."
     records: int = "Their number."
     by: str = "What holds them back."
+    remedy: str = "How to release them."
 
 
 class Pruning(Shape):

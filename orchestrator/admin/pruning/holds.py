@@ -1,10 +1,11 @@
 """The reasons to keep a job or a group, and the subjects that stay with a job."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Set
 
 from codeconvoy.orchestrator.admin.pruning.plan import Hold, Subject, SubjectKind
 from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
+from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.schemas.attachments import joined
 from codeconvoy.schemas.group.history import is_finished
 from codeconvoy.schemas.group.life import plan_group
@@ -24,23 +25,31 @@ def finished_at(job: JobState) -> int:
     return max(job.updated_at, job.pull.report.at if job.pull.report else 0)
 
 
-def hold_of_job(job: JobState, *, is_pending: bool) -> Hold | None:
+def hold_of_job(job: JobState) -> Hold | None:
     if job.spec is not None and not job.ended:
         return Hold.OPEN_JOB
     if (part := pull_job_of(job)) is not None and part.needs_polls:
         return Hold.OPEN_PULL_REQUEST
-    return Hold.PENDING_RESULT if is_pending else None
+    return None
 
 
-def pending_jobs(inbox: BranchInbox, now: int) -> Iterator[str]:
-    """Yield the jobs with work that the user's branch lacks, or that can be continued."""
+def pending_goals(inbox: BranchInbox, now: int) -> Iterator[InboxGoal]:
+    """Yield the goals with work that the user's branch lacks, or that can be continued."""
     for goal in inbox.history:
         is_pending = goal.state.is_pending
         if goal.state is ResultState.STOPPED and now - goal.jobs[-1].updated_at > DRAFT_MS:
             ledger = inbox.workspaces.get(goal.workspace)
             is_pending = ledger is not None and bool(ledger.pending)
         if is_pending or goal.awaits_apply:
-            yield from (job.job_id for job in goal.jobs)
+            yield goal
+
+
+def hold_of_goal(goal: InboxGoal, unreachable_workspaces: Set[str]) -> Hold:
+    if not goal.awaits_apply:
+        return Hold.STOPPED_GOAL
+    if goal.workspace in unreachable_workspaces:
+        return Hold.UNREACHABLE_REMOTE
+    return Hold.PENDING_RESULT
 
 
 def hold_of_group(group: JobGroup, pulls: Mapping[str, PullRecord]) -> Hold | None:

@@ -39,6 +39,8 @@ class Hold(StrEnum):
     OPEN_JOB = "open_job"
     OPEN_PULL_REQUEST = "open_pull_request"
     PENDING_RESULT = "pending_result"
+    STOPPED_GOAL = "stopped_goal"
+    UNREACHABLE_REMOTE = "unreachable_remote"
     UNFINISHED_GROUP = "unfinished_group"
     GROUP_BUDGET = "group_budget"
     NEW_ATTACHMENT = "new_attachment"

@@ -2,21 +2,44 @@
 
 from collections import Counter
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from codeconvoy.orchestrator.admin.pruning.plan import Hold, Holder, PrunePlan, SubjectKind
 from codeconvoy.orchestrator.admin.pruning.survey import Survey
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 
-_PHRASES = {
-    Hold.OPEN_JOB: "{} has not ended",
-    Hold.OPEN_PULL_REQUEST: "{} has an open pull request",
-    Hold.PENDING_RESULT: "{} has a pending result: apply or undo it",
-    Hold.UNFINISHED_GROUP: "{} is unfinished",
-    Hold.GROUP_BUDGET: "{} has spent a part of its budget",
-    Hold.NEW_ATTACHMENT: "{} was stored for a job that may still come",
-    Hold.TODAYS_SPENDING: "today's spending counts until midnight UTC",
-    Hold.RECENT: "{} is too recent",
+
+class _Cause(NamedTuple):
+    reason: str
+    remedy: str
+
+
+_FORGET = "give the work up with `convoy forget {workspace}`"
+_CAUSES = {
+    Hold.OPEN_JOB: _Cause("{subject} has not ended", "Wait for its end, or run `convoy cancel {name}`"),
+    Hold.OPEN_PULL_REQUEST: _Cause("{subject} has an open pull request", "Merge or close {pull_request}"),
+    Hold.PENDING_RESULT: _Cause(
+        "{subject} has a pending result", "Merge or delete {branch} in {repository}, or " + _FORGET
+    ),
+    Hold.STOPPED_GOAL: _Cause(
+        "{subject} has an unfinished goal", "See `convoy status {name}` for its next step, or " + _FORGET
+    ),
+    Hold.UNREACHABLE_REMOTE: _Cause(
+        "{subject} has a result at {repository}, which can't be fetched",
+        "Prune with the git workers' access to that URL, or " + _FORGET,
+    ),
+    Hold.UNFINISHED_GROUP: _Cause(
+        "{subject} is unfinished", "Its owner finds the next step with `convoy status GROUP`"
+    ),
+    Hold.GROUP_BUDGET: _Cause(
+        "{subject} has spent a part of its budget",
+        "If it gets no more jobs, run `convoy forget` for each workspace that is kept for it",
+    ),
+    Hold.NEW_ATTACHMENT: _Cause("{subject} was stored for a job that may still come", "Prune again in a day"),
+    Hold.TODAYS_SPENDING: _Cause("today's spending counts until midnight UTC", "Prune again after 00:10 UTC"),
+    Hold.RECENT: _Cause("{subject} is too recent", "Prune again later, or with a shorter --older-than"),
 }
+_UNREAD = _Cause("the orchestrator has yet to read them", "Prune again; if they stay, run `convoy doctor`")
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +57,7 @@ class HeldRecords:
     topic: str
     records: int
     by: str
+    remedy: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,29 +74,49 @@ class PruneReport:
 
 def report_of(survey: Survey, plan: PrunePlan, *, dry_run: bool) -> PruneReport:
     records = Counter[str]()
-    held = Counter[tuple[str, str]]()
+    held = Counter[tuple[str, _Cause]]()
     for at, cut in sorted(plan.cuts.items()):
         records[at.topic] += cut.records
         if cut.holder:
-            held[at.topic, _describe(cut.holder)] += cut.held_back
-    held[survey.fleet.topics.submissions, "the orchestrator has yet to read them"] = survey.unread_submissions
+            held[at.topic, _describe(cut.holder, survey)] += cut.held_back
+    held[survey.fleet.topics.submissions, _UNREAD] = survey.unread_submissions
     return PruneReport(
         dry_run=dry_run,
         workspaces=sorted(plan.names(SubjectKind.WORKSPACE)),
         jobs=len(survey.jobs.keys() & plan.names(SubjectKind.JOB)),
         records={topic: count for topic, count in records.items() if count},
         kept=[
-            KeptWorkspace(subject.name, _describe(holder))
+            KeptWorkspace(subject.name, _describe(holder, survey).reason)
             for subject, holder in sorted(plan.kept.items())
             if subject.kind is SubjectKind.WORKSPACE and holder.hold is not Hold.RECENT
         ],
-        held_back=[HeldRecords(topic, count, by) for (topic, by), count in held.items() if count],
+        held_back=[HeldRecords(topic, count, *cause) for (topic, cause), count in held.items() if count],
     )
 
 
-def _describe(holder: Holder) -> str:
-    if holder.subject is None:
-        return _PHRASES[holder.hold].format("an earlier record")
-    kind, name = holder.subject
-    shown = name if kind in (SubjectKind.WORKSPACE, SubjectKind.GROUP) else name[:SHORT_ID]
-    return _PHRASES[holder.hold].format(f"{kind} {shown}")
+def _describe(holder: Holder, survey: Survey) -> _Cause:
+    names = {"subject": "an earlier record"}
+    if holder.subject is not None:
+        kind, name = holder.subject
+        shown = name if kind in (SubjectKind.WORKSPACE, SubjectKind.GROUP) else name[:SHORT_ID]
+        names = {"subject": f"{kind} {shown}", "name": shown}
+        if kind is SubjectKind.JOB:
+            names |= _places_of(name, survey)
+    reason, remedy = _CAUSES[holder.hold]
+    return _Cause(reason.format_map(names), remedy.format_map(names))
+
+
+def _places_of(job_id: str, survey: Survey) -> dict[str, str]:
+    """Return where a job's work is now, which a later job may have carried to another workspace."""
+    job = survey.jobs.get(job_id)
+    if job is None or job.spec is None:
+        return {}
+    goal = survey.pending.get(job_id)
+    workspace = goal.workspace if goal else job.spec.workspace
+    link = job.pull.link or job.membership.pull_request
+    return {
+        "repository": job.spec.repository,
+        "workspace": workspace,
+        "branch": survey.branches.get(workspace, "its branch"),
+        "pull_request": link.url if link and link.url else "it",
+    }

@@ -1,7 +1,7 @@
 """Gathers the facts for a plan: from the logs, the projection and git."""
 
 import asyncio
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 
 from codeconvoy.orchestrator.admin.operations.forget import read_ends
 from codeconvoy.orchestrator.admin.pruning import holds
@@ -14,12 +14,14 @@ from codeconvoy.orchestrator.admin.pruning.plan import (
     SubjectUse,
     plan_pruning,
 )
+from codeconvoy.orchestrator.admin.pruning.remotes import RemoteObserver
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.submissions import SUBMISSIONS
 from codeconvoy.orchestrator.views.pull_requests.pull_status import read_group_pulls
 from codeconvoy.orchestrator.views.results.inbox import read_inboxes
+from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.detector.answers import DETECTOR
@@ -35,16 +37,23 @@ _POLL_SECONDS = 0.1
 class Survey:
     """The state of a fleet at its last `update`. Later updates read only what is new, and lift no hold."""
 
-    def __init__(self, fleet: Fleet, topics: Sequence[str], before: int) -> None:
+    def __init__(
+        self, fleet: Fleet, topics: Sequence[str], before: int, on_note: Callable[[str], None]
+    ) -> None:
         self.fleet = fleet
         self.log = reader_of(fleet)
         self.before = before
         self.jobs: dict[str, JobState] = {}
+        self.pending: dict[str, InboxGoal] = {}
+        """A pending goal of each job that has one."""
+        self.branches: dict[str, str] = {}
+        """The result branch of each workspace."""
         self.ends: Ends = {}
         """The offsets up to which the topics were read. On `submissions`, those of the orchestrator."""
         self.unread_submissions = 0
         self.mark_count = 0
         self._topics = topics
+        self._remotes = RemoteObserver(fleet.cache, on_note)
         self._scan = LogScan(fleet, self.log, before)
         self._subjects = self._scan.subjects
 
@@ -61,17 +70,22 @@ class Survey:
         self.ends = await self._read_ends()
         await self._scan.read_up_to(self.ends)
         jobs = await self.fleet.jobs().load(self._scan.changed_jobs)
-        pending: set[str] = set()
         if not self.jobs:  # a job that comes later is recent
-            for inbox in await read_inboxes(self.fleet, jobs):
-                pending.update(holds.pending_jobs(inbox, self.fleet.now()))
+            await self._read_results(jobs)
         for job in jobs:
-            self._add_job(job, is_pending=job.job_id in pending)
+            self._add_job(job)
         for owner, name in {(job.owner, job.membership.group.name) for job in jobs if job.membership.group}:
             await self._add_group(owner, name)
         for workspace in self._scan.results.keys() & self._subjects.keys():
             self._subjects[workspace].needs |= self._scan.results[workspace]
         self._hold_new_attachments()
+
+    async def _read_results(self, jobs: Sequence[JobState]) -> None:
+        for recorded in await read_inboxes(self.fleet, jobs):
+            inbox = await asyncio.to_thread(self._remotes.refresh, recorded)
+            self.branches.update((name, one.view.base.branch) for name, one in inbox.workspaces.items())
+            for goal in holds.pending_goals(inbox, self.fleet.now()):
+                self.pending.update((job.job_id, goal) for job in goal.jobs)
 
     async def _read_ends(self) -> Ends:
         topics = self.fleet.topics
@@ -106,12 +120,14 @@ class Survey:
                     raise Unavailable(fold, reason, "Pruning needs a running fleet: see `convoy doctor`")
                 await asyncio.sleep(_POLL_SECONDS)
 
-    def _add_job(self, job: JobState, *, is_pending: bool) -> None:
+    def _add_job(self, job: JobState) -> None:
         self.jobs[job.job_id] = job
         subject = Subject(SubjectKind.JOB, job.job_id)
         use = self._subjects[subject]
         use.active_at = holds.finished_at(job)
-        use.hold = use.hold or holds.hold_of_job(job, is_pending=is_pending)
+        use.hold = use.hold or holds.hold_of_job(job)
+        if goal := self.pending.get(job.job_id):
+            use.hold = use.hold or holds.hold_of_goal(goal, self._remotes.unreachable)
         for partner in holds.partners_of(job):
             use.needs.add(partner)
             self._subjects[partner].needs.add(subject)

@@ -160,7 +160,7 @@ class Cluster:
 
 
 @contextmanager
-def _git_remote(directory: Path) -> Iterator[str]:
+def git_remote(directory: Path) -> Iterator[str]:
     """Serve a repository that takes pushes, and yield its URL."""
     repository(directory / "project", {"README.md": b"A project.\n"}, bare=True)
     port = reserve_port()
@@ -189,7 +189,7 @@ def cluster(kafka: str, directory: Path, role: str, **vendor_faults: float) -> I
         # The paths of Unix sockets in there must be short.
         homes = Path(stack.enter_context(TemporaryDirectory(prefix="convoy-", ignore_cleanup_errors=True)))
         redis = stack.enter_context(redis_pair(directory))
-        remote = stack.enter_context(_git_remote(homes))
+        remote = stack.enter_context(git_remote(homes))
         model = StepModel()
         vendor = BillingModel(model, OUTPUT_TOKENS, OUTPUT_TOKENS / REPLY_SECONDS, **vendor_faults)
         server = stack.enter_context(ModelServer(model=vendor, key=KEY))

@@ -66,7 +66,8 @@ def prune_history(
             await asyncio.to_thread(check_deletable, admin, topics)
             await complete_interrupted(fleet, print_note)
         print_note(f"Reading {counted(len(topics), 'topic')}…")
-        survey = Survey(fleet, topics, before=round(max(1, fleet.now() - 1000 * seconds)))
+        before = round(max(1, fleet.now() - 1000 * seconds))
+        survey = Survey(fleet, topics, before, print_note)
         await survey.update()
         plan = survey.plan()
         report = report_of(survey, plan, dry_run=True)
@@ -101,7 +102,7 @@ def _show(report: PruneReport, console: Console) -> None:
     console.print(f"{verb} {work} and {counted(sum(report.records.values()), 'record')}.")
     held = Counter[str]()
     for part in report.held_back:
-        held[part.by] += part.records
+        held[f"{part.by}. {part.remedy}"] += part.records
     sections = {
         "delete" if report.dry_run else "deleted": report.workspaces,
         "kept": [f"{kept.workspace}: {kept.reason}" for kept in report.kept],

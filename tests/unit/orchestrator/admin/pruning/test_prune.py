@@ -1,30 +1,39 @@
 """What `convoy prune` keeps."""
 
 import asyncio
+from contextlib import nullcontext, suppress
+from copy import deepcopy
+from functools import partial
+from itertools import count
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
 
-from codeconvoy.orchestrator.actions.uploads import NO_WORKSPACE
+from codeconvoy.orchestrator.actions.uploads import NO_WORKSPACE, store_uploads
 from codeconvoy.orchestrator.admin.operations import forget
 from codeconvoy.orchestrator.admin.pruning import completion, prune
 from codeconvoy.orchestrator.admin.pruning.holds import hold_of_job
 from codeconvoy.orchestrator.admin.pruning.plan import Hold, SubjectKind
+from codeconvoy.orchestrator.admin.pruning.report import report_of
 from codeconvoy.orchestrator.admin.pruning.survey import Survey
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.attachments import Upload, without_contents
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group import history
 from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import CallBegun, CancelRequested
-from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline
+from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline, Retry
 from codeconvoy.schemas.proposals import StoredResult, Void
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
+from codeconvoy.workers.runtime.projection.task_records import read_attachment
 from codeconvoy.workers.tasks.git_work import list_tree
+from tests.support.fakes.bus import MemoryBus
+from tests.support.processes.cluster import git_remote
 from tests.support.samples.git_repos import git, repository
 from tests.support.samples.submitted import submitted
 from tests.support.worlds.memory_fleet import MemoryFleet, replacing
@@ -41,6 +50,7 @@ class PrunedFleet(MemoryFleet):
     def __init__(self, root):
         super().__init__({"writer": replacing(b"\n", b"more\n")}, root / "cache", Topics(partitions=1))
         self.repo = repository(root / "repo", {"a.txt": b"\n"})
+        self.prompts = AsyncMock()
 
     def spec(self, workspace, **fields):
         pipeline = Pipeline(generate=("writer",), review=(), test=())
@@ -58,17 +68,39 @@ class PrunedFleet(MemoryFleet):
         git(self.repo, "merge", f"convoy/{name}")
 
     async def survey(self):
-        survey = Survey(self.connect(), [topic.name for topic in self.topics.settings(())], self.now() + 1)
+        survey = Survey(
+            self.connect(), [topic.name for topic in self.topics.settings(())], self.now() + 1, print
+        )
         await survey.update()
         return survey
+
+    async def prune(self):
+        await completion.complete_interrupted(self.connect(), print)
+        survey = await self.survey()
+        return await prune.prune(survey, survey.plan(), self, print)
+
+    def cut(self, offsets):
+        """Stands in for `BrokerAdmin.cut`. This bus keeps the records."""
+        self.cuts = offsets
+
+    async def answer_to(self, key, spec):
+        await self.write(Outgoing(self.topics.submissions, key, msgspec.json.encode(spec)))
+        at = TopicPartition(self.topics.submission_answers, 0)
+        start = len(self.bus.broker.log(at).entries)
+        answers = await self.until(lambda: self.bus.reader().read(at, start, 1, 0))
+        return msgspec.json.decode(answers[0].value)
 
 
 @pytest.fixture
 def fleet(tmp_path, monkeypatch):
     monkeypatch.setattr(forget, "SETTLE_SECONDS", 0)  # a write to the bus in memory takes no time
     monkeypatch.setattr(completion, "erase_keys", AsyncMock())  # this fleet has no Redis
-    monkeypatch.setattr(OfflineFleet, "prompts", lambda _: AsyncMock())
-    return PrunedFleet(tmp_path)
+    monkeypatch.setattr(prune, "request_cleaning", AsyncMock())
+    for module in (prune, completion):
+        monkeypatch.setattr(module, "locked", lambda *_: nullcontext(AsyncMock()))
+    fleet = PrunedFleet(tmp_path)
+    monkeypatch.setattr(OfflineFleet, "prompts", lambda _: fleet.prompts)
+    return fleet
 
 
 def test_todays_spending_a_shared_listing_and_an_unread_submission_stay(fleet, monkeypatch):
@@ -174,6 +206,132 @@ def test_a_group_keeps_its_spending_and_refuses_a_pruned_ticket(fleet, monkeypat
     asyncio.run(run())
 
 
+def test_the_remote_decides_whether_a_result_at_a_url_is_pending(fleet, tmp_path):
+    names = ("merged", "deleted", "waiting")
+    clone = fleet.repo
+
+    async def report():
+        survey = await fleet.survey()
+        return report_of(survey, survey.plan(), dry_run=True)
+
+    async def run():
+        with git_remote(tmp_path) as url:
+            fleet.repo = url
+            async with fleet.running():
+                for name in reversed(names):
+                    git(clone, "push", url, f"HEAD:refs/heads/for-{name}")
+                    await fleet.do(name, fleet.spec(name, ref=f"for-{name}"))
+            git(tmp_path / "project.git", "branch", "-f", "for-merged", "convoy/merged")
+            git(tmp_path / "project.git", "branch", "-D", "convoy/deleted")
+            fleet.cache = tmp_path / "another-host"
+            reached = await report()
+        assert reached.workspaces == ["deleted", "merged"]
+        assert f"Merge or delete convoy/waiting in {url}" in reached.held_back[0].remedy
+        kept = (await report()).kept
+        assert [f"{url}, which can't be fetched" in one.reason for one in kept] == [True] * len(names)
+
+    asyncio.run(run())
+
+
+def test_a_retry_of_a_pruned_job_is_refused_until_its_key_is_used_again(fleet):
+    job_id = ids.job_id(b"key", 0, 0)
+    retry = fleet.spec("new", retry=Retry(job=job_id, account=job_id))
+
+    async def run():
+        async with fleet.running():
+            await fleet.merge_job(job_id)
+        await fleet.prune()
+        async with fleet.running():
+            assert f"has deleted job {job_id[:8]}" in (await fleet.answer_to("retry", retry))["reason"]
+            assert (await fleet.answer_to("key", fleet.spec("new")))["job_id"] == job_id
+            await fleet.end_of(job_id)
+            assert "reason" not in await fleet.answer_to("retry", retry)
+
+    asyncio.run(run())
+
+
+def test_a_queued_job_keeps_its_workspace_and_an_attachment_that_an_old_job_shares(fleet):
+    uploads = [Upload.of(name, name.encode()) for name in ("own", "shared")]
+    files = without_contents(uploads)
+
+    async def run():
+        async with fleet.running():
+            await store_uploads(fleet.connect(), uploads)
+            await fleet.do("old", fleet.spec("old", attachments=files))
+            git(fleet.repo, "merge", "convoy/old")
+            await fleet.merge_job("entered")
+            queued = submitted(fleet.spec("entered", attachments=files[1:]))
+            await fleet.tell("queued", msgspec.structs.replace(queued, queued_at=1))
+        assert (await fleet.prune()).names(SubjectKind.JOB) == {"old"}
+        assert (await fleet.jobs().job("queued")).membership.is_waiting
+        assert await fleet.workspaces().names() == ["entered"]
+        assert [await read_attachment(fleet.records(), file) for file in files] == [None, b"shared"]
+
+    asyncio.run(run())
+
+
+class Killed(BaseException):
+    pass
+
+
+def test_a_kill_before_any_step_removes_all_or_nothing_and_the_next_run_ends_the_work(fleet, monkeypatch):
+    writes = {
+        completion: ("write", "erase_keys"),
+        forget: ("_change_all",),
+        prune: ("request_cleaning", "_copy_marks"),
+    }
+
+    async def survives(fatal_step):
+        steps = count()
+
+        def step(function, *arguments):
+            if next(steps) == fatal_step:
+                raise Killed
+            return function(*arguments)
+
+        with monkeypatch.context() as patch, suppress(Killed):
+            for module, names in writes.items():
+                for name in names:
+                    patch.setattr(module, name, partial(step, getattr(module, name)))
+            await fleet.prune()
+            return True
+        return False
+
+    async def remaining():
+        jobs = set(await fleet.jobs().summaries())
+        assert set(await fleet.workspaces().names()) == jobs
+        return jobs
+
+    async def run():
+        async with fleet.running():
+            await fleet.merge_job("old")
+            await fleet.do("pending", fleet.spec("pending"))
+        saved = deepcopy((fleet.bus.broker, fleet.stores))
+        await fleet.prune()
+        whole_cuts = fleet.cuts
+        were_removed = []
+        while True:
+            broker, fleet.stores = deepcopy(saved)
+            fleet.bus = MemoryBus(broker)
+            fleet.prompts = AsyncMock()
+            if await survives(len(were_removed)):
+                return were_removed
+            await completion.complete_interrupted(fleet.connect(), print)
+            left = await remaining()
+            were_removed.append("old" not in left)
+            assert bool(fleet.prompts.method_calls) is were_removed[-1]
+            fleet.stores = {}
+            async with fleet.running():  # folds the logs again
+                pass
+            assert await remaining() == left
+            await fleet.prune()
+            assert (await remaining(), fleet.cuts) == ({"pending"}, whole_cuts)
+
+    were_removed = asyncio.run(run())
+    assert were_removed == sorted(were_removed)
+    assert set(were_removed) == {False, True}
+
+
 def test_a_job_stays_until_its_pull_request_is_over(fleet):
     async def run():
         async with fleet.running():
@@ -182,7 +340,7 @@ def test_a_job_stays_until_its_pull_request_is_over(fleet):
     job = asyncio.run(run())
     for is_over, hold in ((False, Hold.OPEN_PULL_REQUEST), (True, None)):
         pull = PullNotes(link=PullRequestLink(number=7), is_over=is_over)
-        assert hold_of_job(msgspec.structs.replace(job, pull=pull), is_pending=False) is hold
+        assert hold_of_job(msgspec.structs.replace(job, pull=pull)) is hold
 
 
 @pytest.mark.parametrize(

@@ -13,6 +13,7 @@ from pathlib import Path
 from threading import Event
 
 from codeconvoy.orchestrator.fleet.fleet_version import own_version
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldLimits
 from tests.soak.backlog.project import FLEET_LOGIN
 from tests.soak.backlog.scenario import forge_access
 from tests.soak.hosts.host import AGENT, ROLES, Host
@@ -123,10 +124,13 @@ class Journey:
         team.close_pull(leak)
         self._wait("the leak's pull request is closed", lambda: team.tickets.pulls.get(leak) == "closed")
         team.tickets.keys.remove(leak)
+        # A fold that starts repeats its recent outputs, which would put the secret behind work that stays.
+        settled_at = time.monotonic() + FoldLimits().resend_seconds
 
         self._open_pull = team.submit("pull", [9], pull_request=LOOKED_AFTER)
         self._wait_for_ends()
         team.pass_ci(self._open_pull)
+        self._wait("the leak is too old to be repeated", lambda: time.monotonic() > settled_at)
 
     def _upgrade(self):
         vendor = self._vendor

@@ -59,7 +59,7 @@ def test_commits_take_the_soaks_in_turn_and_one_option_runs_everything(tmp_path)
         return re.findall(rf"^===== make {target} ?(.*) =====$", output, re.MULTILINE)
 
     soaks = steps("soak", "--all")
-    assert len(set(soaks)) == 7
-    assert [steps("soak", commit=f"{number:016x}") for number in range(7)] == [[soak] for soak in soaks]
+    assert len(set(soaks)) == 8
+    assert [steps("soak", commit=f"{number:016x}") for number in range(8)] == [[soak] for soak in soaks]
     assert steps("test-extended", "--all") == [""]
     assert steps("test-extended", commit="d462f44d" * 5) == ["ROTATE=d462f44d"]

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import MODEL_NAME, JobSpec
 from codeconvoy.schemas.roles import CODING_AGENT, Role
-from codeconvoy.workers.coding.programs.presets import Preset, presets
+from codeconvoy.workers.presets.presets import Preset, presets
 
 
 def model_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:

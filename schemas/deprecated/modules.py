@@ -231,6 +231,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "workers.checkouts.submodules": ("workers.snapshots.submodules",),
     "workers.checkouts.update": ("workers.snapshots.update",),
     "workers.checks.preflight.durations": ("workers.checks.preflight.preflight",),
+    "workers.coding.programs.presets": ("workers.presets.presets",),
     "workers.engine": ("workers.runtime.engine",),
     "workers.forge": ("workers.git.forge",),
     "workers.gate.regressions": ("workers.checks.regressions",),

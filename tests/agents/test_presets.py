@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.workers.coding.programs.presets import presets
+from codeconvoy.workers.presets.presets import presets
 from tests.support.agents.coding_agents import installed_agents
 from tests.support.models.agent_model import editor
 from tests.support.models.llm_server import ModelServer

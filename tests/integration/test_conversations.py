@@ -7,7 +7,7 @@ import pytest
 
 from codeconvoy.schemas.proposals import AgentSession
 from codeconvoy.workers.coding.programs.conversations import conversation_for_user
-from codeconvoy.workers.coding.programs.presets import presets
+from codeconvoy.workers.presets.presets import presets
 from tests.support.agents.coding_agents import (
     PLACEHOLDER,
     claude_argv,

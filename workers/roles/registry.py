@@ -42,7 +42,7 @@ from codeconvoy.schemas.roles import CODING_AGENT, NextProvider, Role, RoleKind
 from codeconvoy.schemas.topics import check_role
 from codeconvoy.workers.agents.codemod import roles as codemod
 from codeconvoy.workers.agents.model.default_prompts import DEFAULT_PROMPTS
-from codeconvoy.workers.coding.programs.presets import presets
+from codeconvoy.workers.presets.presets import presets
 
 ROLES_GROUP = "codeconvoy.roles"
 MAX_FILE_BYTES = 1024 * 1024

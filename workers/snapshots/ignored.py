@@ -14,17 +14,16 @@ import pygit2
 from codeconvoy.schemas.events import Entry
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.project import BUILD_FOLDER, JVM_STYLE_REPORT_FILE, REPORT_FILE
+from codeconvoy.workers.presets.presets import of_all_presets
 from codeconvoy.workers.sandbox.places import place_for
 from codeconvoy.workers.snapshots.file_table import FileTable
 
 MAX_RULES_BYTES = 1024**2
 """Bytes that are read of a `.gitignore` or `.gitattributes`."""
 _OF_TOOLS = "\n".join(gather(lambda ecosystem: ecosystem.generated))
+_OF_AGENTS = "\n".join(of_all_presets(lambda preset: preset.generated))
 _GENERATED = f"""{_OF_TOOLS}
-.aider.chat.history.md
-.aider.input.history
-.aider.llm.history
-.aider.tags.cache*
+{_OF_AGENTS}
 .DS_Store
 {REPORT_FILE}
 {JVM_STYLE_REPORT_FILE}

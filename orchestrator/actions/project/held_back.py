@@ -11,19 +11,11 @@ from pathlib import PurePosixPath
 from pathspec import GitIgnoreSpec
 
 from codeconvoy.workers.git.command import ConfigEntry
+from codeconvoy.workers.presets.presets import of_all_presets
 
 _SETTINGS = (
-    *(
-        ".claude",
-        ".mcp.json",
-        ".codex",
-        ".agents",
-        ".gemini",
-        ".opencode",
-        "opencode.json*",
-        ".aider.conf.yml",
-    ),
-    *(".cursor", ".vscode", "**/.github/hooks", ".husky", ".pre-commit-config.yaml", "*lefthook*.*"),
+    *of_all_presets(lambda preset: preset.held_back),
+    *(".cursor", ".vscode", ".husky", ".pre-commit-config.yaml", "*lefthook*.*"),
 )
 """Patterns, as in a .gitignore, for the settings of agents, editors and managers of git hooks."""
 _PROGRAMS = re.compile(

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.ecosystems.catalog import gather
+from codeconvoy.workers.presets.presets import of_all_presets, presets
 from codeconvoy.workers.sandbox.toolchains.shared_files import split_entry
 from codeconvoy.workers.sandbox.toolchains.toolchains import CERTIFICATE_VARIABLES
 
@@ -19,23 +19,26 @@ HOME = Path("/home/.convoy")
 
 _OF_TOOLS = gather(lambda ecosystem: ecosystem.user_settings)
 _IN_HOME = (
-    *(".claude", ".codex", ".gemini", ".agents/skills", ".config/opencode", ".aws", ".config/gcloud"),
-    *(".netrc", ".config/git/ignore", ".config/git/attributes"),
+    *of_all_presets(lambda preset: preset.home_paths),
+    *(".aws", ".config/gcloud", ".netrc", ".config/git/ignore", ".config/git/attributes"),
     *(path for path in _OF_TOOLS if not path.startswith("/")),
 )
 _MOVED_BY = {
-    ".claude": "CLAUDE_CONFIG_DIR",
-    ".codex": "CODEX_HOME",
+    **{preset.login.directory: preset.login.variable for preset in presets().values() if preset.login},
     ".config/gcloud": "CLOUDSDK_CONFIG",
     ".config/pnpm": "PNPM_CONFIG_HOME",
     ".config": "XDG_CONFIG_HOME",
     ".cargo": "CARGO_HOME",
 }
 _NAMED_IN_GIT = {".config/git/ignore": "core.excludesfile", ".config/git/attributes": "core.attributesfile"}
-_OF_SYSTEM = ("/etc/claude-code", "/etc/codex", *(path for path in _OF_TOOLS if path.startswith("/")))
+_OF_SYSTEM = (
+    *(f"/etc/{preset.managed}" for preset in presets().values() if preset.managed),
+    *(path for path in _OF_TOOLS if path.startswith("/")),
+)
 _NAMING_FILES = (
     *CERTIFICATE_VARIABLES,
-    *("CONVOY_ROLES", "CODEX_CA_CERTIFICATE", "CLAUDE_CODE_CLIENT_CERT", "CLAUDE_CODE_CLIENT_KEY"),
+    "CONVOY_ROLES",
+    *of_all_presets(lambda preset: preset.file_variables),
     *("AWS_CA_BUNDLE", "AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_WEB_IDENTITY_TOKEN_FILE"),
     *("GOOGLE_APPLICATION_CREDENTIALS", "NETRC"),
     *gather(lambda ecosystem: ecosystem.settings_variables),
@@ -120,7 +123,9 @@ def _settings_files(environment: Mapping[str, str], git: Mapping[str, str]) -> I
     for name in ("pnpm/auth.ini", "pnpm/config.yaml"):
         yield HOME / ".config" / name, home / "Library/Preferences" / name
     yield from ((Path(path), Path(path)) for path in _OF_SYSTEM)
-    yield Path("/etc/claude-code"), Path("/Library/Application Support/ClaudeCode")
+    for preset in presets().values():
+        if preset.managed_on_macos:
+            yield Path("/etc", preset.managed), Path(preset.managed_on_macos)
 
 
 def _linked_files(folder: Path, target: Path) -> dict[Path, Path]:

@@ -22,9 +22,9 @@ from codeconvoy.workers.coding.programs.personal.omissions import (
     describe_omissions,
     omitted_settings,
 )
-from codeconvoy.workers.coding.programs.presets import Preset, presets
 from codeconvoy.workers.coding.programs.program import has_internet, may_grant_internet
 from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.presets.presets import Preset, presets
 
 _WEB = Omission("the web", "", "add --internet")
 _ON_SHARED_FLEET = Omission("your personal setup", "", "a shared fleet gets only what you commit")

@@ -17,12 +17,12 @@ from codeconvoy.schemas.events import Consistency
 from codeconvoy.schemas.proposals import StoredResult, Terms
 from codeconvoy.schemas.tasks import EarlierProposal, EditWork
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
-from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
 from codeconvoy.workers.coding.rounds.editing import EditRound
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.turn import Ended
+from codeconvoy.workers.presets.presets import presets
 from tests.support.agents import contexts
 from tests.support.fakes.host_git import HostGit
 from tests.support.worlds.checkout_world import CheckoutWorld, collect

@@ -23,13 +23,13 @@ from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.checkouts.overlay import mount_snapshot
 from codeconvoy.workers.checkouts.sandboxed_git import SandboxedGit
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
-from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
 from codeconvoy.workers.coding.rounds.editing import EditRound
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.detector.answers import merge_task_of
+from codeconvoy.workers.presets.presets import presets
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import SandboxPolicy

@@ -33,8 +33,8 @@ def _load() -> None:
     from codeconvoy.schemas.encoding.codec import Codec
     from codeconvoy.schemas.errors import BadInput, Undecodable
     from codeconvoy.schemas.events import Event
-    from codeconvoy.workers.coding.programs.presets import presets
     from codeconvoy.workers.llm.providers.tls import DEFAULT_TLS, ssl_context, tls_of
+    from codeconvoy.workers.presets.presets import presets
     from codeconvoy.workers.roles.registry import ROLES_GROUP, entry_points
 
     make_app()

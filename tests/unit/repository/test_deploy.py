@@ -14,8 +14,8 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import CODING_AGENT
 from codeconvoy.workers.coding.programs import cloud_accounts
-from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.git.forge import hosts
+from codeconvoy.workers.presets.presets import presets
 from codeconvoy.workers.roles.registry import builtin_roles, load_roles
 from tests.support.pages import ROOT, check_command
 from tests.support.processes.command_line import Command

@@ -25,8 +25,8 @@ from codeconvoy.schemas.job_updates import JobUpdate
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.submissions import SubmissionAnswer
 from codeconvoy.workers.agents.command_agent import ProgramAnswer
-from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.coding.programs.program import OWN_OPTIONS
+from codeconvoy.workers.presets.presets import presets
 from codeconvoy.workers.roles.factory import check_declared
 from codeconvoy.workers.roles.registry import load_roles
 from tests.support.pages import PAGES, ROOT, Block, anchors, blocks, check_command, commands, inline, typed_in

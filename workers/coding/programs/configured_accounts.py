@@ -18,10 +18,10 @@ from codeconvoy.workers.coding.programs.claude_settings import (
 )
 from codeconvoy.workers.coding.programs.cloud_accounts import chooses_server, cloud_account
 from codeconvoy.workers.coding.programs.codex_accounts import codex_account
-from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.llm.clouds.cloud import Cloud
 from codeconvoy.workers.llm.providers.servers import SUBSCRIPTIONS, Account
 from codeconvoy.workers.llm.providers.tls import tls_of
+from codeconvoy.workers.presets.presets import presets
 
 OAUTH_TOKEN = "CLAUDE_CODE_OAUTH_TOKEN"
 OWN_OAUTH_TOKEN = f"CONVOY_{OAUTH_TOKEN}"

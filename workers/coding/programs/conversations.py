@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.proposals import AgentSession
-from codeconvoy.workers.coding.programs.presets import presets
+from codeconvoy.workers.presets.presets import presets
 
 Entry = dict[str, Any]
 

@@ -16,6 +16,7 @@ from codeconvoy.schemas.reports import Section
 from codeconvoy.schemas.results import MAX_ANSWER_CHARS
 from codeconvoy.workers.agents.last_message import NOTHING_TO_DO, LastMessage, heading_in, read_last_message
 from codeconvoy.workers.llm.prompt_store import EntryKind
+from codeconvoy.workers.presets.event_paths import EventPaths
 
 MAX_STEP_CHARS = 200
 MAX_SUMMARY_CHARS = 2_000
@@ -29,45 +30,6 @@ MAX_TOKENS = 2**40
 _CUT = f"\n[cut after {MAX_ANSWER_CHARS:,} characters]"
 _SESSION_ID = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_-]{0,127}")
 """Matches a session id that is safe in a path and an argument. Any program in the sandbox can forge one."""
-
-
-class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """JMESPath expressions that extract values from an event. Null, false and empty count as absent."""
-
-    session: str = ""
-    """The id of its session."""
-    step: str = ""
-    """The current step: a tool and its subject."""
-    summary: str = ""
-    """The program's latest message."""
-    piece: str = ""
-    """A piece of the latest message, if the program streams it. Consecutive pieces are joined."""
-    ended: str = ""
-    """Whether the program has finished its turn."""
-    woken: str = ""
-    """Whether the program begins to work, which it may do again after it has finished."""
-    background: str = ""
-    """The list of all tasks that run in the background. An empty list counts."""
-    subagents: str = ""
-    """The background tasks that are agents, from the same event as `background`."""
-    failure: str = ""
-    """The reason why the turn has failed."""
-    denied: str = ""
-    """The files and commands that the program was not allowed to use."""
-    failed_servers: str = ""
-    """The names of the MCP servers that the program could not start or connect to."""
-    cost: str = ""
-    """The cost of the session so far, in dollars. It also applies to the lines of a stored session."""
-    tokens: str = ""
-    """The session's tokens so far, as a list: input, the cached part of the input, and output."""
-    model: str = ""
-    """The model of the following calls, in a line of a stored session."""
-    text: str = ""
-    """A message of the agent, for the transcript. Default: `summary`."""
-    output: str = ""
-    """The output of a tool, for the transcript."""
-    limit_ends: str = ""
-    """The time at which an exhausted usage limit is reset, in seconds since the epoch."""
 
 
 class Progress(msgspec.Struct, frozen=True, kw_only=True):

@@ -12,9 +12,9 @@ import msgspec
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role
-from codeconvoy.workers.coding.programs.presets import Preset, preset_of, presets
 from codeconvoy.workers.coding.programs.subscriptions import Subscription, uses_subscription, vendor_servers
 from codeconvoy.workers.llm.clouds.cloud import Cloud, Platform, cloud_of
+from codeconvoy.workers.presets.presets import Preset, preset_of, presets
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.sandbox.toolchains.programs import (
     SYSTEM,

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
-from codeconvoy.workers.coding.programs.presets import Login, Preset
 from codeconvoy.workers.coding.programs.program import AgentProgram, install_remedy
+from codeconvoy.workers.presets.presets import Login, Preset
 from codeconvoy.workers.run_program import run_program
 
 HELP_SECONDS = 60.0

@@ -11,9 +11,9 @@ from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role
 from codeconvoy.workers.coding.programs.agent_settings import is_on
-from codeconvoy.workers.coding.programs.presets import Login, Preset, presets
 from codeconvoy.workers.llm.provider import Credentials, key_variable
 from codeconvoy.workers.llm.providers.servers import SUBSCRIPTIONS
+from codeconvoy.workers.presets.presets import Login, Preset, presets
 
 NOTICE = (
     "the agent can read the subscription's token. Its cost is known from its own reports, "

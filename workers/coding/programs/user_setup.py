@@ -12,8 +12,8 @@ from typing import Any
 
 from codeconvoy.workers.coding.programs.agent_settings import read_settings
 from codeconvoy.workers.coding.programs.personal.copies import HOME, PersonalCopies
-from codeconvoy.workers.coding.programs.presets import Login
 from codeconvoy.workers.coding.programs.program import AgentProgram
+from codeconvoy.workers.presets.presets import Login
 from codeconvoy.workers.sandbox.directory import Directory
 
 _REFRESH_TOKEN = re.compile(r"refresh_?token", re.IGNORECASE)

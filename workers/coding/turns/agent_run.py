@@ -17,7 +17,6 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.programs.instructions import install_instructions
-from codeconvoy.workers.coding.programs.presets import PresetValues, start_of
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.programs.self_test import does_program_start
@@ -35,6 +34,7 @@ from codeconvoy.workers.coding.wording.first_message import Briefing, paragraphs
 from codeconvoy.workers.disk_space import find_full_disk, retry_with_room
 from codeconvoy.workers.llm.prompt_store import EntryKind
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
+from codeconvoy.workers.presets.presets import PresetValues, start_of
 from codeconvoy.workers.relocation import current_relocation, note_success, suspect_worker
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox

@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 from codeconvoy.schemas.attachments import MEGABYTE, Attachment
-from codeconvoy.workers.coding.programs.presets import Picture
 from codeconvoy.workers.coding.wording.attachment_list import attachment_list
+from codeconvoy.workers.presets.presets import Picture
 from codeconvoy.workers.runtime.projection.protocol import Records
 from codeconvoy.workers.runtime.projection.task_records import read_attachment
 from codeconvoy.workers.sandbox.sandbox import Sandbox

@@ -7,10 +7,10 @@ from codeconvoy.schemas.errors import AgentError, CheckStillFails
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
 from codeconvoy.schemas.reasons import FailedTests, FailsInCheckout, short_form
 from codeconvoy.workers.agents.size_limits import patch_hint
-from codeconvoy.workers.coding.programs.presets import Preset
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.ecosystems.failures import Fault, find_symptom
+from codeconvoy.workers.presets.presets import Preset
 
 
 @dataclass(frozen=True, slots=True)

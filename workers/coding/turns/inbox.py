@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from codeconvoy.schemas.attachments import Attachment, joined
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.messages import UserMessage
-from codeconvoy.workers.coding.programs.presets import Picture
 from codeconvoy.workers.coding.turns.attached_files import AttachedFiles
 from codeconvoy.workers.coding.wording.first_message import paragraphs
 from codeconvoy.workers.coding.wording.messages import user_messages
+from codeconvoy.workers.presets.presets import Picture
 
 
 @dataclass(slots=True)

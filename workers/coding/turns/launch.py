@@ -9,9 +9,9 @@ from pathlib import Path
 
 from codeconvoy.workers.coding.programs.managed_settings import install_managed_settings
 from codeconvoy.workers.coding.programs.personal.copies import PersonalCopies
-from codeconvoy.workers.coding.programs.presets import Start
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
+from codeconvoy.workers.presets.presets import Start
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.forwarding import Forwarding
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS, Limits

@@ -15,7 +15,6 @@ from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.workers.coding.programs.instructions import install_instructions
-from codeconvoy.workers.coding.programs.presets import PresetValues, start_of
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
@@ -36,6 +35,7 @@ from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.llm.safeguards.budget import BudgetLog
 from codeconvoy.workers.llm.safeguards.chain import Chain
+from codeconvoy.workers.presets.presets import PresetValues, start_of
 from codeconvoy.workers.redact import Redactor
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox

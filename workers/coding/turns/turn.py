@@ -16,12 +16,12 @@ from dataclasses import dataclass, field
 import msgspec
 
 from codeconvoy.workers.backoff import until_tick
-from codeconvoy.workers.coding.programs.presets import Preset, encode_message
 from codeconvoy.workers.coding.programs.printed_events import Progress, progress_after
 from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.first_message import paragraphs
 from codeconvoy.workers.llm.prompt_store import EntryKind
+from codeconvoy.workers.presets.presets import Preset, encode_message
 from codeconvoy.workers.sandbox.session import Session
 
 LOOK_SECONDS = 1.0

@@ -12,11 +12,11 @@ import pytest
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
-from codeconvoy.workers.coding.programs.presets import PresetValues, presets, start_of
 from codeconvoy.workers.coding.programs.program import paths_of, program_of
 from codeconvoy.workers.coding.programs.program_check import check_program
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.turn import Ended
+from codeconvoy.workers.presets.presets import PresetValues, presets, start_of
 from codeconvoy.workers.roles.factory import coding_agent
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import SandboxPolicy

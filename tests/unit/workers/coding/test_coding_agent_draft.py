@@ -14,11 +14,11 @@ from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
-from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.coding.rounds import drafts
 from codeconvoy.workers.coding.rounds.editing import EditRound
 from codeconvoy.workers.coding.turns.agent_conversation import MAX_SESSION_BYTES
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
+from codeconvoy.workers.presets.presets import presets
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.runtime.projection.draft_parts import join_draft

@@ -9,7 +9,8 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.reports import Section
-from codeconvoy.workers.coding.programs.presets import (
+from codeconvoy.workers.coding.programs.printed_events import Progress, progress_after
+from codeconvoy.workers.presets.presets import (
     Preset,
     PresetValues,
     encode_message,
@@ -17,7 +18,6 @@ from codeconvoy.workers.coding.programs.presets import (
     presets,
     start_of,
 )
-from codeconvoy.workers.coding.programs.printed_events import Progress, progress_after
 
 
 def used(tool: str, **given: str) -> dict[str, object]:

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from codeconvoy.schemas.messages import UserMessage
-from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.turns import turn
 from codeconvoy.workers.coding.turns.inbox import Inbox
+from codeconvoy.workers.presets.presets import presets
 from tests.support.waits import WAIT_SECONDS
 
 

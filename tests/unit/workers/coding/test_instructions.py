@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from codeconvoy.workers.coding.programs.instructions import install_instructions
-from codeconvoy.workers.coding.programs.presets import preset_of
+from codeconvoy.workers.presets.presets import preset_of
 
 TEXT = 'Say "{message}"\nin C:\\'
 OWN_SETTING = 'developer_instructions = "mine"'

@@ -5,10 +5,10 @@ import sys
 
 import pytest
 
-from codeconvoy.workers.coding.programs.presets import preset_of
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.turns.failures import failure_of
 from codeconvoy.workers.coding.turns.turn import Ended
+from codeconvoy.workers.presets.presets import preset_of
 
 
 @pytest.mark.parametrize("program", ["sh", "bash", sys.executable], ids=["sh", "bash", "python"])

@@ -7,7 +7,7 @@ import pytest
 from codeconvoy.workers.coding.programs.personal.copies import PersonalCopies
 from codeconvoy.workers.coding.programs.personal.filters import forbidding_rules
 from codeconvoy.workers.coding.programs.personal.imports import find_imports
-from codeconvoy.workers.coding.programs.presets import presets
+from codeconvoy.workers.presets.presets import presets
 from tests.support.samples.git_repos import git
 
 PRIVATE = {"private/diary.md": "secret", "private/settings.json": '{"model": "secret"}'}

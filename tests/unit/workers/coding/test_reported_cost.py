@@ -5,9 +5,9 @@ import json
 import pytest
 
 from codeconvoy.schemas.roles import Role, RoleKind
-from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.coding.programs.printed_events import Progress, progress_after, stored_reports
 from codeconvoy.workers.coding.turns.reported_cost import ReportedCost
+from codeconvoy.workers.presets.presets import presets
 
 
 def claude_code(turns):

@@ -10,12 +10,12 @@ from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.reports import MAX_CAVEATS, MAX_TEXT_CHARS, AgentReport
 from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.workers.agents.last_message import read_last_message
-from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.coding.programs.printed_events import Progress, progress_after
 from codeconvoy.workers.coding.rounds.reporting import report_after
 from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording.pull_request_form import find_templates
+from codeconvoy.workers.presets.presets import presets
 from codeconvoy.workers.tasks.redact_results import redact_payload
 from tests.support.agents.agent_rounds import Agent
 

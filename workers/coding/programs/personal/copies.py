@@ -27,7 +27,7 @@ from codeconvoy.workers.coding.programs.personal.filters import (
 )
 from codeconvoy.workers.coding.programs.personal.imports import find_imports, replace_imports
 from codeconvoy.workers.coding.programs.personal.omissions import Omission
-from codeconvoy.workers.coding.programs.presets import Login, Personal
+from codeconvoy.workers.presets.presets import Login, Personal
 
 MAX_PERSONAL_BYTES = 200 * 1024**2
 HOME = PurePosixPath("~")

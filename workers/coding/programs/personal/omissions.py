@@ -5,7 +5,7 @@ from typing import Any, NamedTuple
 
 import jmespath
 
-from codeconvoy.workers.coding.programs.presets import Personal
+from codeconvoy.workers.presets.presets import Personal
 
 _NAMES_SHOWN = 4
 _CONNECTION_PREFIXES = ("ANTHROPIC_", "CLAUDE_CODE_USE_", "CLAUDE_CODE_OAUTH_", "AWS_")

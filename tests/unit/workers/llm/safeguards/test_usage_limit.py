@@ -8,7 +8,6 @@ from datetime import UTC, datetime
 import pytest
 
 from codeconvoy.schemas.roles import Role, RoleKind
-from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.coding.programs.printed_events import Progress, progress_after
 from codeconvoy.workers.llm.provider import Failure
 from codeconvoy.workers.llm.providers import http_errors
@@ -17,6 +16,7 @@ from codeconvoy.workers.llm.providers.usage_limits import SHORTEST_WAIT, UNKNOWN
 from codeconvoy.workers.llm.safeguards.retry import RetryingProvider
 from codeconvoy.workers.llm.safeguards.shared_state import LocalAtomicMap
 from codeconvoy.workers.llm.safeguards.usage_limit import UsageLimitedProvider, UsageLimitReached, UsageLimits
+from codeconvoy.workers.presets.presets import presets
 from tests.support.models.scripted_provider import Server, clock, request, virtually
 
 NOW = int(datetime(2026, 10, 31, 21, tzinfo=UTC).timestamp())

@@ -1,10 +1,10 @@
-"""How each coding agent is run: its command line, its environment, and its events."""
+"""How each coding agent is run: its command line, its environment, its events and its files."""
 
 import base64
 import json
 import shlex
 import tomllib
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache
 from importlib.resources import files
 from pathlib import Path
@@ -14,7 +14,7 @@ import msgspec
 
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.coding.programs.printed_events import EventPaths
+from codeconvoy.workers.presets.event_paths import EventPaths
 
 Api = Literal["anthropic", "openai", "gemini"]
 
@@ -67,7 +67,7 @@ class Personal(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     paths: tuple[str, ...]
     """Globs for files and folders of that directory."""
     home_paths: tuple[str, ...] = ()
-    """Globs for files and folders, relative to the home."""
+    """Files and folders, relative to the home."""
     settings: str = ""
     """A JSON or TOML file of the directory, of which only `keys` are taken."""
     keys: tuple[str, ...] = ()
@@ -139,6 +139,17 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """Where the program takes standing instructions; None if they go into its first message."""
     managed: Literal["", "claude-code", "codex"] = ""
     """The folder of /etc with the rules that an administrator has set for the program."""
+    managed_on_macos: str = ""
+    """The path of that folder on macOS, if it is not in /etc."""
+    held_back: tuple[str, ...] = ()
+    """The project's files that can make the program run a command, as `.gitignore` patterns in lower case.
+
+    `convoy open` holds back an agent's changes to them, since the user's own program has no sandbox.
+    """
+    generated: tuple[str, ...] = ()
+    """The files that the program leaves in a project, as `.gitignore` patterns. They are not its work."""
+    file_variables: tuple[str, ...] = ()
+    """The program's variables that name a file, which a fleet in a container must be able to read."""
     has_own_arguments: bool = False
     """A role has given arguments or a program of its own, so `--help` may not list the preset's options."""
     calls_model: bool = True
@@ -157,6 +168,13 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     def shows_pictures(self) -> bool:
         """Whether a message to the program can hold pictures."""
         return self.listens or bool(self.picture)
+
+    @property
+    def home_paths(self) -> tuple[str, ...]:
+        """The files and folders of the user's home that hold the program's login and personal setup."""
+        of_login = (self.login.directory,) if self.login else ()
+        personal = (self.personal.directory, *self.personal.home_paths) if self.personal else ()
+        return (*of_login, *personal)
 
     @property
     def needs_model(self) -> bool:
@@ -252,6 +270,11 @@ def _filled(text: str, values: Mapping[str, str]) -> str:
 def presets() -> Mapping[str, Preset]:
     text = files(__package__).joinpath("presets.toml").read_text()
     return decoding.convert(tomllib.loads(text), dict[str, Preset])
+
+
+def of_all_presets(part: Callable[[Preset], Iterable[str]]) -> tuple[str, ...]:
+    """Return the entries that the presets have for one key, in their order and without repeats."""
+    return tuple(dict.fromkeys(entry for preset in presets().values() for entry in part(preset)))
 
 
 def preset_of(name: str, argv: Sequence[str], field: str) -> Preset:

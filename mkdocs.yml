@@ -90,6 +90,7 @@ nav:
       - reference/pull-requests.md
       - reference/ci-checks.md
       - reference/metrics.md
+      - reference/limits.md
       - reference/compatibility.md
       - reference/glossary.md
   - Design:

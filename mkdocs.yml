@@ -89,6 +89,7 @@ nav:
       - reference/checkouts.md
       - reference/pull-requests.md
       - reference/ci-checks.md
+      - reference/fleets.md
       - reference/metrics.md
       - reference/limits.md
       - reference/compatibility.md

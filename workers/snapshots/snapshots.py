@@ -4,6 +4,7 @@ Only objects of the repository are read, so no hook, filter or setting of it has
 """
 
 import asyncio
+import gc
 import logging
 import os
 import weakref
@@ -50,6 +51,8 @@ _KEPT = 4
 """The number of workspaces whose contents are cached."""
 _SPARE = 64 * 1024**2
 """Unused contents are dropped once the cache exceeds twice the snapshot's size by this many bytes."""
+_READERS = weakref.WeakSet["Snapshots"]()
+"""The readers of all roles of this process."""
 
 logger = logging.getLogger(__name__)
 
@@ -223,6 +226,10 @@ class Snapshots:
         """The open repositories by workspace and base commit. A running sandbox can't switch to another
         directory."""
         self._opening = weakref.WeakValueDictionary[str, asyncio.Lock]()
+        _READERS.add(self)
+
+    def clear(self) -> None:
+        self._known.clear()
 
     async def read(self, workspace: str, number: int) -> SnapshotTree:
         """Return the files after a change.
@@ -323,6 +330,13 @@ class Snapshots:
                 known.contents.add(blob, read_blob(repo, blob))
 
         await asyncio.to_thread(load)
+
+
+def release_snapshots() -> None:
+    """Drop the cached workspaces of this process. Their stores leave the disk once no task uses them."""
+    for reader in _READERS:
+        reader.clear()
+    gc.collect()  # an idle process may never collect the cycles that still hold a store
 
 
 def read_commit(

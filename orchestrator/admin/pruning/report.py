@@ -22,7 +22,7 @@ _CAUSES = {
         "{subject} has a pending result", "Merge or delete {branch} in {repository}, or " + _FORGET
     ),
     Hold.STOPPED_GOAL: _Cause(
-        "{subject} has an unfinished goal", "See `convoy status {name}` for its next step, or " + _FORGET
+        "{subject} has an unfinished goal", "Have it retried, or give it up with `convoy {drop}`"
     ),
     Hold.UNREACHABLE_REMOTE: _Cause(
         "{subject} has a result at {repository}, which can't be fetched",
@@ -35,7 +35,9 @@ _CAUSES = {
         "{subject} has spent a part of its budget",
         "If it gets no more jobs, run `convoy forget` for each workspace that is kept for it",
     ),
-    Hold.NEW_ATTACHMENT: _Cause("{subject} was stored for a job that may still come", "Prune again in a day"),
+    Hold.NEW_ATTACHMENT: _Cause(
+        "{subject} was stored for a job that may still come", "Prune again 24 hours after its upload"
+    ),
     Hold.TODAYS_SPENDING: _Cause("today's spending counts until midnight UTC", "Prune again after 00:10 UTC"),
     Hold.RECENT: _Cause("{subject} is too recent", "Prune again later, or with a shorter --older-than"),
 }
@@ -113,9 +115,11 @@ def _places_of(job_id: str, survey: Survey) -> dict[str, str]:
         return {}
     goal = survey.pending.get(job_id)
     workspace = goal.workspace if goal else job.spec.workspace
+    drop = f"undo {goal.drop_id[:SHORT_ID]}" if goal and goal.drop_id else f"forget {workspace}"
     link = job.pull.link or job.membership.pull_request
     return {
         "repository": job.spec.repository,
+        "drop": drop,
         "workspace": workspace,
         "branch": survey.branches.get(workspace, "its branch"),
         "pull_request": link.url if link and link.url else "it",

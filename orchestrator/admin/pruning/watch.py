@@ -27,7 +27,9 @@ async def request_cleaning(fleet: Fleet, before: int) -> None:
 async def clean_own_cache(fleet: Fleet, data: Path, before: int) -> None:
     # A process that has only folds never loads git and the sandbox.
     from codeconvoy.orchestrator.hosting.local.disk_use import clean_cache, needs_of
+    from codeconvoy.workers.snapshots.snapshots import release_snapshots
 
+    release_snapshots()
     needs = needs_of(await fleet.jobs().recent(ended=0), data, fleet.cache)
     await asyncio.to_thread(clean_cache, fleet.cache, replace(needs, since=min(needs.since, before / 1000)))
 

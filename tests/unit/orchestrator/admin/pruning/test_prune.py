@@ -13,7 +13,7 @@ import pytest
 
 from codeconvoy.orchestrator.actions.uploads import NO_WORKSPACE, store_uploads
 from codeconvoy.orchestrator.admin.operations import forget
-from codeconvoy.orchestrator.admin.pruning import completion, prune
+from codeconvoy.orchestrator.admin.pruning import completion, prune, watch
 from codeconvoy.orchestrator.admin.pruning.holds import hold_of_job
 from codeconvoy.orchestrator.admin.pruning.plan import Hold, SubjectKind
 from codeconvoy.orchestrator.admin.pruning.report import report_of
@@ -21,7 +21,7 @@ from codeconvoy.orchestrator.admin.pruning.survey import Survey
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.attachments import Upload, without_contents
 from codeconvoy.schemas.budget import Amounts
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.group import history
 from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import CallBegun, CancelRequested
@@ -31,6 +31,7 @@ from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
 from codeconvoy.workers.runtime.projection.task_records import read_attachment
+from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.git_work import list_tree
 from tests.support.fakes.bus import MemoryBus
 from tests.support.processes.cluster import git_remote
@@ -139,7 +140,10 @@ def test_output_that_no_job_names_goes_with_its_workspace(fleet, monkeypatch):
             for workspace, key in keys.items():
                 header = writer.of_round(workspace, "", key, 1, Void(reason="output"))
                 await writer.store_draft(StoredResult(proposal=header, is_draft=True, output="passed"))
-            return (await fleet.survey()).plan()
+        plan = (await fleet.survey()).plan()
+        await forget.erase_states(fleet.connect(), await forget.look(fleet.connect(), "pending"))
+        assert [subject.name for subject in (await fleet.survey()).plan().kept] == [keys[NO_WORKSPACE]]
+        return plan
 
     holds = {subject.name: holder.hold for subject, holder in asyncio.run(run()).kept.items()}
     assert [holds.get(key) for key in keys.values()] == [None, Hold.PENDING_RESULT, Hold.NEW_ATTACHMENT]
@@ -266,6 +270,40 @@ def test_a_queued_job_keeps_its_workspace_and_an_attachment_that_an_old_job_shar
         assert (await fleet.jobs().job("queued")).membership.is_waiting
         assert await fleet.workspaces().names() == ["entered"]
         assert [await read_attachment(fleet.records(), file) for file in files] == [None, b"shared"]
+
+    asyncio.run(run())
+
+
+def test_the_remedy_for_a_stopped_goal_names_the_goal(fleet):
+    def give_up(context):
+        raise AgentError("no way", retryable=False)
+
+    async def run():
+        async with fleet.running():
+            job = await fleet.do("stopped", msgspec.structs.replace(fleet.spec("stopped"), goal="Other"))
+        fleet.agents = {"writer": replacing(b"\n", b"more\n")}
+        async with fleet.running():
+            await fleet.merge_job("later")
+        survey = await fleet.survey()
+        (goal_id,) = {state.task.goal_id for state in job.tasks.values() if state.task.role == "writer"}
+        held = report_of(survey, survey.plan(), dry_run=True).held_back
+        assert f"`convoy undo {goal_id[:8]}`" in held[0].remedy
+
+    fleet.agents = {"writer": give_up}
+    asyncio.run(run())
+
+
+def test_a_worker_removes_its_object_stores_unless_a_task_uses_them(fleet, tmp_path):
+    async def run():
+        async with fleet.running():
+            await fleet.merge_job("idle")
+            await fleet.merge_job("busy")
+        snapshots = Snapshots(fleet.files())
+        await snapshots.read("idle", 1)
+        used = await snapshots.read("busy", 1)
+        await watch.clean_own_cache(fleet.connect(), tmp_path, fleet.now())
+        assert list(fleet.cache.glob("checkouts/*/stores")) == [used.repositories.directory]
+        assert (await snapshots.read("busy", 1)).repositories is used.repositories
 
     asyncio.run(run())
 

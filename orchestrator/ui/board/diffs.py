@@ -24,7 +24,7 @@ from codeconvoy.workers.redact import Redact
 
 MAX_FILE_LINES = 400
 """A file whose diff has more lines is folded."""
-MAX_PAGE_FILES = 50
+MAX_PAGE_FILES = 30
 MAX_PAGE_LINES = 1_000
 """The lines of diffs that fit on a page."""
 MAX_PAGE_CHARS = 200_000

@@ -76,6 +76,7 @@ nav:
           - guides/runbook.md
           - guides/retention.md
           - guides/upgrading.md
+          - guides/upgrading-0.1.md
   - Reference:
       - reference/commands.md
       - reference/json.md

@@ -88,6 +88,13 @@ nav:
       - reference/models.md
       - reference/roles.md
       - reference/checkouts.md
+      - reference/results.md
+      - reference/gate.md
+      - reference/conflicts.md
+      - reference/campaigns.md
+      - reference/groups.md
+      - reference/toolchains.md
+      - reference/board.md
       - reference/pull-requests.md
       - reference/ci-checks.md
       - reference/fleets.md

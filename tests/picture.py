@@ -136,7 +136,7 @@ def fleet(directory: Path, environment: Mapping[str, str]) -> Iterator[None]:
 
 
 @contextmanager
-def shop(model: Callable[[Asked], Said]) -> Iterator[tuple[Path, Mapping[str, str]]]:
+def shop(model: Callable[[Asked], Said], **variables: str) -> Iterator[tuple[Path, Mapping[str, str]]]:
     """Yield a small repository, and the environment of a fleet whose agents call this model."""
     with TemporaryDirectory() as name, ModelServer(model=model, key=KEY) as server:
         directory = Path(name)
@@ -150,6 +150,7 @@ def shop(model: Callable[[Asked], Said]) -> Iterator[tuple[Path, Mapping[str, st
             "ANTHROPIC_API_KEY": KEY,
             "OPENAI_API_KEY": KEY,
             "PATH": f"{installed_agents()}:{Path(sys.executable).parent}:{os.environ['PATH']}",
+            **variables,
         }
         with fleet(directory, environment):
             yield repo, environment

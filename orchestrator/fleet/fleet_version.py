@@ -21,23 +21,23 @@ OLDER_LAYOUTS = range(7, STATES_VERSION)
 _LAYOUT_OF_0_5 = 29
 
 
-class Version(msgspec.Struct, frozen=True):
+class FleetVersion(msgspec.Struct, frozen=True):
     """A version of codeconvoy, with the formats that it writes."""
 
     version: str
     layout: int
     schemas: int
 
-    def is_older_than(self, other: "Version") -> bool:
+    def is_older_than(self, other: "FleetVersion") -> bool:
         return (self.layout, self.schemas) < (other.layout, other.schemas)
 
 
 @cache
-def own_version() -> Version:
-    return Version(metadata.version("codeconvoy"), STATES_VERSION, schemas_version())
+def own_version() -> FleetVersion:
+    return FleetVersion(metadata.version("codeconvoy"), STATES_VERSION, schemas_version())
 
 
-def mismatch(own: Version, fleet: Version | None, *, may_be_newer: bool = False) -> BadInput | None:
+def mismatch(own: FleetVersion, fleet: FleetVersion | None, *, may_be_newer: bool = False) -> BadInput | None:
     """Return the error for an installation that can't work with the fleet."""
     if fleet is None:
         return None
@@ -52,7 +52,7 @@ def mismatch(own: Version, fleet: Version | None, *, may_be_newer: bool = False)
     return None
 
 
-async def read_version(redis: Redis, prefix: str) -> Version | None:
+async def read_version(redis: Redis, prefix: str) -> FleetVersion | None:
     """Return the fleet's version, or None if Redis has no sign of it."""
     return await _read_published(redis, prefix) or await _infer_version(redis, prefix)
 
@@ -65,13 +65,13 @@ async def publish_version(redis: Redis, prefix: str) -> None:
         await redis.set(_key(prefix), msgspec.json.encode(own))
 
 
-async def _read_published(redis: Redis, prefix: str) -> Version | None:
+async def _read_published(redis: Redis, prefix: str) -> FleetVersion | None:
     if stored := await redis.get(_key(prefix)):
-        return decoding.from_json(stored, type=Version)
+        return decoding.from_json(stored, type=FleetVersion)
     return None
 
 
-async def _infer_version(redis: Redis, prefix: str) -> Version | None:
+async def _infer_version(redis: Redis, prefix: str) -> FleetVersion | None:
     """Recognise a fleet from before 0.6.0, which publishes no version, by the states of its orchestrator."""
     layouts = (*OLDER_LAYOUTS, STATES_VERSION)
     async with redis.pipeline(transaction=False) as pipeline:
@@ -80,7 +80,7 @@ async def _infer_version(redis: Redis, prefix: str) -> Version | None:
         stored = [layout for layout, exists in zip(layouts, await pipeline.execute(), strict=True) if exists]
     if not stored or STATES_VERSION in stored:
         return None
-    return Version(_release_with(max(stored)), max(stored), schemas=0)
+    return FleetVersion(_release_with(max(stored)), max(stored), schemas=0)
 
 
 def _release_with(layout: int) -> str:

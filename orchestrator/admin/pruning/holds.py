@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Set
 
-from codeconvoy.orchestrator.admin.pruning.plan import Hold, Subject, SubjectKind
+from codeconvoy.orchestrator.admin.pruning.plan import PruneHold, PruneSubject, SubjectKind
 from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
@@ -25,11 +25,11 @@ def finished_at(job: JobState) -> int:
     return max(job.updated_at, job.pull.report.at if job.pull.report else 0)
 
 
-def hold_of_job(job: JobState) -> Hold | None:
+def hold_of_job(job: JobState) -> PruneHold | None:
     if job.spec is not None and not job.ended:
-        return Hold.OPEN_JOB
+        return PruneHold.OPEN_JOB
     if (part := pull_job_of(job)) is not None and part.needs_polls:
-        return Hold.OPEN_PULL_REQUEST
+        return PruneHold.OPEN_PULL_REQUEST
     return None
 
 
@@ -44,67 +44,67 @@ def pending_goals(inbox: BranchInbox, now: int) -> Iterator[InboxGoal]:
             yield goal
 
 
-def hold_of_goal(goal: InboxGoal, unreachable_workspaces: Set[str]) -> Hold:
+def hold_of_goal(goal: InboxGoal, unreachable_workspaces: Set[str]) -> PruneHold:
     if not goal.awaits_apply:
-        return Hold.STOPPED_GOAL
+        return PruneHold.STOPPED_GOAL
     if goal.workspace in unreachable_workspaces:
-        return Hold.UNREACHABLE_REMOTE
-    return Hold.PENDING_RESULT
+        return PruneHold.UNREACHABLE_REMOTE
+    return PruneHold.PENDING_RESULT
 
 
-def hold_of_group(group: JobGroup, pulls: Mapping[str, PullRecord]) -> Hold | None:
+def hold_of_group(group: JobGroup, pulls: Mapping[str, PullRecord]) -> PruneHold | None:
     for name, step in plan_group(group, pulls).items():
         target = group.targets[name]
         if step.is_busy or step.needs_retry or (target.issue and not is_finished(target, step)):
-            return Hold.UNFINISHED_GROUP
+            return PruneHold.UNFINISHED_GROUP
     # Its next job would find the whole budget unspent.
-    return Hold.GROUP_BUDGET if group.spec.usd and group.ledger.total.usd else None
+    return PruneHold.GROUP_BUDGET if group.spec.usd and group.ledger.total.usd else None
 
 
-def group_subject(owner: str, name: str) -> Subject:
-    return Subject(SubjectKind.GROUP, f"{name} of {owner}" if owner else name)
+def group_subject(owner: str, name: str) -> PruneSubject:
+    return PruneSubject(SubjectKind.GROUP, f"{name} of {owner}" if owner else name)
 
 
-def listing_subject(repository: str) -> Subject:
+def listing_subject(repository: str) -> PruneSubject:
     """All paths share one subject, since the worktrees of a repository share their listings."""
-    return Subject(SubjectKind.LISTING, "" if repository.startswith("/") else repository)
+    return PruneSubject(SubjectKind.LISTING, "" if repository.startswith("/") else repository)
 
 
-def partners_of(job: JobState) -> Iterator[Subject]:
+def partners_of(job: JobState) -> Iterator[PruneSubject]:
     """Yield the subjects that go only together with a job, since they share its goals or its budget."""
     if job.spec is None:
         return
     if job.imported is not None:
-        yield Subject(SubjectKind.WORKSPACE, job.spec.workspace)
+        yield PruneSubject(SubjectKind.WORKSPACE, job.spec.workspace)
     for state in job.tasks.values():
         if state.unit:
-            yield Subject(SubjectKind.WORKSPACE, state.task.workspace)
+            yield PruneSubject(SubjectKind.WORKSPACE, state.task.workspace)
         if state.task.carried:
-            yield Subject(SubjectKind.WORKSPACE, state.task.carried.workspace)
+            yield PruneSubject(SubjectKind.WORKSPACE, state.task.carried.workspace)
     for earlier in filter(None, (account_of(job), job.spec.retry.job)):
-        yield Subject(SubjectKind.JOB, earlier)
+        yield PruneSubject(SubjectKind.JOB, earlier)
     if member := member_of(job):
-        yield Subject(SubjectKind.TARGET, ticket_digest(job.spec))
+        yield PruneSubject(SubjectKind.TARGET, ticket_digest(job.spec))
         if not member.has_left:  # otherwise the group's history has its costs
             yield group_subject(member.owner, member.group.name)
 
 
-def needs_of(job: JobState) -> Iterator[Subject]:
+def needs_of(job: JobState) -> Iterator[PruneSubject]:
     """Yield the further subjects that stay as long as a job does."""
     if job.spec is None:
         return
     tasks = [state.task for state in job.tasks.values()]
     files = joined(job.spec.all_attachments, *(task.all_attachments for task in tasks))
     for key in (*job.tasks, *(file.key for file in files)):
-        yield Subject(SubjectKind.RESULT, key)
+        yield PruneSubject(SubjectKind.RESULT, key)
     if group := job.membership.group:
         yield group_subject(job.owner, group.name)
     if not job.ended:
-        yield Subject(SubjectKind.WORKSPACE, job.spec.workspace)
+        yield PruneSubject(SubjectKind.WORKSPACE, job.spec.workspace)
         yield listing_subject(job.spec.repository)
         for state in job.tasks.values():
             if state.status.is_open:
-                yield Subject(SubjectKind.WORKSPACE, state.task.workspace)
+                yield PruneSubject(SubjectKind.WORKSPACE, state.task.workspace)
 
 
 def may_choose_workspace(job: JobState) -> bool:

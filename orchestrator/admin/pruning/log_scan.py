@@ -8,10 +8,10 @@ import msgspec
 from codeconvoy.orchestrator.actions.uploads import NO_WORKSPACE
 from codeconvoy.orchestrator.admin.pruning.holds import listing_subject
 from codeconvoy.orchestrator.admin.pruning.plan import (
-    Hold,
     PartitionUse,
+    PruneHold,
+    PruneSubject,
     RecordUse,
-    Subject,
     SubjectKind,
     SubjectUse,
 )
@@ -55,12 +55,12 @@ class LogScan:
         self._before = before
         self._now = fleet.now()
         self._hidden = MarkedKeys()
-        self.subjects = defaultdict[Subject, SubjectUse](SubjectUse)
+        self.subjects = defaultdict[PruneSubject, SubjectUse](SubjectUse)
         self.partitions = defaultdict[TopicPartition, PartitionUse](PartitionUse)
-        self.workspaces = defaultdict[str, set[Subject]](set)
+        self.workspaces = defaultdict[str, set[PruneSubject]](set)
         """The opened workspaces of each repository."""
-        self.attachments: set[Subject] = set()
-        self.results = defaultdict[Subject, set[Subject]](set)
+        self.attachments: set[PruneSubject] = set()
+        self.results = defaultdict[PruneSubject, set[PruneSubject]](set)
         """The keys on `results` of each workspace. No job names those of the gate's runs."""
         self.changed_jobs: set[str] = set()
         """The jobs of which the last `read_up_to` has found facts."""
@@ -87,7 +87,7 @@ class LogScan:
         if self._hidden.covers(record):
             return RecordUse()
         if record.topic == topics.events:
-            return self._about(record, Subject(SubjectKind.WORKSPACE, split_file_key(record.key)[0]))
+            return self._about(record, PruneSubject(SubjectKind.WORKSPACE, split_file_key(record.key)[0]))
         if record.topic == topics.results:
             return self._of_result(record)
         if record.topic in (topics.submissions, topics.submission_answers, topics.submission_updates):
@@ -101,7 +101,9 @@ class LogScan:
         midnight = day_of(self._now - CLOCK_SKEW_MS) * DAY_MS
         is_of_today = max(record.timestamp, fact.timestamp) >= midnight - CLOCK_SKEW_MS
         hold = (
-            Hold.TODAYS_SPENDING if is_of_today and isinstance(fact.payload, CallBegun | CallEnded) else None
+            PruneHold.TODAYS_SPENDING
+            if is_of_today and isinstance(fact.payload, CallBegun | CallEnded)
+            else None
         )
         if self._hidden.covers(record):
             return RecordUse(hold=hold)
@@ -122,7 +124,7 @@ class LogScan:
             self._note_opening(record, payload, workspace)
         return RecordUse((workspace, *of_job))
 
-    def _note_opening(self, record: Record, opened: WorkspaceOpened, workspace: Subject) -> None:
+    def _note_opening(self, record: Record, opened: WorkspaceOpened, workspace: PruneSubject) -> None:
         self.workspaces[opened.repository].add(workspace)
         if listing := opened.extends:
             at = TopicPartition(record.topic, partition_of(listing.workspace, self._topics.partitions))
@@ -137,7 +139,7 @@ class LogScan:
             if header.workspace == NO_WORKSPACE and not header.job_id:
                 self.attachments.add(subject)
             elif not is_before(record, self._hidden.ends_of(self._topics.proposals, header.workspace)):
-                self.results[Subject(SubjectKind.WORKSPACE, header.workspace)].add(subject)
+                self.results[PruneSubject(SubjectKind.WORKSPACE, header.workspace)].add(subject)
         return self._about(record, subject)
 
     def _of_task_or_letter(self, record: Record) -> RecordUse:
@@ -148,7 +150,7 @@ class LogScan:
         if kind_of(task.work).is_shared or not task.job_id:
             if is_before(record, self._hidden.ends_of(self._topics.proposals, task.workspace)):
                 return RecordUse()
-            return self._about(record, Subject(SubjectKind.WORKSPACE, task.workspace))
+            return self._about(record, PruneSubject(SubjectKind.WORKSPACE, task.workspace))
         return self._of_job(record, task.job_id)
 
     def _of_job(self, record: Record, job_id: str) -> RecordUse:
@@ -156,13 +158,13 @@ class LogScan:
             return self._about(record)
         if is_before(record, self._hidden.ends_of(self._topics.jobs, job_id)):
             return RecordUse()
-        return self._about(record, Subject(SubjectKind.JOB, job_id))
+        return self._about(record, PruneSubject(SubjectKind.JOB, job_id))
 
-    def _about(self, record: Record, *subjects: Subject) -> RecordUse:
+    def _about(self, record: Record, *subjects: PruneSubject) -> RecordUse:
         return RecordUse(subjects, is_recent=record.timestamp >= self._before)
 
-    def _note(self, kind: SubjectKind, name: str, active_at: int = 0) -> Subject:
-        subject = Subject(kind, name)
+    def _note(self, kind: SubjectKind, name: str, active_at: int = 0) -> PruneSubject:
+        subject = PruneSubject(kind, name)
         use = self.subjects[subject]
         use.active_at = max(use.active_at, active_at)
         return subject

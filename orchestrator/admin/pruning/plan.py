@@ -26,14 +26,14 @@ class SubjectKind(StrEnum):
     """The recent lists of a repository's files, which an open job may still extend."""
 
 
-class Subject(NamedTuple):
+class PruneSubject(NamedTuple):
     """A thing that records are about."""
 
     kind: SubjectKind
     name: str
 
 
-class Hold(StrEnum):
+class PruneHold(StrEnum):
     """A reason to keep data."""
 
     OPEN_JOB = "open_job"
@@ -51,8 +51,8 @@ class Hold(StrEnum):
 class Holder(NamedTuple):
     """The first cause for which something stays."""
 
-    hold: Hold
-    subject: Subject | None = None
+    hold: PruneHold
+    subject: PruneSubject | None = None
 
 
 @dataclass(slots=True)
@@ -60,15 +60,15 @@ class SubjectUse:
     """The facts that decide whether a subject stays."""
 
     active_at: int = 0
-    hold: Hold | None = None
-    needs: set[Subject] = field(default_factory=set)
+    hold: PruneHold | None = None
+    needs: set[PruneSubject] = field(default_factory=set)
 
 
 class RecordUse(NamedTuple):
     """The facts that decide whether a record stays."""
 
-    subjects: tuple[Subject, ...] = ()
-    hold: Hold | None = None
+    subjects: tuple[PruneSubject, ...] = ()
+    hold: PruneHold | None = None
     is_recent: bool = False
 
 
@@ -78,7 +78,7 @@ class PartitionUse:
 
     end: int = 0
     offsets: dict[RecordUse, list[int]] = field(default_factory=dict)
-    borrowed: dict[Subject, int] = field(default_factory=dict)
+    borrowed: dict[PruneSubject, int] = field(default_factory=dict)
     """The first offset of another workspace's list of files that a subject reads."""
 
 
@@ -97,8 +97,8 @@ class Cut:
 class PrunePlan:
     """What goes, and what stays."""
 
-    removed: Set[Subject]
-    kept: Mapping[Subject, Holder]
+    removed: Set[PruneSubject]
+    kept: Mapping[PruneSubject, Holder]
     cuts: Mapping[TopicPartition, Cut]
 
     def names(self, kind: SubjectKind) -> frozenset[str]:
@@ -106,17 +106,17 @@ class PrunePlan:
 
 
 def plan_pruning(
-    subjects: Mapping[Subject, SubjectUse],
+    subjects: Mapping[PruneSubject, SubjectUse],
     partitions: Mapping[TopicPartition, PartitionUse],
     before: int,
-    allowed: Set[Subject] | None = None,
+    allowed: Set[PruneSubject] | None = None,
 ) -> PrunePlan:
     """Plan to remove what was finished before a time; only `allowed` subjects, if those are given."""
     holders = [(subject, use.hold) for subject, use in subjects.items() if use.hold]
     for subject, use in subjects.items():
         if use.active_at >= before or (allowed is not None and subject not in allowed):
-            holders.append((subject, Hold.RECENT))
-    kept: dict[Subject, Holder] = {}
+            holders.append((subject, PruneHold.RECENT))
+    kept: dict[PruneSubject, Holder] = {}
     for first, hold in holders:
         reached = [first]
         while reached:
@@ -128,7 +128,7 @@ def plan_pruning(
     return PrunePlan(removed, kept, {at: _cut(use, kept, removed) for at, use in partitions.items()})
 
 
-def _cut(partition: PartitionUse, kept: Mapping[Subject, Holder], removed: Set[Subject]) -> Cut:
+def _cut(partition: PartitionUse, kept: Mapping[PruneSubject, Holder], removed: Set[PruneSubject]) -> Cut:
     limit = partition.end
     first_holder = None
     for subject, offset in partition.borrowed.items():
@@ -146,12 +146,14 @@ def _cut(partition: PartitionUse, kept: Mapping[Subject, Holder], removed: Set[S
     return Cut(max(deleted, default=-1) + 1, len(deleted), len(unneeded) - len(deleted), first_holder)
 
 
-def _holder_of(use: RecordUse, kept: Mapping[Subject, Holder], removed: Set[Subject]) -> Holder | None:
+def _holder_of(
+    use: RecordUse, kept: Mapping[PruneSubject, Holder], removed: Set[PruneSubject]
+) -> Holder | None:
     for subject in use.subjects:
         if subject in kept:
             return kept[subject]
     if use.hold:
         return Holder(use.hold)
     if use.is_recent and removed.isdisjoint(use.subjects):
-        return Holder(Hold.RECENT)
+        return Holder(PruneHold.RECENT)
     return None

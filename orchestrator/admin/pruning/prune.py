@@ -19,7 +19,7 @@ from codeconvoy.orchestrator.admin.pruning.completion import complete_runs, lock
 from codeconvoy.orchestrator.admin.pruning.holds import group_subject
 from codeconvoy.orchestrator.admin.pruning.log_scan import is_mark
 from codeconvoy.orchestrator.admin.pruning.plan import PrunePlan, SubjectKind
-from codeconvoy.orchestrator.admin.pruning.survey import Survey
+from codeconvoy.orchestrator.admin.pruning.survey import FleetSurvey
 from codeconvoy.orchestrator.admin.pruning.watch import request_cleaning
 from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -47,7 +47,7 @@ def check_deletable(admin: BrokerAdmin, topics: Sequence[str]) -> None:
 
 
 async def prune(
-    survey: Survey, agreed: PrunePlan, admin: BrokerAdmin, on_note: Callable[[str], None]
+    survey: FleetSurvey, agreed: PrunePlan, admin: BrokerAdmin, on_note: Callable[[str], None]
 ) -> PrunePlan:
     """Remove what the user has agreed to, unless it has come into use since. Return what was done.
 
@@ -65,7 +65,7 @@ async def prune(
     return plan
 
 
-async def _remove_subjects(survey: Survey, plan: PrunePlan, lock: Lock) -> PrunePlan:
+async def _remove_subjects(survey: FleetSurvey, plan: PrunePlan, lock: Lock) -> PrunePlan:
     fleet = survey.fleet
     for _ in range(ATTEMPTS):
         await survey.update()
@@ -88,7 +88,7 @@ async def _remove_subjects(survey: Survey, plan: PrunePlan, lock: Lock) -> Prune
     )
 
 
-async def _open_run(survey: Survey, plan: PrunePlan, run: str) -> None:
+async def _open_run(survey: FleetSurvey, plan: PrunePlan, run: str) -> None:
     fleet = survey.fleet
     erasure = forget.Erasure(*map(plan.names, (SubjectKind.WORKSPACE, SubjectKind.JOB, SubjectKind.RESULT)))
     jobs = [survey.jobs[job_id] for job_id in erasure.jobs if job_id in survey.jobs]
@@ -105,7 +105,7 @@ async def _open_run(survey: Survey, plan: PrunePlan, run: str) -> None:
     await forget.stop_repeats(fleet, erasure)
 
 
-async def _copy_marks(survey: Survey, plan: PrunePlan) -> None:
+async def _copy_marks(survey: FleetSurvey, plan: PrunePlan) -> None:
     """Append the marks that would be deleted together with dead letters."""
     copies = [
         Outgoing(at.topic, record.key, record.value, record.headers, at.partition)

@@ -4,8 +4,8 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from codeconvoy.orchestrator.admin.pruning.plan import Hold, Holder, PrunePlan, SubjectKind
-from codeconvoy.orchestrator.admin.pruning.survey import Survey
+from codeconvoy.orchestrator.admin.pruning.plan import Holder, PruneHold, PrunePlan, SubjectKind
+from codeconvoy.orchestrator.admin.pruning.survey import FleetSurvey
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 
 
@@ -16,30 +16,34 @@ class _Cause(NamedTuple):
 
 _FORGET = "give the work up with `convoy forget {workspace}`"
 _CAUSES = {
-    Hold.OPEN_JOB: _Cause("{subject} has not ended", "Wait for its end, or run `convoy cancel {name}`"),
-    Hold.OPEN_PULL_REQUEST: _Cause("{subject} has an open pull request", "Merge or close {pull_request}"),
-    Hold.PENDING_RESULT: _Cause(
+    PruneHold.OPEN_JOB: _Cause("{subject} has not ended", "Wait for its end, or run `convoy cancel {name}`"),
+    PruneHold.OPEN_PULL_REQUEST: _Cause(
+        "{subject} has an open pull request", "Merge or close {pull_request}"
+    ),
+    PruneHold.PENDING_RESULT: _Cause(
         "{subject} has a pending result", "Merge or delete {branch} in {repository}, or " + _FORGET
     ),
-    Hold.STOPPED_GOAL: _Cause(
+    PruneHold.STOPPED_GOAL: _Cause(
         "{subject} has an unfinished goal", "Have it retried, or give it up with `convoy {drop}`"
     ),
-    Hold.UNREACHABLE_REMOTE: _Cause(
+    PruneHold.UNREACHABLE_REMOTE: _Cause(
         "{subject} has a result at {repository}, which can't be fetched",
         "Prune with the git workers' access to that URL, or " + _FORGET,
     ),
-    Hold.UNFINISHED_GROUP: _Cause(
+    PruneHold.UNFINISHED_GROUP: _Cause(
         "{subject} is unfinished", "Its owner finds the next step with `convoy status GROUP`"
     ),
-    Hold.GROUP_BUDGET: _Cause(
+    PruneHold.GROUP_BUDGET: _Cause(
         "{subject} has spent a part of its budget",
         "If it gets no more jobs, run `convoy forget` for each workspace that is kept for it",
     ),
-    Hold.NEW_ATTACHMENT: _Cause(
+    PruneHold.NEW_ATTACHMENT: _Cause(
         "{subject} was stored for a job that may still come", "Prune again 24 hours after its upload"
     ),
-    Hold.TODAYS_SPENDING: _Cause("today's spending counts until midnight UTC", "Prune again after 00:10 UTC"),
-    Hold.RECENT: _Cause("{subject} is too recent", "Prune again later, or with a shorter --older-than"),
+    PruneHold.TODAYS_SPENDING: _Cause(
+        "today's spending counts until midnight UTC", "Prune again after 00:10 UTC"
+    ),
+    PruneHold.RECENT: _Cause("{subject} is too recent", "Prune again later, or with a shorter --older-than"),
 }
 _UNREAD = _Cause("the orchestrator has yet to read them", "Prune again; if they stay, run `convoy doctor`")
 
@@ -74,7 +78,7 @@ class PruneReport:
     held_back: list[HeldRecords]
 
 
-def report_of(survey: Survey, plan: PrunePlan, *, dry_run: bool) -> PruneReport:
+def report_of(survey: FleetSurvey, plan: PrunePlan, *, dry_run: bool) -> PruneReport:
     records = Counter[str]()
     held = Counter[tuple[str, _Cause]]()
     for at, cut in sorted(plan.cuts.items()):
@@ -90,13 +94,13 @@ def report_of(survey: Survey, plan: PrunePlan, *, dry_run: bool) -> PruneReport:
         kept=[
             KeptWorkspace(subject.name, _describe(holder, survey).reason)
             for subject, holder in sorted(plan.kept.items())
-            if subject.kind is SubjectKind.WORKSPACE and holder.hold is not Hold.RECENT
+            if subject.kind is SubjectKind.WORKSPACE and holder.hold is not PruneHold.RECENT
         ],
         held_back=[HeldRecords(topic, count, *cause) for (topic, cause), count in held.items() if count],
     )
 
 
-def _describe(holder: Holder, survey: Survey) -> _Cause:
+def _describe(holder: Holder, survey: FleetSurvey) -> _Cause:
     names = {"subject": "an earlier record"}
     if holder.subject is not None:
         kind, name = holder.subject
@@ -108,7 +112,7 @@ def _describe(holder: Holder, survey: Survey) -> _Cause:
     return _Cause(reason.format_map(names), remedy.format_map(names))
 
 
-def _places_of(job_id: str, survey: Survey) -> dict[str, str]:
+def _places_of(job_id: str, survey: FleetSurvey) -> dict[str, str]:
     """Return where a job's work is now, which a later job may have carried to another workspace."""
     job = survey.jobs.get(job_id)
     if job is None or job.spec is None:

@@ -7,9 +7,9 @@ from codeconvoy.orchestrator.admin.operations.forget import read_ends
 from codeconvoy.orchestrator.admin.pruning import holds
 from codeconvoy.orchestrator.admin.pruning.log_scan import LogScan
 from codeconvoy.orchestrator.admin.pruning.plan import (
-    Hold,
+    PruneHold,
     PrunePlan,
-    Subject,
+    PruneSubject,
     SubjectKind,
     SubjectUse,
     plan_pruning,
@@ -34,7 +34,7 @@ CATCH_UP_SECONDS = 60.0
 _POLL_SECONDS = 0.1
 
 
-class Survey:
+class FleetSurvey:
     """The state of a fleet at its last `update`. Later updates read only what is new, and lift no hold."""
 
     def __init__(
@@ -57,7 +57,7 @@ class Survey:
         self._scan = LogScan(fleet, self.log, before)
         self._subjects = self._scan.subjects
 
-    def plan(self, allowed: Set[Subject] | None = None) -> PrunePlan:
+    def plan(self, allowed: Set[PruneSubject] | None = None) -> PrunePlan:
         return plan_pruning(self._subjects, self._scan.partitions, self.before, allowed)
 
     async def update(self) -> None:
@@ -122,7 +122,7 @@ class Survey:
 
     def _add_job(self, job: JobState) -> None:
         self.jobs[job.job_id] = job
-        subject = Subject(SubjectKind.JOB, job.job_id)
+        subject = PruneSubject(SubjectKind.JOB, job.job_id)
         use = self._subjects[subject]
         use.active_at = holds.finished_at(job)
         use.hold = use.hold or holds.hold_of_job(job)
@@ -150,4 +150,4 @@ class Survey:
         for subject in self._scan.attachments - named:
             use = self._subjects[subject]
             if use.active_at > since:
-                use.hold = Hold.NEW_ATTACHMENT
+                use.hold = PruneHold.NEW_ATTACHMENT

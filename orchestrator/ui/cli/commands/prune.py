@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.admin.operations.forget import own_topics
 from codeconvoy.orchestrator.admin.pruning.completion import complete_interrupted
 from codeconvoy.orchestrator.admin.pruning.prune import check_deletable, prune
 from codeconvoy.orchestrator.admin.pruning.report import PruneReport, report_of
-from codeconvoy.orchestrator.admin.pruning.survey import Survey
+from codeconvoy.orchestrator.admin.pruning.survey import FleetSurvey
 from codeconvoy.orchestrator.admin.pruning.watch import clean_own_cache
 from codeconvoy.orchestrator.fleet.connection import find_connection, kafka_settings
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -67,7 +67,7 @@ def prune_history(
             await complete_interrupted(fleet, print_note)
         print_note(f"Reading {counted(len(topics), 'topic')}…")
         before = round(max(1, fleet.now() - 1000 * seconds))
-        survey = Survey(fleet, topics, before, print_note)
+        survey = FleetSurvey(fleet, topics, before, print_note)
         await survey.update()
         plan = survey.plan()
         report = report_of(survey, plan, dry_run=True)

@@ -15,9 +15,9 @@ from codeconvoy.orchestrator.actions.uploads import NO_WORKSPACE, store_uploads
 from codeconvoy.orchestrator.admin.operations import forget
 from codeconvoy.orchestrator.admin.pruning import completion, prune, watch
 from codeconvoy.orchestrator.admin.pruning.holds import hold_of_job
-from codeconvoy.orchestrator.admin.pruning.plan import Hold, SubjectKind
+from codeconvoy.orchestrator.admin.pruning.plan import PruneHold, SubjectKind
 from codeconvoy.orchestrator.admin.pruning.report import report_of
-from codeconvoy.orchestrator.admin.pruning.survey import Survey
+from codeconvoy.orchestrator.admin.pruning.survey import FleetSurvey
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.attachments import Upload, without_contents
 from codeconvoy.schemas.budget import Amounts
@@ -69,7 +69,7 @@ class PrunedFleet(MemoryFleet):
         git(self.repo, "merge", f"convoy/{name}")
 
     async def survey(self):
-        survey = Survey(
+        survey = FleetSurvey(
             self.connect(), [topic.name for topic in self.topics.settings(())], self.now() + 1, print
         )
         await survey.update()
@@ -122,14 +122,19 @@ def test_todays_spending_a_shared_listing_and_an_unread_submission_stay(fleet, m
     plan = asyncio.run(run())
     cuts = {at.topic: cut for at, cut in plan.cuts.items()}
     assert plan.names(SubjectKind.WORKSPACE) == {"old"}
-    assert cuts[topics.jobs].holder.hold is Hold.TODAYS_SPENDING
-    assert (cuts[topics.proposals].records, cuts[topics.proposals].holder.hold) == (0, Hold.PENDING_RESULT)
+    assert cuts[topics.jobs].holder.hold is PruneHold.TODAYS_SPENDING
+    assert (cuts[topics.proposals].records, cuts[topics.proposals].holder.hold) == (
+        0,
+        PruneHold.PENDING_RESULT,
+    )
     assert cuts[topics.proposals].held_back > 0
     assert cuts[topics.submissions].records == 0
 
 
 def test_output_that_no_job_names_goes_with_its_workspace(fleet, monkeypatch):
-    monkeypatch.setattr(f"{Survey.__module__}.DAY_MS", 2 * fleet.now())  # this bus dates its records to 1970
+    monkeypatch.setattr(
+        f"{FleetSurvey.__module__}.DAY_MS", 2 * fleet.now()
+    )  # this bus dates its records to 1970
     keys = {workspace: ids.derived("output", workspace) for workspace in ("old", "pending", NO_WORKSPACE)}
 
     async def run():
@@ -146,7 +151,11 @@ def test_output_that_no_job_names_goes_with_its_workspace(fleet, monkeypatch):
         return plan
 
     holds = {subject.name: holder.hold for subject, holder in asyncio.run(run()).kept.items()}
-    assert [holds.get(key) for key in keys.values()] == [None, Hold.PENDING_RESULT, Hold.NEW_ATTACHMENT]
+    assert [holds.get(key) for key in keys.values()] == [
+        None,
+        PruneHold.PENDING_RESULT,
+        PruneHold.NEW_ATTACHMENT,
+    ]
 
 
 def test_a_job_that_begins_just_before_the_marks_keeps_its_workspace(fleet, monkeypatch):
@@ -376,7 +385,7 @@ def test_a_job_stays_until_its_pull_request_is_over(fleet):
             return await fleet.do("job", fleet.spec("w"))
 
     job = asyncio.run(run())
-    for is_over, hold in ((False, Hold.OPEN_PULL_REQUEST), (True, None)):
+    for is_over, hold in ((False, PruneHold.OPEN_PULL_REQUEST), (True, None)):
         pull = PullNotes(link=PullRequestLink(number=7), is_over=is_over)
         assert hold_of_job(msgspec.structs.replace(job, pull=pull)) is hold
 

@@ -124,7 +124,8 @@ def test_a_user_answers_takes_over_hands_back_drops_a_goal_and_applies_what_was_
     shell.run(f"convoy undo {banner}")
     shell.returns("published on")
     shell.run("convoy status")
-    assert BANNER not in shell.returns("main · 2 of 2 ready", "next      convoy apply")
+    screen = shell.returns("main · 2 of 2 ready", f"dropped   “{BANNER}”", "next      convoy apply")
+    assert screen.count(BANNER) == 1
     shell.run("convoy diff")
     shown = shell.returns("diff --git")
     assert git(shop.repo, "rev-parse", "main").strip() == start

@@ -262,9 +262,10 @@ class Year:
                 raise Wrong("the board's first page lists no job")
         seconds = time.monotonic() - began
         # Old jobs must be reachable from there.
-        for path in (f"/?all=1&page={self._count}", f"/jobs/{_job_id(0)[:8]}"):
+        pages = {f"/?all=1&page={self._count}": 'id="job-', f"/jobs/{_job_id(0)[:8]}": self._workspace(0)}
+        for path, expected in pages.items():
             with browser.open(urllib.parse.urljoin(link, path), timeout=LIMIT_SECONDS) as page:
-                if workspace_for(str(self._repo), "main").encode() not in page.read():
+                if expected.encode() not in page.read():
                     raise Wrong(f"the board shows no old job at {path}")
         board.kill()
         return seconds

@@ -13,7 +13,6 @@ from codeconvoy.schemas.group.record import JobGroup, member_of, ticket_digest
 from codeconvoy.schemas.job.cost import account_of
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.pull_request.record import PullRecord, pull_job_of
-from codeconvoy.schemas.tasks import ImportWork
 from codeconvoy.workers.llm.safeguards.budget_scopes import DAY_MS
 
 DRAFT_MS = 30 * DAY_MS
@@ -113,5 +112,5 @@ def may_choose_workspace(job: JobState) -> bool:
         return False
     if job.membership.is_waiting:
         return job.membership.chooses_workspace
-    works = (state.task.work for state in job.tasks.values() if state.status.is_open)
-    return any(isinstance(work, ImportWork) and work.chooses_workspace for work in works)
+    works = (state.task.import_work for state in job.tasks.values() if state.status.is_open)
+    return any(work is not None and work.chooses_workspace for work in works)

@@ -77,6 +77,8 @@ class JobMetrics(Collector, Observer[JobState]):
         self._now = now
         self._open: dict[int, dict[str, _OpenJob]] = {}
         """The open jobs by partition and id. The scraping thread reads it, so no value is mutated."""
+        self._task_labels: tuple[tuple[str, TaskStatus], ...] = ()
+        """The labels of the open tasks in earlier scrapes. Their series fall to zero instead of ending."""
         self._seconds = Histogram(
             "convoy_job_seconds",
             "Seconds from a job's submission to its end, when its branch is published, by how it ended",
@@ -229,9 +231,10 @@ class JobMetrics(Collector, Observer[JobState]):
         for status in (JobStatus.RUNNING, JobStatus.ENDING):
             running.add_metric([status], statuses[status])
         yield running
-        tasks: Count[tuple[str, TaskStatus]] = Count()
+        tasks = Count(dict.fromkeys(self._task_labels, 0))
         for job in jobs:
             tasks.update(job.tasks)
+        self._task_labels = tuple(tasks)
         text = "Tasks that have not ended, by status and the role whose turn it is"
         waiting = GaugeMetricFamily("convoy_open_tasks", text, labels=["role", "status"])
         for (role, task_status), number in tasks.items():

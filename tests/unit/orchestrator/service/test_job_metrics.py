@@ -65,6 +65,7 @@ def test_what_became_of_proposals_and_conflicts_is_counted() -> None:
     world.send_back(task, "no", Strategy.THREE_WAY)
     world.answer(world.one(EditWork, "b.py")[0], result=Worked())
     of.store()
+    assert of("open_tasks", role="merge", status="merging") == 0
     assert of("oldest_undecided_proposal_seconds") == 0
     assert of("conflicts_total") == 1
     assert of("conflict_resolutions_total", strategy="three_way", outcome="failed") == 1

@@ -13,6 +13,8 @@ def why_not_ready(situation: PullSituation) -> str:
     step = next_step(situation)
     if step.stage is PullStage.CHANGES_REQUESTED:
         return "a reviewer has requested changes"
+    if step.stage is PullStage.CI and not step.action:
+        return f"it waits for CI: {step.detail}"
     if step.stage not in (PullStage.REVIEW, PullStage.MERGE):
         return f"the fleet has work left: {step.detail or 'a reply'}" if step.action else step.detail
     if situation.memory.asked_again and seen.review in (ReviewState.CHANGES_REQUESTED, ReviewState.AWAITED):

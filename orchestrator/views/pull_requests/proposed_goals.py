@@ -89,6 +89,8 @@ class ProposedGoal:
         later = {task.task_id for task in tasks if not task.carried}
         if titles := [change.summary for change in self.changes if change.task_id in later]:
             lines = [f"- {inline(title, TITLE_CHARS)}" for title in titles]
+            if not written.strip():  # or the later changes would read as the whole work
+                parts.append(inline(self.title, TITLE_CHARS))
             parts += ["**Later changes:**", bounded(lines, _LATER_CHARS)]
         return "\n\n".join(filter(None, parts))
 

@@ -45,7 +45,7 @@ def end(pull, monkeypatch):
     ("happen", "reason"),
     [
         (lambda pull: pull.ci(tests="failed"), "tests has failed"),
-        (lambda pull: pull.ci(lint="running"), "lint is running"),
+        (lambda pull: pull.ci(lint="running"), "it waits for CI: lint is running"),
         (lambda pull: pull.ci(lint="cancelled"), "lint is cancelled"),
         (lambda pull: setattr(pull, "required", ("lint",)), "lint is missing"),
         (lambda pull: setattr(pull, "is_draft", True), "a draft"),

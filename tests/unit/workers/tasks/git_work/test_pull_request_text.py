@@ -87,6 +87,12 @@ def test_the_text_follows_fixes_further_goals_and_a_dropped_one(jobs, github):
     assert shown(github) == ("feat: add a tax", "The law wants it. **Tested:** By hand.")
 
 
+def test_work_without_any_description_is_named_before_its_fixes(jobs, github):
+    job = jobs.run("paging", pull_request=PullRequestSpec())
+    jobs.tell(goal_ids(job)["paging"], "round")
+    assert shown(github)[1] == "paging **Later changes:** - round"
+
+
 def test_a_script_is_shown_and_a_persons_title_stays(jobs, github):
     job = jobs.run("rename", script="sed -i s/a/b/ *", pull_request=PullRequestSpec(ci=CiSpec()))
     [pull] = github.pulls

@@ -303,7 +303,7 @@ def test_an_answer_is_shown_and_stored_whole(place):
     assert fleet.convoy("watch", job_id).good().out.count(answer.replace("ANSWER", "", 1)) == 2
     answers = fleet.convoy("watch", job_id, "-o", "json").json()["answers"]
     assert [one["answer"] for one in answers] == [answer] * 2
-    assert answer in fleet.convoy("task", "show", answers[0]["task_id"]).out
+    assert answer.replace("ANSWER:", "answer ") in fleet.convoy("task", "show", answers[0]["task_id"]).out
 
 
 def test_strong_consistency_holds_for_the_files_that_an_agent_has_opened(place: Place) -> None:

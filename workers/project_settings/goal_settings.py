@@ -14,6 +14,7 @@ from codeconvoy.schemas.job_decoding import did_you_mean
 from codeconvoy.schemas.job_settings import GoalSettings, JobLimits
 from codeconvoy.schemas.job_spec import MODEL_NAME, GivenSettings, JobSpec
 from codeconvoy.schemas.options.copying import with_options
+from codeconvoy.workers.git.clones import is_url
 from codeconvoy.workers.git.trees import has_folder
 from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults
 from codeconvoy.workers.project_settings.files import SettingsFiles, file_in
@@ -73,15 +74,16 @@ def _check_complete(files: SettingsFiles, spec: JobSpec, needed: list[str]) -> N
         return
     lack = f"the job has no {', no '.join(missing)}"
     commit = f"commit {files.commit[:12]}"
+    save = "Commit and push" if is_url(spec.repository) else "Commit"
     if folder is not None:
         reason = f"{lack}, and neither has {file_in(folder)} of {commit}"
-        remedy = "Commit that to the file"
+        remedy = f"{save} a version of the file that has it"
     elif files.folders:
         reason = f"{lack}, and {commit} has a {FILE_NAME} only in other folders"
         remedy = f'Choose one, as in "directory": "{files.folders[0]}"'
     else:
         reason = f"{lack}, and {commit} has no {FILE_NAME}"
-        remedy = "Commit the file that `convoy init` writes"
+        remedy = f"{save} the file that `convoy init` writes"
     if spec.issue is None:  # nobody writes the record of a labelled issue
         fields = ", ".join(f'"{name}": {_REQUIRED[name]}' for name in missing)
         remedy += f", or give the job fields such as {fields}"

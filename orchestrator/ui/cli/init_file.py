@@ -31,7 +31,10 @@ from codeconvoy.workers.project_settings.defaults import (
     render_entries,
 )
 
-OTHER_WAYS = f"Let an agent find the commands with {AGENT_SETUP}, or give --prepare and --check"
+OTHER_WAYS = (
+    f"Let an agent find the commands with {AGENT_SETUP}, or give --prepare and --check "
+    '(--prepare "" installs nothing)'
+)
 
 
 class ReplacedFile(NamedTuple):

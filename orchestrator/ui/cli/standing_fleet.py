@@ -163,7 +163,7 @@ class _StatePrinter:
         is_running = all(process.state is State.RUNNING for process in self.children)
         if is_running and self._has_topics and not self._is_up:
             self._is_up = True
-            self._print(f"The fleet is up: {len(self.children)} processes. Now: convoy run JOB.yaml")
+            self._print(f'The fleet is up: {len(self.children)} processes. Next: convoy run "your goal"')
 
     def _print(self, line: str) -> None:
         if not self.is_live:

@@ -22,8 +22,8 @@ from codeconvoy.schemas.pull_records import PullRequestState
 GroupArgument = Annotated[
     str,
     typer.Argument(
-        metavar="GROUP",
-        help="A group's name. For one pull request: its job's id, or GROUP:ROW.",
+        metavar="JOB|GROUP",
+        help="The id of any job of a pull request, a group's name, or GROUP:ROW.",
         callback=not_empty("GROUP", "Give a group's name or a job's id"),
     ),
 ]

@@ -52,7 +52,7 @@ from codeconvoy.schemas.errors import BadInput, ConvoyError
 ENDED_SHOWN = 5
 _JOB_ID = re.compile(r"[0-9a-f-]+")
 _KINDS = {
-    "on_demand": "on demand{process}; it stops after its last job",
+    "on_demand": "on demand{process}; it stops when no job or command needs it",
     "standing": "standing{process}; `convoy down` stops it",
     "external": "set by CONVOY_KAFKA and CONVOY_REDIS; `convoy doctor` checks it",
     "stopped": "not running",

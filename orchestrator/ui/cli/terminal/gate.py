@@ -80,7 +80,7 @@ def _check_rows(job: JobState, gate: GateState | None) -> Iterator[tuple[str, st
         elif job.spec.prepare and job.status is JobStatus.SUCCEEDED and not job.spec.plan_only:
             yield "check", "prepare was not tried on the last commit, since fresh_check is off"
     if checked is not None and checked.is_remembered and job.status is not JobStatus.FAILED:
-        yield "check", "remembered from an earlier run on the same files"
+        yield "check", "passed, as remembered from an earlier run on the same files"
 
 
 def describe_red(gate: GateState) -> str:

@@ -112,7 +112,7 @@ def _words_of_agents(view: JobView, goals: Sequence[GoalView]) -> Iterator[tuple
         yield from report_rows(goals)
     for task in view.tasks:
         if task.answer and campaign is None:  # those of a campaign explain what has resisted
-            yield "answer", f"{plain(subject_of(task.state.task))}: {plain(without_mark(task.answer))}"
+            yield "answer", f"“{plain(subject_of(task.state.task))}”: {plain(without_mark(task.answer))}"
         if task.state.blocker:
             continue
         if task.state.open_question is not None and task.state.open_question.preamble:

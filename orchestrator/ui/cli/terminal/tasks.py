@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain, short_line
 from codeconvoy.orchestrator.views.history.conversations import ModelCall
 from codeconvoy.orchestrator.views.results.undone import shown_status
+from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import reply_command
 from codeconvoy.schemas.job.state import TaskState
@@ -48,7 +49,7 @@ def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
     if state.needs:
         yield f"needs   {', '.join(view.needs)}"
     yield f"job     {task.job_id}  {shown_status(job, view.undone)}"
-    if answer := view.answer:
+    if answer := without_mark(view.answer):
         yield f"answer  {answer}"
     for label, text in task.report.rows if task.report else ():
         yield f"{label:<8}{text}".replace("\n", "\n        ")

@@ -35,7 +35,7 @@ def notes_for(tmp_path, monkeypatch):
 def test_the_remedy_for_missing_settings_is_init(notes_for):
     with pytest.raises(BadInput) as refusal:
         notes_for({"a.txt": b"a"})
-    assert refusal.value.remedy == "Commit the file that `convoy init` writes"
+    assert refusal.value.remedy == "Commit and push the file that `convoy init` writes"
 
 
 def test_no_note_names_an_option_of_another_command(notes_for):

@@ -2,7 +2,7 @@
 
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
-from codeconvoy.orchestrator.views.tasks.agent_phrases import describe_answer, describe_step
+from codeconvoy.orchestrator.views.tasks.agent_phrases import describe_answer, describe_step, without_mark
 from codeconvoy.orchestrator.views.tasks.timeline import Timeline
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy
@@ -116,6 +116,12 @@ def test_steps_are_phrases():
     phrases = ["running pytest -q", "editing a.py", "running make test", "Thinking hard"]
     assert list(map(describe_step, steps)) == phrases
     assert describe_answer("I have looked.\n**ANSWER:** A race.\nIn detail…") == "A race."
+
+
+def test_an_answer_shows_its_caveats_only_if_there_are_any():
+    assert without_mark("## Answer\nA race.\n\n## Caveats\nNone.") == "A race."
+    assert without_mark("## Answer\nA race.\n\n## Caveats\n- A guess") == "A race.\n\n## Caveats\n- A guess"
+    assert without_mark("## Answer\nNone") == "None"
 
 
 def test_a_queued_change_shows_why_the_gate_has_put_it_off_and_no_earlier_delay():

@@ -120,7 +120,7 @@ def test_the_answer_of_an_agent_that_has_edited_nothing_is_shown() -> None:
     assert list(verbose_events(JobView(before), JobView(after))) == [
         "codex Why is it slow?: done: **ANSWER:** It is not."
     ]
-    assert dict(summary(JobView(after), 0))["answer"] == "Why is it slow?: It is not."
+    assert dict(summary(JobView(after), 0))["answer"] == "“Why is it slow?”: It is not."
 
 
 def test_new_files_and_ignored_ones_are_listed() -> None:

@@ -46,6 +46,7 @@ def test_the_page_reports_a_lost_redis_and_kafka_and_recovers_without_a_reload(p
         up = fleet.begin("up", "--no-view", "--roles", "isort")
         link = printed_link(up)
         until(lambda: "The fleet is up" in up.output(), up.output, SECONDS)
+        assert "isort" in up.output().partition("Starting the roles: ")[2].partition("\n")[0]
         page = stack.enter_context(opened(stack.enter_context(chromium()), link))
         page.evaluate("window.isFirstLoad = true")
 

@@ -114,7 +114,7 @@ def commands(script: str) -> Iterator[list[str]]:
     lexer.whitespace = " \t"
     lexer.whitespace_split = True
     lexer.commenters = ""
-    for is_between, words in groupby(lexer, lambda word: set(word) <= set(_BETWEEN)):
+    for is_between, words in groupby(lexer, lambda word: word != "" and set(word) <= set(_BETWEEN)):
         command = [] if is_between else list(words)
         while command and _ASSIGNMENT.fullmatch(command[0]):
             del command[0]

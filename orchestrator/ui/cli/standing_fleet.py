@@ -61,6 +61,7 @@ def run_standing_fleet(
         on_note = partial(console.print, soft_wrap=True)
         connection = stack.enter_context(running_services(settings, force, on_note))
         _print_start(console, settings, connection, left)
+        console.print(f"Starting the roles: {', '.join(started)}", soft_wrap=True)
         board = stack.enter_context(fleet_board(settings_at(settings, connection)))
         console.print(f"Board: {board.to()}", soft_wrap=True)
         redis = asyncio.run(diagnose_redis(connection.redis, connection.prefix))

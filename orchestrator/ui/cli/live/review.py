@@ -187,6 +187,7 @@ def _explanations(goal: InboxGoal) -> list[Text]:
             texts.append(Text(plain(state.reason), "red"))
         if task.answer:
             texts.append(Text(plain(without_mark(task.answer))))
+        texts += (Text(plain(f"Review: {ballot}")) for ballot in task.votes)
         texts += (Text(plain(f"Weakened: {line}"), "yellow") for line in describe_findings(state.weakened))
     return texts
 

@@ -20,12 +20,14 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
 from codeconvoy.orchestrator.views.results.result_goals import follow_goals
+from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.job_spec import AcceptSpec, TaskSpec
 from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.schemas.results import Published, Worked
+from codeconvoy.schemas.tasks import EditWork
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
@@ -126,6 +128,25 @@ def test_keys_choose_a_command(keys, command):
     view, chosen = review_with(keys, diff_of)
     ids = dict(zip(("READY", "FAILED"), (goal.goal_id[:8] for goal in view.goals), strict=True))
     assert chosen == tuple(ids.get(word, word) for word in command)
+
+
+def test_the_review_shows_the_votes_on_each_version_of_a_change():
+    tasks = (TaskSpec(role="codex", goal="Add paging"),)
+    world = JobWorld(spec(files=(), tasks=tasks, pipeline=EDITS_ONLY, accept=AcceptSpec(reviewers=("ann",))))
+    world.imports()
+    for version, approved in enumerate((False, True), start=1):
+        world.answer(world.one(EditWork)[0], AnswerKind.HELD, held=version)
+        world.votes(approved)
+    job = JobView(world.state)
+    inbox = BranchInbox("/shop", "main", True, True, [job], follow_goals([job], {}, "main"), {})
+
+    async def screen():
+        view = Review(console(), inbox, diff_of)
+        view.lines(80, 20)
+        await asyncio.sleep(0)  # the reading takes one turn of the loop
+        return "\n".join(line.plain for line in view.lines(80, 20))
+
+    assert "Review: ann rejected: it is wrong\nReview: ann approved" in asyncio.run(screen())
 
 
 def test_the_review_shows_the_diff_of_the_chosen_goal_or_why_it_can_not():

@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import has_merged
 from codeconvoy.orchestrator.views.results.left_work import is_fruitless_follow_up
 from codeconvoy.orchestrator.views.results.undone import UNDONE
+from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.group_records import StartCause
@@ -49,6 +50,8 @@ class InboxGoal:
     """If a follow-up has stopped, the state of the work that the goal had finished before."""
     is_presumed: bool = False
     """Some of its work counts as applied only because a commit of the user resembles it."""
+    authors: Sequence[TaskView] = ()
+    """Its authors' tasks in all of `jobs`, except those whose changes were undone."""
 
     @property
     def goal_id(self) -> str:
@@ -153,17 +156,18 @@ def _settle(
 ) -> InboxGoal:
     view, goal = reduce(lambda old, new: new if supersedes(new[1], old[1]) else old, attempts)
     jobs = [attempt_view.job for attempt_view, _ in attempts]
+    authors = [task for _, attempt in attempts for task in attempt.authors if task.undone_status != UNDONE]
     workspace, changes = _last_changes(attempts, workspaces)
     is_finished = goal.state.is_done or goal.state is GoalState.UNDONE or _is_rescued(goal, workspace)
     if goal.result is ResultState.STOPPED and not is_finished:
         goal = _without_remedy(view, goal, replaced)
     if workspace is None:
         job_workspace = view.job.spec.workspace if view.job.spec else ""
-        return InboxGoal(goal, view.job, jobs, job_workspace)
+        return InboxGoal(goal, view.job, jobs, job_workspace, authors=authors)
     is_presumed = any(
         one.number in workspace.applied.presumed and workspace.kept_paths(one) for one in changes
     )
-    followed = InboxGoal(goal, view.job, jobs, workspace.view.name, is_presumed=is_presumed)
+    followed = InboxGoal(goal, view.job, jobs, workspace.view.name, is_presumed=is_presumed, authors=authors)
     if goal.state.is_open:
         return followed
     if not any(map(workspace.kept_paths, changes)):

@@ -187,8 +187,10 @@ def _explanations(goal: InboxGoal) -> list[Text]:
             texts.append(Text(plain(state.reason), "red"))
         if task.answer:
             texts.append(Text(plain(without_mark(task.answer))))
-        texts += (Text(plain(f"Review: {ballot}")) for ballot in task.votes)
-        texts += (Text(plain(f"Weakened: {line}"), "yellow") for line in describe_findings(state.weakened))
+    # The diff is that of the whole goal, so a follow-up must not hide what was found before it.
+    findings = tuple(dict.fromkeys(finding for task in goal.authors for finding in task.state.weakened))
+    texts += (Text(plain(f"Weakened: {line}"), "yellow") for line in describe_findings(findings))
+    texts += (Text(plain(f"Review: {ballot}")) for task in goal.authors for ballot in task.votes)
     return texts
 
 

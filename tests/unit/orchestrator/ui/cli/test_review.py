@@ -22,12 +22,14 @@ from codeconvoy.orchestrator.views.results.job_result import JobDiff
 from codeconvoy.orchestrator.views.results.result_goals import follow_goals
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.job.state import TaskStatus
+from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import AcceptSpec, TaskSpec
 from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.schemas.results import Published, Worked
-from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.schemas.tasks import EditWork, ReleaseWork
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
@@ -130,15 +132,21 @@ def test_keys_choose_a_command(keys, command):
     assert chosen == tuple(ids.get(word, word) for word in command)
 
 
-def test_the_review_shows_the_votes_on_each_version_of_a_change():
+def test_the_review_shows_the_votes_and_findings_from_before_a_follow_up():
     tasks = (TaskSpec(role="codex", goal="Add paging"),)
     world = JobWorld(spec(files=(), tasks=tasks, pipeline=EDITS_ONLY, accept=AcceptSpec(reviewers=("ann",))))
     world.imports()
     for version, approved in enumerate((False, True), start=1):
         world.answer(world.one(EditWork)[0], AnswerKind.HELD, held=version)
         world.votes(approved)
-    job = JobView(world.state)
-    inbox = BranchInbox("/shop", "main", True, True, [job], follow_goals([job], {}, "main"), {})
+    author, _ = world.one(ReleaseWork)
+    skipped = CheckFinding(kind=FindingKind.SKIPPED, name="test_pages")
+    world.answer(author, result=Worked(), changed=("a.py",), weakened=(skipped,))
+    later = JobWorld(follow_up(world.state, [world.state.tasks[author.task_id]]))
+    later.imports()
+    jobs = [JobView(world.state), JobView(later.state)]
+    inbox = BranchInbox("/shop", "main", True, True, jobs, follow_goals(jobs, {}, "main"), {})
+    assert [goal.job for goal in inbox.goals] == [later.state]
 
     async def screen():
         view = Review(console(), inbox, diff_of)
@@ -146,7 +154,9 @@ def test_the_review_shows_the_votes_on_each_version_of_a_change():
         await asyncio.sleep(0)  # the reading takes one turn of the loop
         return "\n".join(line.plain for line in view.lines(80, 20))
 
-    assert "Review: ann rejected: it is wrong\nReview: ann approved" in asyncio.run(screen())
+    shown = asyncio.run(screen())
+    assert "Weakened: skipped: test_pages" in shown
+    assert "Review: ann rejected: it is wrong\nReview: ann approved" in shown
 
 
 def test_the_review_shows_the_diff_of_the_chosen_goal_or_why_it_can_not():

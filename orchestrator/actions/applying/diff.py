@@ -110,7 +110,8 @@ async def read_result_diff(
     notes = []
     if plan.left_out and not plan.is_applied:
         left_out = describe_commits(plan.left_out)
-        notes.append(f"{branch} lacks {left_out} on which the job builds. `convoy apply` asks about that")
+        lack = f"In this clone, {branch} lacks {left_out} on which the job builds"
+        notes.append(f"{lack}. `convoy apply` asks about that")
     if plan.edited_included:
         files = first_names(sorted(plan.edited_included), NAMED)
         notes.append(f"The result edits files that were uncommitted. Commit any that still are: {files}")

@@ -181,11 +181,14 @@ class GoalView:
     def standing_as(self, result: ResultState, phrase: str = "") -> "GoalView":
         return replace(self, standing=(result, phrase or result.label))
 
-    def with_file_count(self, files: int) -> "GoalView":
-        """Return a landed goal with the files of all its jobs counted. One job knows only its own."""
+    def across_jobs(self, files: int, authors: Sequence[TaskView]) -> "GoalView":
+        """Return a landed goal with the files and findings of all its jobs. One job knows only its own."""
         if self.is_partly_undone:
             return self
         detail = _describe_landing(self.authors, counted(files, "file"))
+        findings = _describe_findings(authors)
+        if findings and not _describe_findings(self.authors):
+            detail = f"{findings} in an earlier job"  # a follow-up may have restored the tests
         return replace(self, reason=f"{self.state}, {detail}", detail=detail)
 
     @property
@@ -483,11 +486,17 @@ def _follows_earlier_job(author: TaskView) -> bool:
     return bool(task.continues) and any(message.is_follow_up for message in task.messages)
 
 
-def _describe_landing(authors: Sequence[TaskView], files: str) -> str:
+def _describe_findings(authors: Sequence[TaskView]) -> str:
     if any(task.state.weakened_tests for task in authors):
         return "with weakened tests"
     if findings := [finding for task in authors for finding in task.state.weakened]:
         return f"with {silenced_label(findings)} problems"
+    return ""
+
+
+def _describe_landing(authors: Sequence[TaskView], files: str) -> str:
+    if findings := _describe_findings(authors):
+        return findings
     merged = next((task for task in authors if task.history.was_merged), None)
     # Among the many tasks of files or of a campaign, the other side is not worth a search.
     if merged is None or merged.state.task.path or merged.state.task.terms.quota:

@@ -174,7 +174,12 @@ class BranchInbox:
         """The branches with work to apply, or else the result branch. Each named workspace has its own."""
         names = dict.fromkeys(goal.workspace for goal in self.to_apply)
         branches = [self.workspaces[name].view.base.branch for name in names if name in self.workspaces]
-        return branches or [self.result_branch]
+        if branches:
+            return branches
+        published = self._workspace.view.published if self._workspace else None
+        if self.open_views or (published and published.commits):
+            return [self.result_branch]
+        return []  # only the first change creates the branch
 
     @property
     def pull_request(self) -> PullRequestLink | None:

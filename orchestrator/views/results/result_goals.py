@@ -156,7 +156,7 @@ def _settle(
 ) -> InboxGoal:
     view, goal = reduce(lambda old, new: new if supersedes(new[1], old[1]) else old, attempts)
     jobs = [attempt_view.job for attempt_view, _ in attempts]
-    authors = [task for _, attempt in attempts for task in attempt.authors if task.undone_status != UNDONE]
+    authors = _kept_authors(attempts)
     workspace, changes = _last_changes(attempts, workspaces)
     is_finished = goal.state.is_done or goal.state is GoalState.UNDONE or _is_rescued(goal, workspace)
     if goal.result is ResultState.STOPPED and not is_finished:
@@ -187,6 +187,10 @@ def _settle(
         return followed
     before = _on_branch(attempts, finished[-1], workspace, changes, branch)
     return _after_stop(followed, before, branch)
+
+
+def _kept_authors(attempts: Sequence[_Attempt]) -> list[TaskView]:
+    return [task for _, attempt in attempts for task in attempt.authors if task.undone_status != UNDONE]
 
 
 def _after_stop(followed: InboxGoal, before: GoalView, branch: str) -> InboxGoal:
@@ -296,7 +300,7 @@ def _on_branch(
         files = first_names(sorted(paths.intersection(conflicts)) or conflicts, _PATHS_SHOWN)
         return goal.standing_as(ResultState.CONFLICTS, f"conflicts with {branch} in {files}")
     if goal.state is GoalState.LANDED:
-        return goal.with_file_count(len(paths))
+        return goal.across_jobs(len(paths), _kept_authors(attempts))
     return goal.standing_as(ResultState.READY, f"{ResultState.READY}, {counted(len(paths), 'file')}")
 
 

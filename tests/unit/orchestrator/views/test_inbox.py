@@ -277,6 +277,26 @@ def test_a_goal_counts_the_files_of_all_its_jobs_once(jobs):
     assert [goal.detail for goal in inbox_of(jobs).goals] == ["ready, 3 files"]
 
 
+def test_a_follow_up_does_not_hide_that_its_goal_has_weakened_tests(jobs):
+    commit(jobs.repo, {"test_a.py": b"def test_a():\n    assert 1 + 1 == 2\n"})
+    jobs.run("test_a.py", "A = 1\n")
+    (goal,) = inbox_of(jobs).goals
+    assert goal.detail == "ready, with weakened tests"
+    jobs.write = lambda context: Edits((FileEdit("test_a.py", b"A = 2\n"),))
+    finish(jobs, jobs.wait(tell(jobs.fleet, goal.goal_id, "More")).successor, "second")
+    assert [goal.detail for goal in inbox_of(jobs).goals] == ["ready, with weakened tests in an earlier job"]
+
+
+def test_status_names_no_result_branch_until_git_has_one(tmp_path):
+    repo = repository(tmp_path / "shop", FILES)
+    edits = {"Explain it": {}, "Write it": {"b.py": "B = 1\n"}, "Explain that": {}}
+    with goal_jobs(repo, lambda task, request, files: edits[request], "") as jobs:
+        for goal in edits:
+            jobs.run(goal)
+            named = jobs.wait(read_inbox(jobs.fleet, repo)).holding_branches
+            assert named == git(repo, "branch", "--list", "convoy/*").split()
+
+
 def test_mcp_shows_the_same_result_and_stops_advising_an_apply(jobs):
     results = ToolResults(str)
     branch, _ = jobs.run("a.txt", "1\n")

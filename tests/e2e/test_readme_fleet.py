@@ -1,4 +1,4 @@
-"""The README's fleet works as printed: its workers, its Python program and its metric."""
+"""The README's fleet works as printed: its workers, its job and its metric."""
 
 import pytest
 
@@ -13,18 +13,20 @@ case "$goal" in *"Round totals"*) echo "$1" > totals.txt;; *"second refund"*) ec
 
 
 @pytest.mark.curl
+@pytest.mark.kcat
 def test_a_job_on_the_topic_shows_in_the_metrics_and_lands(kafka, redis_server, tmp_path):
-    look, *shown, watch = readme_block("console", "/metrics").splitlines()
+    lines = readme_block("console", "/metrics").splitlines()
+    job, submit, look, *shown, watch = (line.removeprefix("$ ") for line in lines)
     with readme_fleet(tmp_path, kafka, redis_server, WORK) as fleet:
-        submitted = fleet.run("python3", readme_block("python", "Producer"))
-        assert (submitted.returncode, submitted.stdout) == (0, "sent\n"), submitted
+        submitted = fleet.run(f"{job}; {submit}")
+        assert submitted.returncode == 0, submitted
 
         def metrics():
-            return fleet.run("sh", look.removeprefix("$ ")).stdout
+            return fleet.run(look).stdout
 
         until(lambda: metrics().splitlines() == shown, metrics)
         (fleet.agent_directory / "released").touch()
-        watched = fleet.run("sh", watch.removeprefix("$ "))
+        watched = fleet.run(watch)
         assert watched.returncode == 0, watched
     [branch] = git(fleet.repo, "branch", "--list", "convoy/*").split()
     assert git(fleet.repo, "show", f"{branch}:totals.txt", f"{branch}:refunds.txt").split() == [

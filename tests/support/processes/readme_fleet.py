@@ -68,10 +68,10 @@ class ReadmeFleet:
             "|".join(map(re.escape, self.replacements)), lambda old: self.replacements[old[0]], text
         )
 
-    def run(self, program, script):
-        """Run a shell's or Python's script in the repository, after the README's `export`."""
+    def run(self, script):
+        """Run a shell script in the repository, after the README's `export`."""
         export = readme_block("sh", "convoy worker").splitlines()[0]
-        argv = ["sh", "-c", f'{self.localise(export)}; exec "$0" -c "$1"', program, self.localise(script)]
+        argv = ["sh", "-c", self.localise(f"{export}; {script}")]
         return subprocess.run(
             argv, cwd=self.repo, env=self.environment, capture_output=True, text=True, timeout=WAIT_SECONDS
         )

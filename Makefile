@@ -6,7 +6,8 @@ BIN := $(VENV)/bin
 export PIP_DISABLE_PIP_VERSION_CHECK := 1
 # Containers often set it. Each of a fleet's processes would then compile every module when it starts.
 unexport PYTHONDONTWRITEBYTECODE
-TOOLS := $(CURDIR)/build/tools
+# Outside the clone, so that a new clone or worktree does not install a gigabyte again.
+TOOLS := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/codeconvoy-tools
 export PATH := $(PATH):$(TOOLS)
 INSTALL := PYTHON="$(PYTHON)" TOOLS="$(TOOLS)" deploy/install-programs.sh
 KAFKA_LOCK := orchestrator/hosting/local/kafka.lock
@@ -19,12 +20,13 @@ REAPED := timeout --foreground --kill-after 1m 2h $(BIN)/python -m tests.support
 # A test that kills its worker runs again in each new one, so only one worker is replaced.
 PYTEST := $(REAPED) $(BIN)/pytest --dist loadfile --no-loadscope-reorder --max-worker-restart 1
 CORES := $(shell nproc)
-# Only the command line may leave seeds out, not a variable of the environment.
+# Only the command line may leave tests out, not a variable of the environment.
 ROTATE :=
+SUITE :=
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help setup demo demo-large quick test test-all test-extended programs services explore agents soak bench picture reference docs check lock clean
+.PHONY: help setup demo demo-large quick test test-all test-extended journeys programs services explore agents soak bench picture reference docs check lock clean
 
 help: ## explain the targets
 	@echo "codeconvoy: many coding agents on one repository, and no work is lost"
@@ -55,9 +57,13 @@ test: check ## run the checks, the fast tests, and a few jobs on a real Kafka, R
 test-all: programs test test-extended ## run every test
 
 # Fleets wait for much of their time, so it takes three tests to keep two cores busy.
-test-extended: programs ## run only the tests that `make test` leaves out (ROTATE=COMMIT: CI's share of the seeds)
+EXTENDED := $(PYTEST) -n $$((3 * $(CORES) / 2)) -m extended --servers system
+test-extended: programs ## run the tests that `make test` leaves out (SUITE=e2e: one folder; ROTATE=COMMIT: those that CI requires)
 	deploy/kafka/lock.sh | diff $(KAFKA_LOCK) -
-	$(PYTEST) -n $$((3 * $(CORES) / 2)) -m extended --servers system $(if $(ROTATE),--rotate $(ROTATE))
+	$(EXTENDED) $(if $(ROTATE),--rotate $(ROTATE)) $(SUITE:%=tests/%)
+
+journeys: programs ## run the journeys that CI does not require, the changed ones first, for a limited time (MINUTES=10)
+	$(EXTENDED) --rotate $(or $(ROTATE),$$(git rev-parse HEAD)) --optional --minutes $(or $(MINUTES),10)
 
 # `make test` uses the Valkey of the product's wheels, and `make test-extended` the system's Redis.
 programs: $(VENV)/.dev ## install the outside programs that tests need
@@ -115,7 +121,7 @@ lock: $(VENV)/.dev ## bring the lock files in line with pyproject.toml and the p
 	deploy/kafka/lock.sh > build/kafka.lock
 	mv build/kafka.lock $(KAFKA_LOCK)
 
-clean: ## remove what these targets made
+clean: ## remove what these targets made in the clone
 	rm -rf $(VENV) .typeroot build .convoy *.egg-info .mypy_cache .pytest_cache .ruff_cache .hypothesis \
 		.import_linter_cache
 	find $(PACKAGES) tests -name __pycache__ -type d -prune -exec rm -rf {} +

@@ -34,12 +34,19 @@ declare -A CONDA_PACKAGES=(
     [uv]="uv"
 )
 
+# Print the path of a program from conda-forge within TOOLS. That outlives the clone, so the path has the version.
+conda_path() { echo "conda-${CONDA_PACKAGES[$1]/=/-}/bin/${1#newest-}"; }
+
+is_other_version() {
+    [ -n "${CONDA_PACKAGES[$1]:-}" ] && [ -L "$TOOLS/$1" ] && ! [ "$TOOLS/$1" -ef "$TOOLS/$(conda_path "$1")" ]
+}
+
 has() {
     case $1 in
     venv) "${PYTHON:-python3}" -c 'import venv, ensurepip' ;;
     javac) [[ $(javac -version 2>&1) =~ javac\ ([0-9]+) ]] && ((BASH_REMATCH[1] >= 17)) ;;
     initdb) command -v initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' ;;
-    *) command -v "$1" ;;
+    *) command -v "$1" && ! is_other_version "$1" ;;
     esac >/dev/null 2>&1
 }
 
@@ -59,18 +66,25 @@ unpack_bubblewrap() (
 
 # Only the programs are linked: an environment may also have a git and an openssl, which must not hide the system's.
 # For the same reason, newest-git is a link to git under another name.
-install_from_conda() {
-    local conda program package prefix
+install_from_conda() (
     conda=$(command -v micromamba || command -v mamba || command -v conda) ||
         fail "Missing: $*. Install micromamba, mamba or conda to get them from conda-forge, and run make again."
     echo "Installing from conda-forge into $TOOLS: $*."
+    mkdir -p "$TOOLS"
+    exec 9>"$TOOLS/.lock"
+    flock --wait 1800 9 || fail "Another make is still installing into $TOOLS. Run make again when it has ended."
     for program; do
-        package=${CONDA_PACKAGES[$program]} && prefix=conda-${package%=*}
-        [ -e "$TOOLS/$prefix/bin/${program#newest-}" ] ||
-            "$conda" create --quiet --yes --prefix "$TOOLS/$prefix" --override-channels --channel conda-forge "$package"
-        ln -sf "$prefix/bin/${program#newest-}" "$TOOLS/$program"
+        path=$(conda_path "$program")
+        prefix=$TOOLS/${path%/bin/*}
+        if [ ! -e "$prefix/.complete" ]; then
+            rm -rf "$prefix" # an interrupted installation
+            "$conda" create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge \
+                "${CONDA_PACKAGES[$program]}"
+            touch "$prefix/.complete"
+        fi
+        ln -sf "$path" "$TOOLS/$program"
     done
-}
+)
 
 missing=() from_conda=()
 for program; do

@@ -21,6 +21,7 @@ pytest_plugins = [
     "tests.support.runner.no_skips",
     "tests.support.runner.rotation",
     "tests.support.runner.shared_servers",
+    "tests.support.runner.time_budget",
 ]
 
 # A busy machine must not fail a test: neither how long an example takes nor how long it takes to draw it is

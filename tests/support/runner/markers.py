@@ -12,6 +12,8 @@ from tests.support.runner.search_path import missing_programs, program_folder, s
 
 SLOW_SUITES = ("e2e", "faults", "integration", "sandbox")
 """Their tests start fleets or sandboxes, so they all have the marker `slow`."""
+JOURNEY_NEEDS = frozenset({"agents", "browser", "gitea", "kafka"})
+"""An extended test with one of these needs has the marker `journey`."""
 _LAST_ON_PATH = toolchains._LAST_ON_PATH
 
 
@@ -21,8 +23,9 @@ def needs_of(item: pytest.Item) -> frozenset[str]:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Register `extended`, `slow`, `smoke`, and a marker for each need."""
+    """Register `extended`, `journey`, `slow`, `smoke`, and a marker for each need."""
     config.addinivalue_line("markers", "extended: a costly test or a further seed; left to `make test-all`")
+    config.addinivalue_line("markers", "journey: an extended test that CI runs only if it has the time")
     config.addinivalue_line("markers", "slow: a file of costly tests, `extended` unless they are `smoke`")
     config.addinivalue_line("markers", "smoke: one of the few tests of a slow file that `make test` runs")
     for name in NEEDS:
@@ -31,7 +34,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Mark a test with the needs of its suite and of its fixtures, and as `extended` if it is costly."""
+    """Mark a test with the needs of its suite and of its fixtures, and by its cost."""
     suite = item.nodeid.removeprefix("tests/").partition("/")[0]
     by_fixture = [BY_FIXTURE.get(name, ()) for name in getattr(item, "fixturenames", ())]
     for need in set(BY_SUITE.get(suite, ())).union(*by_fixture):
@@ -41,6 +44,8 @@ def pytest_itemcollected(item: pytest.Item) -> None:
     is_slow = item.get_closest_marker("slow") and not item.get_closest_marker("smoke")
     if is_slow or not needs_of(item).isdisjoint(OUTSIDE):
         item.add_marker("extended")
+    if item.get_closest_marker("extended") and not needs_of(item).isdisjoint(JOURNEY_NEEDS):
+        item.add_marker("journey")
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -3,7 +3,12 @@
 `python -m tests.support.runner.needs` prints the programs that `make test-all` installs.
 """
 
+import os
 from dataclasses import dataclass
+from pathlib import Path
+
+TOOLS = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "codeconvoy-tools"
+"""Where the Makefile installs the programs that the system lacks."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from tests.support.runner.needs import TOOLS
+
 UID = 23_457
 """Of nobody who has an account or a process."""
 _ENTERED = "--entered"
@@ -18,8 +20,10 @@ _ENTER = 0o001
 
 
 def needed() -> list[Path]:
-    """Directories that the project's Python needs."""
+    """Directories that the project's Python and the tests' programs need."""
     prefixes = {sys.prefix, sys.base_prefix, os.path.realpath(sys.base_prefix)}
+    if TOOLS.exists():
+        prefixes.add(TOOLS)
     return sorted({Path(__file__).resolve().parents[3], *map(Path, prefixes)})
 
 

@@ -14,7 +14,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from codeconvoy.workers.operating_system import LIBRARY_INSIDE
-from tests.support.runner.needs import NEEDS, OUTSIDE
+from tests.support.runner.needs import NEEDS, OUTSIDE, TOOLS
 
 BASIC_TOOLS = """
     [ awk base64 basename bash cat chgrp chmod chown cksum cmp comm cp cut date dd df diff dirname du echo env
@@ -28,7 +28,6 @@ BASIC_TOOLS = """
 
 _FULL_PATH = "CONVOY_TEST_FULL_PATH"
 """Holds the developer's own PATH, for the workers of xdist and for a pytest that a test starts."""
-_TOOLS = Path(__file__).parents[3] / "build" / "tools"
 _REFUSAL = ".undeclared"
 _REFUSE = '#!/bin/sh\necho "${0##*/}: not found. The test has no marker for this program" >&2\nexit 127\n'
 
@@ -39,7 +38,7 @@ def find_program(name: str) -> str | None:
     # Debian keeps the servers of PostgreSQL and MariaDB off the PATH.
     postgres = sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)
     return shutil.which(
-        name, path=os.pathsep.join(map(str, (own, _TOOLS, *postgres, os.defpath, "/usr/sbin")))
+        name, path=os.pathsep.join(map(str, (own, TOOLS, *postgres, os.defpath, "/usr/sbin")))
     )
 
 

@@ -2,7 +2,6 @@
 
 import os
 import secrets
-import shutil
 import signal
 import subprocess
 import sys
@@ -16,7 +15,9 @@ import httpx2
 
 from tests.support.pages import ROOT
 from tests.support.processes.fleets import until
+from tests.support.runner.needs import TOOLS
 from tests.support.runner.ordinary_user import UID
+from tests.support.runner.search_path import find_program
 from tests.support.servers.ports import reserve_port
 from tests.support.waits import WAIT_SECONDS
 
@@ -97,7 +98,7 @@ class Person:
 @contextmanager
 def gitea(*, has_actions: bool = False, request_log: Path | None = None) -> Iterator[Person]:
     """Run a Gitea, and yield its administrator. `request_log` gets its output, with each request."""
-    program = shutil.which("gitea") or shutil.which("gitea", path=ROOT / "build" / "tools")
+    program = find_program("gitea")
     assert program, "gitea is not installed: run `make programs`"
     with TemporaryDirectory(prefix="convoy-gitea-", ignore_cleanup_errors=True) as name:
         home = Path(name)
@@ -119,7 +120,11 @@ def gitea(*, has_actions: bool = False, request_log: Path | None = None) -> Iter
             for path in (home, home / "app.ini"):
                 os.chown(path, UID, UID)
             argv = [sys.executable, "-m", "tests.support.runner.ordinary_user", *argv]
-        environment = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT)}
+        environment = {
+            "PATH": os.environ["PATH"],
+            "PYTHONPATH": str(ROOT),
+            "XDG_CACHE_HOME": str(TOOLS.parent),
+        }
         log = request_log or home / "output.log"
         account = ("--username", "root", "--password", PASSWORD, "--email", "root@example.invalid", "--admin")
         with log.open("wb") as output:

@@ -11,7 +11,7 @@ import pytest
 from tests import conftest
 from tests.support.pages import ROOT
 from tests.support.runner import reaper
-from tests.support.runner.rotation import SHARES, choose_share
+from tests.support.runner.rotation import GUARANTEES, SHARES, choose_share
 from tests.support.waits import WAIT_SECONDS
 
 
@@ -48,11 +48,12 @@ def test_make_test_leaves_out_slow_suites_and_outside_programs(run_pytest):
     files = {"tests/unit/test_unit.py": unit, "tests/e2e/test_slow.py": slow}
     done = run_pytest("markers", files, "--collect-only", "-m", "not extended")
     assert re.findall(r"::test_(\w+)", done.stdout) == ["smoke", "plain", "server"]
+    done = run_pytest("markers", files, "--collect-only", "-m", "journey")
+    assert re.findall(r"::test_(\w+)", done.stdout) == ["journey"]
 
 
-def test_ci_runs_each_test_once():
-    targets = re.findall(r"^step make (test\S*)", (ROOT / ".ci/run").read_text(), re.MULTILINE)
-    plan = subprocess.check_output(["make", "--dry-run", *targets], cwd=ROOT, text=True)
+def test_the_two_targets_run_each_test_once():
+    plan = subprocess.check_output(["make", "--dry-run", "test", "test-extended"], cwd=ROOT, text=True)
     assert re.findall(r"/pytest .* -m (.+?) --", plan) == ["'not extended'", "extended"]
 
 
@@ -116,6 +117,64 @@ def test_a_share_has_even_and_odd_seeds(run_pytest):
     """
     done = run_pytest("rotation", {"test_it.py": tests}, "--rotate=4", "--collect-only")
     assert sorted(int(seed) % 2 for seed in re.findall(r"test_it\[(\d+)\]", done.stdout)) == [0, 1]
+
+
+def commit_all(directory, date):
+    script = "git init -qb main; git add .; git -c user.name=a -c user.email=a@b commit -qm a --no-gpg-sign"
+    environment = os.environ | {"GIT_COMMITTER_DATE": date}
+    subprocess.run(["sh", "-ec", script], cwd=directory, env=environment, check=True)
+
+
+@pytest.mark.extended
+def test_a_guarantee_has_one_required_journey_and_changed_ones_lead_the_others(run_pytest, tmp_path):
+    def collect(files, *options):
+        return re.findall(r"^\S+::\S+$", run_pytest("rotation", files, "--co", *options).stdout, re.MULTILINE)
+
+    guaranteed = GUARANTEES["a fresh clone passes"]
+    path, name = guaranteed.split("::")
+    journey = f"@pytest.mark.journey\n@pytest.mark.parametrize('n', range(3))\ndef {name}(n): pass\n"
+    seeds = "@pytest.mark.rotating\ndef test_seed(): pass\ndef test_cheap(): pass"
+    files = {f"test_{letter}.py": journey for letter in "abcdef"}
+    everything = collect(files | {path: journey, "test_seeds.py": seeds})
+    commit_all(tmp_path, "2020-01-01T12:00:00Z")
+
+    required = collect({"test_e.py": f"{journey}# changed"}, "--rotate=1")
+    assert [test.partition("[")[0] for test in required] == ["test_seeds.py::test_cheap", guaranteed]
+    commit_all(tmp_path, "2020-01-02T12:00:00Z")
+    optional = collect({}, "--rotate=1", "--optional")
+    assert sorted(required + optional) == sorted(everything)
+    assert optional[:3] == [f"test_e.py::{name}[{number}]" for number in range(3)]
+    assert optional[-1] == "test_seeds.py::test_seed"
+
+    of_other_commit = collect({}, "--rotate=2", "--optional")
+    assert of_other_commit[:3] == optional[:3]
+    assert of_other_commit[3:9] != optional[3:9]
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("minutes", "audit", "status", "ending"),
+    [
+        (600, True, 0, "0 tests left out\n3 passed in"),
+        (30, True, 0, "2  test_it.py\n2 tests left out\n1 passed in"),
+        (30, False, 1, "2 tests left out\n1 passed, 1 error in"),
+        (0, True, 0, "3 tests left out\nno tests ran in"),
+    ],
+)
+def test_no_test_starts_when_the_time_is_up(run_pytest, minutes, audit, status, ending):
+    tests = f"""
+        import time
+        @pytest.fixture(scope="module")
+        def fleet():
+            yield
+            assert {audit}
+        @pytest.mark.parametrize("number", range(3))
+        def test_of_an_hour(fleet, number):
+            time.monotonic = lambda before=time.monotonic: before() + 3600
+    """
+    done = run_pytest("time_budget", {"test_it.py": tests}, "-n1", "-rN", f"--minutes={minutes}")
+    assert ending in done.stdout
+    assert done.returncode == status
 
 
 def test_a_commit_has_the_share_of_its_run_in_ci_and_must_be_named_by_its_id():

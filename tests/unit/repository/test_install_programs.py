@@ -53,13 +53,30 @@ def install_gitea(directory):
     return subprocess.run(argv, cwd=directory, env=environment, capture_output=True, text=True)
 
 
-def test_programs_that_debian_lacks_come_from_conda_forge_once(tmp_path):
-    (tmp_path / "ln").symlink_to(shutil.which("ln"))
-    (tmp_path / "conda-gitea/bin").mkdir(parents=True)
-    (tmp_path / "mamba").write_text(
-        f'#!/bin/sh\necho "$@" >> called; {shutil.which("cp")} mamba conda-gitea/bin/gitea\n'
-    )
+@pytest.fixture
+def mamba(tmp_path):
+    for name in ("cp", "flock", "ln", "mkdir", "rm", "touch"):
+        (tmp_path / name).symlink_to(shutil.which(name))
+    script = 'echo "$@" >> called; mkdir "$5" "$5/bin" && cp mamba "$5/bin/gitea" && [ ! -e interrupt ]'
+    (tmp_path / "mamba").write_text(f"#!/bin/sh\n{script}\n")
     (tmp_path / "mamba").chmod(0o755)
+
+
+def test_an_interrupted_installation_is_repeated(tmp_path, mamba):
+    (tmp_path / "interrupt").touch()
+    assert install_gitea(tmp_path).returncode == 1
+    (tmp_path / "interrupt").unlink()
+    assert install_gitea(tmp_path).returncode == 0
+    assert len((tmp_path / "called").read_text().splitlines()) == 2
+
+
+def test_the_version_that_another_clone_has_installed_is_replaced(tmp_path, mamba):
+    (tmp_path / "gitea").symlink_to(shutil.which("true"))
+    assert install_gitea(tmp_path).returncode == 0
+    assert (tmp_path / "gitea").resolve().is_relative_to(tmp_path)
+
+
+def test_programs_that_debian_lacks_come_from_conda_forge_once(tmp_path, mamba):
     assert install_gitea(tmp_path).returncode == install_gitea(tmp_path).returncode == 0
     [call] = (tmp_path / "called").read_text().splitlines()
     assert "--override-channels --channel conda-forge" in call

@@ -13,6 +13,7 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.applied import AppliedChanges
 from codeconvoy.schemas.branch_identity import BranchIdentity
 from codeconvoy.schemas.campaign_records import Quota
+from codeconvoy.schemas.choices import Choice
 from codeconvoy.schemas.events import Consistency, Entry, Strategy, Usage
 from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.gate_records import CheckFailed, GateRecord, GateSettings, Stamp
@@ -140,6 +141,13 @@ class ChangesApplied(_Record, frozen=True, kw_only=True, tag_field="-type", tag=
     """The user's branch has received changes of the workspace, by `convoy apply` or by git."""
 
     applied: AppliedChanges
+
+
+class ChangesChosen(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ChangesChosen"):
+    """The user drops changes of the workspace, or takes a drop back."""
+
+    choice: Choice
+    changes: tuple[int, ...]
 
 
 class WorkspaceMoved(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.WorkspaceMoved"):
@@ -375,6 +383,7 @@ ProposalPayload = (
     | ChangesApplied
     | WorkspaceMoved
     | BaseListed
+    | ChangesChosen
 )
 
 

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -18,6 +18,7 @@ from codeconvoy.orchestrator.actions.groups.one_target import drop_target, find_
 from codeconvoy.orchestrator.actions.project.job_of_goals import choose_ref
 from codeconvoy.orchestrator.actions.project.remote_job import describe_divergence
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
+from codeconvoy.orchestrator.actions.publishing.choices import take_back_drop
 from codeconvoy.orchestrator.actions.publishing.undo import Undone, undo
 from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps, record_of, running_fixes
 from codeconvoy.orchestrator.actions.send_request import send_command
@@ -119,6 +120,11 @@ class Steering:
                 raise BadInput(
                     "--rule", "a rule is for all agents of a job", f'Use: convoy tell {wanted} "…"'
                 )
+            if await take_back_drop(self.fleet, job, state):
+                self.on_note(f"Goal {state.task.goal_id[:SHORT_ID]} is no longer dropped")
+                if (await self._latest_author(job, state)).status is TaskStatus.DONE:
+                    # A running job carries the goal before it ends.
+                    return replace(await update(self.fleet, job, budget), is_ending=False)
             author = await self._hand_back(await self._latest_author(job, state))
             if author is not None and author.status is TaskStatus.DONE:  # only a message starts another round
                 return await self.tell(author.task.task_id, EDITED_BY_HAND, budget)
@@ -310,11 +316,17 @@ class Steering:
         await wait_for(settled_job, SETTLE_SECONDS)
         return True
 
-    async def undo(self, wanted: str | None, paths: Sequence[str] = ()) -> Undone:
+    async def undo(self, wanted: str | None, paths: Sequence[str] = (), *, insists: bool = False) -> Undone:
         job, state = await find_job_or_task(self.fleet.jobs(), wanted)
         if job.ends_as is not None and not job.ended:
             job = await self.wait_for_end(job.job_id)
-        return await undo(self.fleet, job, tuple(paths), state)
+        return await undo(self.fleet, job, tuple(paths), state, insists=insists)
+
+    async def keep(self, wanted: str) -> None:
+        """Withdraw the drop of a goal that other work needs."""
+        job, state = await find_job_or_task(self.fleet.jobs(), wanted)
+        if state is not None:
+            await take_back_drop(self.fleet, job, state)
 
     async def wait_for_end(self, job_id: str) -> JobState:
         self.on_note(f"Waiting for job {job_id} to end…")

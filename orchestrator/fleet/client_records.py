@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job_facts import FactPayload
+from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 
 SOURCE = "client"
@@ -44,3 +45,18 @@ def user_name() -> str:
 def current_owner() -> str:
     """Return the owner for whom this process starts and finds jobs."""
     return os.environ.get("CONVOY_OWNER") or user_name()
+
+
+async def write_workspace_fact(fleet: Fleet, workspace: str, payload: ProposalPayload) -> None:
+    """Write a record that belongs to no round, and wait until the next command would see it."""
+    record = ProposalRecord(
+        workspace=workspace,
+        job_id="",
+        task_id="",
+        round=1,
+        source=f"{SOURCE}/{user_name()}",
+        timestamp=fleet.now(),
+        payload=payload,
+    )
+    await write(fleet, [Outgoing(fleet.topics.proposals, workspace, fleet.codec.encode(record))])
+    await fleet.workspaces().catch_up(workspace)

@@ -37,6 +37,7 @@ from codeconvoy.schemas.proposals import (
     UNKNOWN_START,
     BaseListed,
     ChangesApplied,
+    ChangesChosen,
     Close,
     Edit,
     MergeTry,
@@ -128,8 +129,8 @@ def fold(workspace: Workspace, record: ProposalRecord, offset: int) -> tuple[Wor
         return add_listed(workspace, payload), Verdict()
     if isinstance(payload, WorkspaceAdopted):
         return _adopt(workspace, payload.owner), Verdict()
-    if isinstance(payload, ChangesApplied):
-        return _note_applied(workspace, payload), Verdict()
+    if isinstance(payload, ChangesApplied | ChangesChosen):
+        return _note_decision(workspace, payload), Verdict()
     if isinstance(payload, WorkspaceMoved):
         return _move(workspace, payload), Verdict()
     if isinstance(payload, GateRecord):
@@ -720,9 +721,12 @@ def _listing_after(base: Base | None, opened: WorkspaceOpened, at: TreeListing) 
     return msgspec.structs.replace(base.listing, offsets=base.listing.offsets + at.offsets)
 
 
-def _note_applied(workspace: Workspace, record: ChangesApplied) -> Workspace:
+def _note_decision(workspace: Workspace, record: ChangesApplied | ChangesChosen) -> Workspace:
     if workspace.base is None:  # it was forgotten, and its name may be used again
         return workspace
+    if isinstance(record, ChangesChosen):
+        choices = workspace.choices.after(record.choice, record.changes)
+        return msgspec.structs.replace(workspace, choices=choices)
     return msgspec.structs.replace(workspace, applied=workspace.applied | record.applied)
 
 

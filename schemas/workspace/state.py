@@ -5,6 +5,7 @@ import msgspec
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.schemas.branch_identity import BranchIdentity
+from codeconvoy.schemas.choices import NO_CHOICES, Choices
 from codeconvoy.schemas.events import Entry, Strategy, Tried
 from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.named_checks import ProjectCheck
@@ -222,6 +223,7 @@ class Workspace(_State, frozen=True, kw_only=True):
     """The latest known publication. The branch may be ahead of it."""
     gate: GateState = NEW_GATE
     applied: AppliedChanges = NOTHING_APPLIED
+    choices: Choices = NO_CHOICES
 
     def file(self, path: str) -> File:
         """Return the current version of a path."""

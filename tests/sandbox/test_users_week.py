@@ -45,7 +45,7 @@ def choose_action(user, convoy):
             user.rename_function,
             user.break_test,
         ],
-        [user.cherry_pick, user.cherry_pick, user.merge, user.squash, convoy.undo, convoy.undo],
+        [user.cherry_pick, convoy.apply_alone, user.merge, user.squash, convoy.undo, convoy.undo],
         [user.switch, user.rename_branch, user.change_worktree, user.leave_uncommitted, user.clean],
         [convoy.run, convoy.run_while_committing, convoy.run_detached, convoy.tell, convoy.update],
     ]

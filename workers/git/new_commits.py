@@ -1,4 +1,4 @@
-"""Describes the commits that a branch has gained: for the author of older work, and for the job's user."""
+"""Describes what a branch has gained or lost: for the author of older work, and for the job's user."""
 
 from collections.abc import Collection, Sequence, Set
 from itertools import islice
@@ -11,6 +11,7 @@ from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trailers import one_line, text_of
 from codeconvoy.workers.git.trees import changed_paths
+from codeconvoy.workers.runtime.projection.protocol import Change
 
 _SEARCHED = 200
 _SHOWN = 8
@@ -35,6 +36,21 @@ def describe_new_commits(
     entries = [_entry(commit, edited) for commit, edited in edits[:_SHOWN]]
     more = ["… and more: see `git log`"] if edits[_SHOWN:] else []
     return "\n".join((f"{request} Your copy now has these commits:", *entries, *more))
+
+
+def describe_dropped(changes: Sequence[Change]) -> str:
+    """Tell an author of the other goals' changes that the user has dropped."""
+    lines = [
+        "The user has dropped other work that yours was built on. Adapt yours so that it works without that, "
+        "and don't bring the dropped work back, even if its lines appear on your side of a conflict. "
+        "Your copy now has the remaining files, without:"
+    ]
+    for change in changes[:_SHOWN]:
+        files = first_names(sorted(file.path for file in change.files), _NAMED_FILES)
+        lines.append(f"* {one_line(f'{change.summary} ({files})', _MESSAGE_CHARS)}")
+    if further := changes[_SHOWN:]:
+        lines.append(f"… and {len(further)} more")
+    return "\n".join(lines)
 
 
 def name_new_commits(repo: pygit2.Repository, tip: str, known: Sequence[str], paths: Collection[str]) -> str:

@@ -97,6 +97,8 @@ def _resolved_changes(ledger: ResultLedger) -> list[Change]:
 
     def was_dropped(change: Change) -> bool:
         reverts = [change] if change.reverts else ledger.reverts_of(change)
+        if change in ledger.unsettled:
+            return False
         return not ledger.kept_paths(change) and all(revert.number in numbers for revert in reverts)
 
     return [one for one in ledger.changes if one.number in numbers and not (one.commit or was_dropped(one))]

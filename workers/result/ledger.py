@@ -69,7 +69,35 @@ class ResultLedger:
                 if other.number < change.number:
                     applied |= {new for old, new in moves_of(other).items() if old in applied}
             return _paths_of(change) & applied
-        return _paths_of(change).difference(*(self._reverted[one.number] for one in self.reverts_of(change)))
+        if not self.is_applied(change):
+            if change.number in self.view.choices.dropped:
+                return frozenset()
+            if change.number in self.view.choices.restored:
+                return self._left_by(change, self.reverts_of(change)[:-1])
+        return self._left_by(change, self.reverts_of(change))
+
+    def _left_by(self, change: Change, reverts: Sequence[Change]) -> frozenset[str]:
+        return _paths_of(change).difference(*(self._reverted[one.number] for one in reverts))
+
+    @cached_property
+    def unsettled(self) -> Sequence[Change]:
+        """The changes that the user has dropped or restored, and for which the files do not show that yet."""
+        numbers = {*self.view.choices.dropped, *self.view.choices.restored}
+        chosen = (change for change in self.changes if change.number in numbers)
+        return [one for one in chosen if self.kept_paths(one) != self._left_by(one, self.reverts_of(one))]
+
+    def last_dropped(self, changes: Sequence[Change]) -> list[Change]:
+        """Return those of a goal's changes that went with the user's latest drop."""
+        if asked := [change for change in changes if change in self.unsettled]:
+            return asked
+        dropped_by = {
+            change.number: undo.number
+            for change in changes
+            for count, undo in enumerate(self.reverts_of(change))
+            if is_undo(undo) and self._left_by(change, self.reverts_of(change)[:count])
+        }
+        latest = max(dropped_by.values(), default=0)
+        return [change for change in changes if dropped_by.get(change.number) == latest]
 
     def reverts_of(self, change: Change) -> Sequence[Change]:
         """Return the changes that take one back: for the user, or for reviewers who have rejected it."""

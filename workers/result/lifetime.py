@@ -87,6 +87,8 @@ def why_surplus(ledger: ResultLedger, *, is_update: bool) -> str:
     Undone work is only in its history, which `convoy apply` leaves out. So only an update removes that.
     """
     base = ledger.view.base
+    if ledger.unsettled:
+        return f"a goal of {base.branch} was dropped or restored"
     if ledger.seen.has_copies:
         return f"a part of {base.branch} was applied to {base.ref}"
     if is_update and ledger.undone and ledger.pending:

@@ -55,11 +55,11 @@ def rebase_draft(
 
 
 def merge_edits(
-    edits: Sequence[FileChange], old: SnapshotTree, new: SnapshotTree
+    edits: Sequence[FileChange], old: SnapshotTree, new: SnapshotTree, all_rules: bool = False
 ) -> tuple[Move, list[FileChange]]:
     """Return edits of `old` as edits of `new`, with the plan of that merge."""
     mine = with_edits(old, edits)
-    move = plan_move(old, new, {edit.path: edit for edit in edits})
+    move = plan_move(old, new, {edit.path: edit for edit in edits}, all_rules)
     merged = []
     for path, entry in ({edit.path: edit.after for edit in edits} | move.files).items():
         if entry != new.files.get(path):

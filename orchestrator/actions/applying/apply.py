@@ -50,7 +50,7 @@ from codeconvoy.workers.git.clones import find_clone
 from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.git.divergence import Divergence
 from codeconvoy.workers.git.incoming import contains
-from codeconvoy.workers.git.picks import pick
+from codeconvoy.workers.git.picks import has_edits, pick, split_at_gap
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Local, Source, borrow_objects, locate, ref_tip
@@ -58,6 +58,7 @@ from codeconvoy.workers.result.directories import jobs_in
 from codeconvoy.workers.result.goals import authors_of_changes, origins_of
 from codeconvoy.workers.result.identity import RepositoryIdentity
 from codeconvoy.workers.result.included_work import uncommitted_among
+from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around
 from codeconvoy.workers.runtime.projection.undoes import is_undo, takes_back
 
@@ -246,10 +247,14 @@ class PendingApply:
             summary = f"“{self._title}” was applied to {self.branch} before"
             return self._result(ApplyOutcome.ALREADY_APPLIED, summary, *self._ways_back)
         what = self._undoing if self._only_undoes else self._name_goals(plan.contributing)
-        if plan.must_pick:
+        if plan.must_pick and not plan.undoes and self.has_own_edits:
+            return self._result(ApplyOutcome.ALREADY_APPLIED, f"{self.branch} already has {what}")
+        if plan.must_pick and not plan.is_alone:
             return self._pick(plan.own, what, options)
         if needed := plan.edited_included.intersection(self._uncommitted):
             raise commit_first(self.target.root, f"the work on {what} edits", needed)
+        if plan.is_alone:
+            return self._apply_goal(what, options)
         merge = self.target.work_out(plan.commit, plan.base)
         verdict = self._approve(merge, what, options, can_update=plan.can_update)
         outcome, conflicts = self._commit(merge)
@@ -362,16 +367,59 @@ class PendingApply:
             command = f"git merge {str(left_out[-1].id)[:12]}"
             yield f"Left out {describe_commits(left_out)} on which the job builds. To add that too: {command}"
 
+    def _apply_goal(self, what: str, options: ApplyOptions) -> Applied:
+        """Copy the commits of one goal, as a rebase would."""
+        plan = self.plan
+        target = self.target
+        repo = target.repo
+        # The goal joins the applied ones in the result's own order, so that the rest still merges.
+        start, rest = split_at_gap(repo, plan.commit, target.head, [*plan.settled, *plan.own])
+        merge = None
+        if commit := pick(repo, rest, start, is_checked=self._is_checked(options)):
+            base, _ = split_at_gap(repo, plan.commit, target.head, ())
+            merge = target.work_out(commit, plan.base or base)
+        merge = self._rebase_if_needed(merge, plan.own, options)
+        if merge is None:
+            remedy = "Nothing was changed. Apply or drop the goals before it first, or run `convoy apply`"
+            raise BadInput("TASK", f"{what} builds on lines of other pending work", remedy)
+        verdict = self._approve(merge, f"{what} alone", options, can_update=False)
+        if not self.squash and target.rebase(merge, plan.own):
+            return self._finish(ApplyOutcome.MERGED, what, len(plan.own), (), *verdict)
+        conflicts = target.squash(merge, _squash_message(self._title, plan.own), plan.own)
+        return self._finish(ApplyOutcome.SQUASHED, what, len(plan.own), conflicts, *verdict)
+
+    def _is_checked(self, options: ApplyOptions) -> bool:
+        return options.check is not None and bool(read_checks(self.changes, self.target).of_jobs)
+
+    def _rebase_if_needed(
+        self, merge: TrialMerge | None, commits: Sequence[pygit2.Commit], options: ApplyOptions
+    ) -> TrialMerge | None:
+        """Return git's merge of some commits, unless only the merge rules can put them on the branch."""
+        if merge is not None and not merge.conflicts:
+            return merge
+        target = self.target
+        rebased = pick(target.repo, commits, target.head, is_checked=self._is_checked(options))
+        return target.work_out(rebased, target.head) if rebased else merge
+
+    @property
+    def has_own_edits(self) -> bool:
+        """Whether the branch has all edits of the plan's own commits already."""
+        assert self.changes.workspace is not None, "the job has changes"
+        return has_edits(
+            self.target.repo, self.target.head, self.plan.own, self.changes.workspace.base.commit
+        )
+
     def _pick(self, commits: Sequence[pygit2.Commit], what: str, options: ApplyOptions) -> Applied:
         """Commit the changes of some commits of the result as one."""
         repo = self.target.repo
-        for base in (str(commits[0].parent_ids[0]), self.target.head):  # the first leaves the merge to git
-            if (commit := pick(repo, commits, base)) is not None:
-                break
-        else:
+        base = str(commits[0].parent_ids[0])
+        commit = pick(repo, commits, base)
+        merge = self._rebase_if_needed(
+            self.target.work_out(commit, base) if commit else None, commits, options
+        )
+        if merge is None:
             remedy = f"Pick them with git: {' '.join(str(picked.id)[:12] for picked in commits)}"
             raise BadInput("job", "its commits conflict without those of other jobs", remedy)
-        merge = self.target.work_out(commit, base)
         if merge.tree == repo[self.target.head].peel(pygit2.Tree).id:
             return self._result(ApplyOutcome.ALREADY_APPLIED, f"{self.branch} already has {what}")
         verdict = self._approve(merge, what, options, can_update=False)  # an update covers the whole result
@@ -390,6 +438,8 @@ class PendingApply:
             view = self.changes.workspace
             advice = deleted_branch_advice(view, refused.job_id) if view and not self.plan.must_pick else ""
             cause = RefusalCause.BROKEN
+            if self.plan.is_alone:
+                advice = "If it needs another goal, apply or drop that first. Otherwise run `convoy update`"
             if self.divergence.command and not self.plan.must_pick:
                 cause = RefusalCause.OUTDATED
                 advice = f"To {self._sync_advice}"
@@ -506,9 +556,7 @@ async def prepare_changes(
         raise BadInput("result", f"its work was {changes.not_carried}", "Apply it after that")
     if view is None or not changes.own:
         raise BadInput("job", f"{short} has changed nothing", f"See how it has ended: convoy watch {short}")
-    if view.published and any(is_undo(own) and own.number > view.published.change for own in changes.own):
-        reason = f"the branch of {short} still has work that was undone"
-        raise BadInput("job", reason, f"Publish the undo first: convoy publish {short}")
+    _check_settled(ResultLedger(view, changes.changes), short)
     diff = await diff_of(fleet, changes, with_binary=False)
     related = [*changes.jobs, *related_jobs(changes.latest, await family_of(fleet.jobs(), changes.latest))]
     ids = {name for member in related for name in (member.job_id, *member.tasks)}
@@ -547,6 +595,19 @@ async def prepare_changes(
     if pending.divergence.workspaces and (inbox := await read_inbox_of(fleet, changes.latest, directory)):
         return replace(pending, divergence=inbox.divergence)
     return pending
+
+
+def _check_settled(ledger: ResultLedger, job_id: str) -> None:
+    """Refuse a result whose branch does not show the user's latest choice of goals."""
+    update = f"convoy update {job_id}"
+    if dropped := [change.summary for change in ledger.unsettled if not ledger.kept_paths(change)]:
+        reason = f"it still has {quoted_titles(dropped)}, which you have dropped"
+        raise BadInput("result", reason, f"Wait until the drop is checked. If that has ended, run `{update}`")
+    if restored := [change.summary for change in ledger.unsettled]:
+        raise BadInput("result", f"it still lacks {quoted_titles(restored)}", f"Run `{update}` first")
+    if any(is_undo(change) for change in ledger.changes[ledger.published :]) and ledger.view.published:
+        reason = f"the branch of {job_id} still has work that was undone"
+        raise BadInput("job", reason, f"Publish the undo first: convoy publish {job_id}")
 
 
 async def find_applied_work(fleet: Fleet, job: JobState, directory: Path | None) -> PendingApply | None:

@@ -40,7 +40,7 @@ class ApplyPlan:
     conflicts: tuple[str, ...] = ()
     is_applied: bool = False
     must_pick: bool = False
-    """Whether an undo has to be cherry-picked, because a merge would bring other work with it."""
+    """Whether `own` has to be cherry-picked, because a merge would bring other work with it."""
     other_jobs: tuple[str, ...] = ()
     """The ids of the jobs whose work, or whose undoing, comes along."""
     extras: tuple[str, ...] = ()
@@ -55,6 +55,10 @@ class ApplyPlan:
     """The commits in `dropped` that were undone in only some of their files."""
     included: frozenset[str] = frozenset()
     """The files of `--include-uncommitted`. The branch gets only the agents' edits of them."""
+    settled: Sequence[pygit2.Commit] = ()
+    """The commits that `base` stands for: the branch has copies of them, or must not get them."""
+    is_alone: bool = False
+    """`own` holds the commits of one goal, and the branch gets nothing else."""
 
     @property
     def contributing(self) -> list[pygit2.Commit]:
@@ -132,6 +136,7 @@ def plan_apply(
         left_out,
         compared.conflicts,
         recorded=recorded,
+        settled=(*left_out, *included, *compared.copied),
         included=frozenset(path for one in included for path in changed_paths(one)),
         dropped=frozenset(item.commit.id for item in dropped),
         partly_dropped=frozenset(

@@ -2,7 +2,11 @@
 
 from redis import RedisError
 
-from codeconvoy.orchestrator.fleet.client_records import SOURCE, current_owner, user_name, write, write_fact
+from codeconvoy.orchestrator.fleet.client_records import (
+    current_owner,
+    write_fact,
+    write_workspace_fact,
+)
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox, read_inbox_of
 from codeconvoy.orchestrator.views.results.remote_results import divergence_of
@@ -10,10 +14,9 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import TargetChanged
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.proposals import ChangesApplied, ProposalRecord
+from codeconvoy.schemas.proposals import ChangesApplied
 from codeconvoy.workers.git.clones import find_clone
 from codeconvoy.workers.result.ledger import ResultLedger
-from codeconvoy.workers.runtime.bus.protocol import Outgoing
 
 
 async def record_applied(fleet: Fleet, job: JobState) -> BranchInbox | None:
@@ -26,11 +29,8 @@ async def record_applied(fleet: Fleet, job: JobState) -> BranchInbox | None:
     ledgers = [ledger for ledger in inbox.workspaces.values() if _is_final(fleet, ledger)] if inbox else []
     if inbox is not None:
         await _record_in_groups(fleet, inbox)
-    if not ledgers:
-        return inbox
-    await write(fleet, [_outgoing(fleet, ledger) for ledger in ledgers])
     for ledger in ledgers:
-        await fleet.workspaces().catch_up(ledger.view.name)
+        await write_workspace_fact(fleet, ledger.view.name, ChangesApplied(applied=ledger.applied))
     return inbox
 
 
@@ -68,19 +68,6 @@ async def _record_in_groups(fleet: Fleet, inbox: BranchInbox) -> None:
             and job.spec.workspace in inbox.applied_workspaces
         ):
             await write_fact(fleet, job.job_id, TargetChanged(is_applied=True), "applied")
-
-
-def _outgoing(fleet: Fleet, ledger: ResultLedger) -> Outgoing:
-    record = ProposalRecord(
-        workspace=ledger.view.name,
-        job_id="",
-        task_id="",
-        round=1,
-        source=f"{SOURCE}/{user_name()}",
-        timestamp=fleet.now(),
-        payload=ChangesApplied(applied=ledger.applied),
-    )
-    return Outgoing(fleet.topics.proposals, record.workspace, fleet.codec.encode(record))
 
 
 async def after_apply(fleet: Fleet, job: JobState) -> tuple[str, ...]:

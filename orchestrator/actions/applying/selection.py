@@ -22,12 +22,13 @@ from codeconvoy.orchestrator.actions.applying.plan import ApplyPlan
 from codeconvoy.orchestrator.actions.applying.record_applied import record_applied
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
-from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import JobChanges
 from codeconvoy.orchestrator.views.results.remote_results import fetch_quietly
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
-from codeconvoy.orchestrator.views.results.whole_result import WholeResult, read_whole_result
+from codeconvoy.orchestrator.views.results.whole_result import WholeResult, read_whole_result, whole_result_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -36,6 +37,7 @@ from codeconvoy.workers.git.clones import find_clone
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.picks import without_files
 from codeconvoy.workers.result.comparison import change_of
+from codeconvoy.workers.result.goals import authors_of_changes
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.protocol import Change
 
@@ -43,7 +45,7 @@ from codeconvoy.workers.runtime.projection.protocol import Change
 async def prepare_wanted(
     fleet: Fleet, wanted: str | None, directory: Path, *, squash: bool = False
 ) -> list[PendingApply]:
-    """Plan the merges of the current branch's whole result, of a job, or of a goal that was applied before.
+    """Plan the merges of the current branch's whole result, of a job, or of one goal.
 
     Raises:
         BadInput, Unavailable: as for `prepare_apply`.
@@ -53,7 +55,7 @@ async def prepare_wanted(
     job, state = await find_job_or_task(fleet.jobs(), wanted)
     if state is None:
         return [await _prepare_job(fleet, job, directory, squash)]
-    return [await _prepare_again(fleet, job, state, directory)]
+    return [await prepare_goal(fleet, job, state, directory, squash=squash)]
 
 
 async def prepare_whole(
@@ -129,17 +131,60 @@ def _describe_later_work(goals: Sequence[InboxGoal]) -> tuple[str, ...]:
     )
 
 
-async def _prepare_again(fleet: Fleet, job: JobState, state: TaskState, directory: Path) -> PendingApply:
-    """Plan one commit with all that was ever applied of a goal."""
+async def prepare_goal(
+    fleet: Fleet, job: JobState, state: TaskState, directory: Path, *, squash: bool = False
+) -> PendingApply:
+    """Plan to bring one goal: again if the user has removed it, and otherwise its pending changes.
+
+    Raises:
+        BadInput: it is not ready, or can't be told apart from the other work.
+    """
     inbox = await read_inbox_of(fleet, job, directory)
     goal = next((one for one in inbox.history if one.goal_id == state.task.goal_id), None) if inbox else None
-    applied = inbox.applied_changes(state.task.goal_id) if inbox else []
-    if goal is None or not applied:
-        reason = (
-            f"{state.task.goal_id[:SHORT_ID]!r} is a goal that was never applied, and comes only with its job"
-        )
-        remedy = f"Drop other goals with `convoy undo GOAL`, then: convoy apply {job.job_id[:SHORT_ID]}"
+    short = state.task.goal_id[:SHORT_ID]
+    if inbox is None or goal is None:
+        raise BadInput("job", f"{short!r} is no goal of a result", "`convoy status` lists the goals")
+    is_pending = goal.awaits_apply and not goal.is_to_take_out
+    if inbox.applied_changes(goal.goal_id):
+        again = await _prepare_again(fleet, inbox, goal, directory)
+        if not (is_pending and await asyncio.to_thread(lambda: again.has_own_edits)):
+            return again
+    if goal.state is ResultState.DROPPED:
+        raise BadInput("job", f"“{goal.title}” was dropped", f"To get it after all: convoy retry {short}")
+    if not is_pending:
+        reason = f"“{goal.title}” has no finished work to apply: {goal.detail}"
+        raise BadInput("job", reason, "`convoy status` names the next step")
+    return await _prepare_alone(fleet, inbox, goal, directory, squash)
+
+
+async def _prepare_alone(
+    fleet: Fleet, inbox: BranchInbox, goal: InboxGoal, directory: Path, squash: bool
+) -> PendingApply:
+    """Plan the merge of the whole result, and reduce it to the commits of one goal."""
+    whole = await whole_result_of(fleet, inbox)
+    if (part := next((part for part in whole.parts if goal in part.goals), None)) is None:
+        raise BadInput("result", f"“{goal.title}” is still to be carried", "Run `convoy update` first")
+    ledger = inbox.workspaces[goal.workspace]
+    authors = authors_of_changes(goal.jobs)
+    task_ids = {task_id for task_id, author in authors.items() if author.task.goal_id == goal.goal_id}
+    wanted = {one.number: one for one in ledger.pending if one.task_id in task_ids and not one.commit}
+    if any(number > ledger.published for number in wanted):
+        remedy = f"Wait for its job: convoy watch {goal.job.job_id[:SHORT_ID]}"
+        raise BadInput("job", f"“{goal.title}” is not on the result branch yet", remedy)
+    pending = await prepare_changes(fleet, part.changes, directory, squash=squash)
+    commits = [commit for commit in pending.plan.kept if change_of(goal.workspace, commit) in wanted]
+    if not commits or len(commits) < len(wanted):
+        reason = f"“{goal.title}” has no commits that hold exactly its work"
+        remedy = "Drop the other goals with `convoy undo GOAL`, and then run `convoy apply`"
         raise BadInput("job", reason, remedy)
+    plan = replace(pending.plan, new=commits, own=commits, undoes=(), other_jobs=(), extras=())
+    plan = replace(plan, must_pick=True, is_alone=True)
+    return replace(pending, plan=plan, notes=(), title=goal.title)
+
+
+async def _prepare_again(fleet: Fleet, inbox: BranchInbox, goal: InboxGoal, directory: Path) -> PendingApply:
+    """Plan one commit with all that was ever applied of a goal."""
+    applied = inbox.applied_changes(goal.goal_id)
     last = applied[-1][0]
     pending = await prepare_changes(
         fleet, JobChanges(goal.jobs, last.view, last.changes, inbox=inbox), directory

@@ -86,7 +86,7 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
     spec = await plan_successor(fleet, _giver_of_settings(on_result), planned, usd)
     ledger = ResultLedger(view, await fleet.workspaces().changes(view.name))
     may_move = _is_replaceable(latest, jobs)
-    is_complete = has_all_goals(latest) and not is_advised
+    is_complete = has_all_goals(latest) and not (is_advised or ledger.unsettled)
     origins = origins_of(view, ledger.changes, jobs)
     has_passed = partial(_has_passed, view, on_result, origins, spec)
     if is_complete and await asyncio.to_thread(

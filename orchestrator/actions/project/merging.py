@@ -42,7 +42,7 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.git.command import GitFailed, git, read_config
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.linked_worktrees import common_directory
-from codeconvoy.workers.git.picks import picked_trees, scratch_commit
+from codeconvoy.workers.git.picks import find_steps, scratch_commit
 from codeconvoy.workers.git.source import FETCH, open_source
 from codeconvoy.workers.git.trees import changed_files, files_of
 from codeconvoy.workers.result.squashes import reflog_messages
@@ -193,11 +193,11 @@ class MergeTarget:
 
     def rebase(self, merge: TrialMerge, commits: Sequence[pygit2.Commit]) -> bool:
         """Add copies of these commits, if they lead to the tree of the merge. Return whether they do."""
-        trees = picked_trees(self.repo, commits, self.head)
-        if trees is None or trees[-1] != merge.tree:
+        trees = find_steps(self.repo, commits, self.head, merge.tree) if merge.tree else None
+        if trees is None:
             return False
         tip = self.head
-        for commit, tree in zip(commits, trees[1:], strict=True):
+        for commit, tree in zip(commits, trees, strict=True):
             tip = self._copy(commit, tree, tip)
         self._advance(merge, tip)
         return True

@@ -1,10 +1,18 @@
-"""Takes back a job or a goal: a task for the git worker, which belongs to no job, and a publication."""
+"""Takes back a job or a goal: a task for the git worker, which belongs to no job, and a publication.
+
+1. The drop is recorded first. From then on `convoy apply` does not bring the work, even if this process dies.
+2. The git worker replays the other changes without it, and the gate checks the files once.
+3. If other work needs the goal, the drop is withdrawn, unless the caller insists on it.
+4. A drop that stands ends with an update, whose agents adapt the other work, with a drop of that work, or
+   when the user takes it back.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
 
 from codeconvoy.orchestrator.actions.applying.record_applied import record_applied
+from codeconvoy.orchestrator.actions.publishing.choices import GoalNeeded, record_choice
 from codeconvoy.orchestrator.actions.publishing.own_rounds import run_task
 from codeconvoy.orchestrator.actions.publishing.publish import PublishOutcome, known_pull_request, publish
 from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
@@ -18,7 +26,8 @@ from codeconvoy.orchestrator.views.results.job_result import read_goal_changes, 
 from codeconvoy.orchestrator.views.results.left_work import is_fruitless_follow_up
 from codeconvoy.orchestrator.views.results.undone import UNDONE
 from codeconvoy.orchestrator.views.titles import goal_title, quoted_titles
-from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.choices import Choice
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -29,11 +38,14 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.workers.result.goals import authors_of_changes
+from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.job_search import jobs_around, jobs_for_task
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 DROP_SECONDS = 30.0
+_TRIES = 5
+"""The most attempts to land a revert, while other changes land in its files."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,13 +61,21 @@ class Undone:
     """False if a stopped goal was dropped that had no change to take back."""
 
 
-async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskState | None = None) -> Undone:
+async def undo(
+    fleet: Fleet,
+    job: JobState,
+    paths: tuple[str, ...],
+    state: TaskState | None = None,
+    *,
+    insists: bool = False,
+) -> Undone:
     """Take a job's changes of these files back, of all files if none are named.
 
     With a task's `state`, only those of its goal, and the rest of the job may still be running. A goal that
     has stopped is also dropped, unless files are named.
 
     Raises:
+        GoalNeeded: other work needs the goal. If the caller `insists`, the drop stands all the same.
         BadInput: the work has not ended, has not changed one of the files, or can't be taken back.
         Unavailable: no git worker has answered in time.
     """
@@ -65,6 +85,34 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskS
         return Undone(job.change, summary, PublishOutcome(), job, is_reverted=False)
     if state is None:
         return await _undo_job(fleet, job, paths)
+    undone = await _undo_goal(fleet, job, paths, state, insists=insists)
+    if paths or not undone.is_reverted:
+        return undone
+    for holder, standing in await _find_standing_drops(fleet, undone.job):
+        try:
+            further = await _undo_goal(fleet, holder, (), standing, insists=True)
+        except GoalNeeded as needed:
+            return replace(undone, summary=f"{undone.summary}; other work still needs {needed.goal_id}")
+        undone = replace(further, summary=f"{undone.summary}; {further.summary}")
+    return undone
+
+
+async def _find_standing_drops(fleet: Fleet, job: JobState) -> list[tuple[JobState, TaskState]]:
+    """Return a task of each dropped goal that the job's workspace still has, the latest goal first."""
+    view = await fleet.workspaces().view(job.spec.workspace) if job.spec else None
+    if view is None or not view.choices.dropped:
+        return []
+    ledger = ResultLedger(view, await fleet.workspaces().changes(view.name))
+    jobs = {other.job_id: other for other in await jobs_around(fleet.jobs(), job)}
+    authors = authors_of_changes(jobs.values())
+    dropped = (change for change in reversed(ledger.unsettled) if not ledger.kept_paths(change))
+    states = filter(None, (authors.get(change.task_id) for change in dropped))
+    return list({state.task.goal_id: (jobs[state.task.job_id], state) for state in states}.values())
+
+
+async def _undo_goal(
+    fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskState, *, insists: bool
+) -> Undone:
     changes = await read_goal_changes(fleet, job, state)
     short = state.task.goal_id[:SHORT_ID]
     last_job, last = latest_task(await jobs_for_task(fleet.jobs(), state.task.task_id), state.task.task_id)
@@ -77,7 +125,11 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskS
         job_ids = {member.task.job_id for member in changes.goal}
         owner = [member for member in changes.jobs if member.job_id in job_ids][-1]
         tasks = tuple(dict.fromkeys(change.task_id for change in changes.own))
-        undone = await _revert(fleet, owner, paths, tasks)
+        try:
+            undone = await _revert(fleet, owner, paths, tasks, goal_id=state.task.goal_id, insists=insists)
+        except GoalNeeded:
+            await _drop(fleet, last_job, unfinished if insists else ())
+            raise
         if not paths and await _has_other_applied_work(fleet, owner, state.task.goal_id, tasks):
             stays = "what you had applied before its follow-up stays: use `git revert` for that"
             undone = replace(undone, summary=f"{undone.summary}; {stays}")
@@ -142,7 +194,15 @@ async def _has_only_stopped(fleet: Fleet, job: JobState) -> bool:
     return not any(change.task_id in rescues for change in changes)
 
 
-async def _revert(fleet: Fleet, job: JobState, paths: tuple[str, ...], tasks: tuple[str, ...] = ()) -> Undone:
+async def _revert(
+    fleet: Fleet,
+    job: JobState,
+    paths: tuple[str, ...],
+    tasks: tuple[str, ...] = (),
+    *,
+    goal_id: str = "",
+    insists: bool = False,
+) -> Undone:
     """Take back the changes of these tasks, or else of the whole job."""
     if job.spec is None or not (job.ended or tasks):
         raise BadInput(
@@ -163,17 +223,16 @@ async def _revert(fleet: Fleet, job: JobState, paths: tuple[str, ...], tasks: tu
     await record_applied(fleet, job)
     authors = authors_of_changes([job])
     titles = quoted_titles(goal_title(authors[name].task) for name in tasks if name in authors)
-    task_id, answer = await run_task(fleet, workspace, work, job.change, goal=titles)
-    subject = "TASK" if tasks else "job"
-    if (refusal := answer.refusal) is not None:
-        raise BadInput(subject, f"its changes stay: {refusal.reason}", refusal.remedy)
-    if output := last_lines(answer.check_output, MAX_QUOTE_CHARS):
-        reason = f"its changes stay, because the check fails without them:\n{output}"
-        raise BadInput(
-            subject, reason, "Undo the work that needs them first, or use `git revert` on the branch"
-        )
-    if answer.kind is not AnswerKind.LANDED:
-        raise BadInput(subject, f"its changes stay: {answer.reason}", "Undo single files: --file PATH")
+    view = await fleet.workspaces().view(workspace)
+    own = [change for change in changes if work.covers(change.job_id, change.task_id) and not change.commit]
+    pending = [one for one in own if view and not paths and one.number not in view.applied]
+    await record_choice(fleet, workspace, Choice.DROP, pending)
+    task_id, answer = await _land_revert(fleet, job, work, titles)
+    refusal = _find_refusal(answer, "TASK" if tasks else "job", goal_id if pending == own else "")
+    if not (insists and isinstance(refusal, GoalNeeded)):
+        await record_choice(fleet, workspace, Choice.AS_LANDED, pending)
+    if refusal is not None:
+        raise refusal
     proposed = await _proposed(log, workspace, task_id, begin)
     if not proposed.edits and isinstance(proposed.result, Worked) and proposed.result.stayed:
         raise BadInput("job", proposed.summary, "Undo the later jobs first, or edit the files")
@@ -189,6 +248,33 @@ async def _revert(fleet: Fleet, job: JobState, paths: tuple[str, ...], tasks: tu
     for other in () if tasks or paths else await _relatives_with_changes(fleet, job):
         summary += f"; job {other} of the same work keeps its changes: convoy undo {other}"
     return Undone(answer.change, summary, published, job)
+
+
+async def _land_revert(fleet: Fleet, job: JobState, work: RevertWork, titles: str) -> tuple[str, Answer]:
+    """Run a revert, and compute it anew if it conflicts with a change that has landed meanwhile."""
+    assert job.spec is not None, "the job has changes"
+    for _ in range(_TRIES):
+        task_id, answer = await run_task(fleet, job.spec.workspace, work, job.change, goal=titles)
+        if answer.kind is not AnswerKind.SENT_BACK or answer.check_output:
+            break
+    return task_id, answer
+
+
+def _find_refusal(answer: Answer, subject: str, pending_goal: str) -> BadInput | None:
+    """Return the error for a revert that has not landed."""
+    if (refusal := answer.refusal) is not None:
+        if pending_goal and refusal.field == "TASK":
+            return GoalNeeded(refusal.reason, pending_goal)
+        return BadInput(subject, f"its changes stay: {refusal.reason}", refusal.remedy)
+    if output := last_lines(answer.check_output, MAX_QUOTE_CHARS):
+        if pending_goal:
+            return GoalNeeded(f"the check fails without them:\n{output}", pending_goal)
+        reason = f"its changes stay, because the check fails without them:\n{output}"
+        remedy = "Undo the work that needs them first, or use `git revert` on the branch"
+        return BadInput(subject, reason, remedy)
+    if answer.kind is not AnswerKind.LANDED:
+        return BadInput(subject, f"its changes stay: {answer.reason}", "Undo single files: --file PATH")
+    return None
 
 
 async def _relatives_with_changes(fleet: Fleet, job: JobState) -> list[str]:

@@ -17,11 +17,12 @@ from codeconvoy.orchestrator.actions.applying.apply import (
 from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, check_here
 from codeconvoy.orchestrator.actions.applying.record_applied import after_apply
 from codeconvoy.orchestrator.actions.applying.record_refusal import after_refusal
-from codeconvoy.orchestrator.actions.applying.selection import apply_together, prepare_whole
+from codeconvoy.orchestrator.actions.applying.selection import apply_together, prepare_goal, prepare_whole
 from codeconvoy.orchestrator.actions.by_hand.rescue import rescue
 from codeconvoy.orchestrator.actions.by_hand.resolve import resolve
 from codeconvoy.orchestrator.actions.by_hand.vote import approve_pilot, cast_vote
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
+from codeconvoy.orchestrator.actions.publishing.choices import GoalNeeded
 from codeconvoy.orchestrator.actions.publishing.publish import PublishOutcome, publish_work_of
 from codeconvoy.orchestrator.client.control import Steer
 from codeconvoy.orchestrator.client.groups import GroupSteering
@@ -151,6 +152,12 @@ async def apply_job(visit: Visit, form: Form) -> ActionResult:
     return await _apply(visit, form, job, [pending])
 
 
+async def apply_goal(visit: Visit, form: Form) -> ActionResult:
+    job, state = await visit.task()
+    root = await _find_working_tree(visit, form, job)
+    return await _apply(visit, form, job, [await prepare_goal(visit.fleet, job, state, root)])
+
+
 async def _find_working_tree(visit: Visit, form: Form, job: JobState) -> Path:
     fleet = visit.fleet
     remedy = f"Run `convoy apply {job.job_id[:SHORT_ID]}` in your clone"
@@ -230,10 +237,23 @@ async def drop_goal(visit: Visit, form: Form) -> ActionResult:
     job, state = await visit.task()
     # Dropping a follow-up spares what its goal had finished before.
     wanted = job.job_id if is_fruitless_follow_up(job) and len(job.units) == 1 else state.task.task_id
-    undone = await visit.control.steering(visit.fleet).undo(wanted)
+    try:
+        undone = await visit.control.steering(visit.fleet).undo(wanted, insists=True)
+    except GoalNeeded as needed:
+        message = (
+            "It is dropped, but other work needs its changes. Update the result to have agents adapt that "
+            f"work, drop that too, or restore the goal.\nThe reason: {needed.cause}"
+        )
+        return ActionResult(message, result_url(job.job_id), is_warning=True)
     if not undone.is_reverted:
         return ActionResult("It is dropped.", result_url(job.job_id))
     return _published(f"Change {undone.change}: {undone.summary}.\n", undone.published, job.job_id)
+
+
+async def restore_goal(visit: Visit, form: Form) -> ActionResult:
+    _, state = await visit.task()
+    continuation = await steer_checked(visit, partial(Steering.retry, wanted=state.task.task_id))
+    return ActionResult("It is no longer dropped.", result_url(continuation.job_id), leaves_page=True)
 
 
 async def continue_task(visit: Visit, form: Form) -> ActionResult:

@@ -286,7 +286,7 @@ class BranchInbox:
         base = self.workspaces[goal.workspace].view.base if goal.workspace in self.workspaces else None
         if base is None or goal.is_to_take_out or base.ref == base.commit:  # a commit never moves
             return False
-        if goal.workspace == self._workspace_to_repair:
+        if goal.workspace == self._workspace_to_repair or self.workspaces[goal.workspace].unsettled:
             return True
         return goal.has_conflict or self.newest_workspace(goal.workspace) != goal.workspace
 

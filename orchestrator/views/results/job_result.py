@@ -27,13 +27,13 @@ from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.merge.object_store import CONTEXT_LINES, object_store
+from codeconvoy.workers.result.file_versions import Version, own_steps, reverted
 from codeconvoy.workers.result.goals import latest_tasks
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.runtime.projection.undoes import is_undo, undone_by_path
-from codeconvoy.workers.tasks.git_work.revert import Version, own_steps, reverted
 
 NAMED = 5
 """The most files or jobs that a note lists."""

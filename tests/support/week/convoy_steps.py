@@ -23,6 +23,7 @@ from tests.support.week.model import (
     marks_in,
     marks_of,
     unordered,
+    with_work,
 )
 from tests.support.worlds.goal_jobs import goal_ids
 
@@ -174,6 +175,26 @@ class ConvoyUser:
                 request.state = State.DROPPED
 
     # Applying
+
+    def apply_alone(self):
+        if not (goals := [goal for goal in self.result.goals if goal.states == {State.PENDING}]):
+            return
+        goal = self.random.choice(goals)
+        print("    goal:", goal.requests[0])
+        before = self.user.files()
+        check = ApplyCheck(partial(check_here, Settings(cache=self.jobs.fleet.cache), CommandLog()))
+        try:
+            self.jobs.apply(goal.goal_id, check=check, leaves_conflicts=False)
+        except BadInput as refusal:
+            print("    refused:", refusal.reason)
+            assert_same(self.user.files(), before)
+            return
+        after = self.user.files()
+        assert failing_tests(after) <= failing_tests(before), f"apply has broken {failing_tests(after)}"
+        assert_same(after, with_work(before, goal.requests))
+        self.result.record(State.SQUASHED)
+        for request in goal.requests:
+            request.state = State.APPLIED
 
     def _apply_as_advised(self):
         try:

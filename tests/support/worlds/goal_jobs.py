@@ -145,9 +145,9 @@ class GoalJobs:
             return None
         return self.finish(successor)
 
-    def undo(self, wanted: str) -> None:
+    def undo(self, wanted: str, **options: Any) -> None:
         job, state = self.wait(find_job_or_task(self.fleet.jobs(), wanted))
-        self.wait(undo(self.fleet, job, (), state))
+        self.wait(undo(self.fleet, job, (), state, **options))
 
     def apply(self, wanted: str | None = None, *, squash: bool = False, **options: Any) -> Applied:
         parts = self.wait(prepare_wanted(self.fleet, wanted, self.repo, squash=squash))

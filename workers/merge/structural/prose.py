@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from itertools import pairwise
+from itertools import pairwise, permutations, takewhile
 
 from codeconvoy.schemas.merge_rules import MergeRule
 from codeconvoy.workers.merge.sides import Sides
@@ -79,6 +79,7 @@ def merge_changelog(texts: Sequence[bytes], line_break: bytes) -> bytes:
     base, ours, theirs = ({item.name for item in version.items if _is_release(item)} for version in versions)
     if ours - base - theirs and theirs - base - ours:
         raise Unmergeable("both sides add a release")
+    versions[0] = _without_needed_headings(versions)
     slots = _combine(versions)
     merged = list(_releases([_merged(slot) for slot in slots]))
     for side in (OURS, THEIRS):
@@ -87,6 +88,31 @@ def merge_changelog(texts: Sequence[bytes], line_break: bytes) -> bytes:
             if not slot.base and (item := slot[side]) and chosen[item] != release:
                 raise Unmergeable(f"{item} would move to another release")
     return _write(versions, slots, line_break)
+
+
+def _without_needed_headings(versions: Sequence[ItemList]) -> ItemList:
+    """Return the base without the heading of a section that one side removes, and the other adds to.
+
+    The heading then counts as new, and so stays above the new entries.
+    """
+    base = versions[0]
+    kept = {side: match(base.items, versions[side].items).kept for side in (OURS, THEIRS)}
+    needed = set()
+    for index, heading in enumerate(base.items):
+        if heading.rank <= 0 or _is_release(heading):
+            continue
+        section = range(index, index + 1 + len(_entries_below(heading, base)))
+        for remover, adder in permutations(kept):
+            if kept[remover].keys().isdisjoint(section) and index in kept[adder]:
+                entries = _entries_below(kept[adder][index], versions[adder])
+                if set(entries).difference(kept[adder].values()):
+                    needed.add(heading)
+    return base._replace(items=[item for item in base.items if item not in needed])
+
+
+def _entries_below(heading: Item, text: ItemList) -> list[Item]:
+    following = text.items[text.items.index(heading) + 1 :]
+    return list(takewhile(lambda item: item.rank < heading.rank, following))
 
 
 def _split(text: bytes, line_break: bytes) -> ItemList:

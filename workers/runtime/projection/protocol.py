@@ -12,6 +12,7 @@ import msgspec
 
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.schemas.budget import Ledger
+from codeconvoy.schemas.choices import NO_CHOICES, Choices
 from codeconvoy.schemas.events import Entry, Strategy
 from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.gate_records import Stamp
@@ -115,6 +116,7 @@ class WorkspaceView:
     """The latest known publication. The branch may hold more."""
     gate: GateState = NEW_GATE
     applied: AppliedChanges = NOTHING_APPLIED
+    choices: Choices = NO_CHOICES
 
     @property
     def has_pull_request(self) -> bool:

@@ -20,6 +20,7 @@ from typing_extensions import override
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
+from codeconvoy.schemas.choices import NO_CHOICES, Choices
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.results import Published
 from codeconvoy.schemas.workspace.base_tree import BaseTree, spellings_of
@@ -83,6 +84,7 @@ class Head(msgspec.Struct, frozen=True, array_like=True):
     published: Published | None = None
     gate: GateState = NEW_GATE
     applied: AppliedChanges = NOTHING_APPLIED
+    choices: Choices = NO_CHOICES
 
 
 class WorkspaceFold(ArchivingFold[S]):
@@ -192,9 +194,9 @@ def dump(before: Workspace | None, after: Workspace) -> dict[str, bytes | None]:
                 changes[f"{part.prefix}{after.name}:{key}"] = _pack(now)
             elif old is not None and old != part.absent:
                 changes[f"{part.prefix}{after.name}:{key}"] = None
-    head = Head(after.base, after.changes, after.published, after.gate, after.applied)
+    head = Head(after.base, after.changes, after.published, after.gate, after.applied, after.choices)
     if before is None or head != Head(
-        before.base, before.changes, before.published, before.gate, before.applied
+        before.base, before.changes, before.published, before.gate, before.applied, before.choices
     ):
         changes[head_field(after.name)] = _pack(head)
     return changes
@@ -248,6 +250,7 @@ async def load(
             published=head.published,
             gate=head.gate,
             applied=head.applied,
+            choices=head.choices,
         )
         parts: dict[str, Any] = {}
         for part, decoder, keys in zip(_PARTS, _DECODERS, missing, strict=True):

@@ -86,7 +86,9 @@ class StoredWorkspaces(Workspaces):
         head = ws.head_in(raw)
         if head.base is None:
             return None
-        return WorkspaceView(workspace, head.base, head.changes, head.published, head.gate, head.applied)
+        return WorkspaceView(
+            workspace, head.base, head.changes, head.published, head.gate, head.applied, head.choices
+        )
 
     @override
     async def catch_up(self, workspace: str) -> None:

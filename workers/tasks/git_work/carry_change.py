@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.proposals import IN_GIT, Edit, Proposed
 from codeconvoy.schemas.results import Worked
@@ -50,7 +51,11 @@ async def merge_change(
     wanted = set(carried.paths)
     edits = [edit for edit in await asyncio.to_thread(edits_between, old, edited) if edit.path in wanted]
     old, edits = await as_resolved(snapshots, carried, old, edits)
-    move, merged = await asyncio.to_thread(merge_edits, edits, old, new)
+    # An approval does not cover a merge by the rules that need a check.
+    all_rules = (
+        task.terms.is_gated and not change.reviewed_by and Strategy.STRUCTURAL in task.terms.strategies
+    )
+    move, merged = await asyncio.to_thread(merge_edits, edits, old, new, all_rules)
     message = change.summary if change.commit else change.message
     if revisions:
         message = "\n\n".join(dict.fromkeys(one.message or one.summary for one in (change, *revisions)))

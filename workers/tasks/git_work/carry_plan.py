@@ -16,7 +16,7 @@ from codeconvoy.schemas.reports import fit_reports
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.workers.checks.runs.causes import find_cause
-from codeconvoy.workers.git.new_commits import describe_new_commits, name_new_commits
+from codeconvoy.workers.git.new_commits import describe_dropped, describe_new_commits, name_new_commits
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.result.carrying import (
     KeptChange,
@@ -143,6 +143,10 @@ class _Planner:
         cause = describe_new_commits(
             self.source.repo, self.ref, self.source.commit, [kept.ledger.view.base.commit, *known], kept.paths
         )
+        ledger = kept.ledger
+        if dropped := [one for one in ledger.unsettled if not ledger.kept_paths(one)]:
+            has_moved = self.source.commit not in (ledger.view.base.commit, *known)
+            cause = f"{describe_dropped(dropped)}\n\n{cause}" if has_moved else describe_dropped(dropped)
         if resolution := resolution_of(kept, self.lacking):
             cause += "\n\nYour change includes a person's resolution of an earlier conflict. Keep it."
         carried = CarriedChange(

@@ -1,81 +1,32 @@
-"""Reverts the changes of a job by an ordinary change.
+"""Takes the changes of a job or a goal out of a workspace, by an ordinary change.
 
 If later edits of others can't be separated from the job's, the file is left as it is and reported.
 """
 
 import asyncio
-from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from functools import partial
 
 import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import AgentError, BadInput
-from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.excerpts import first_names
-from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.proposals import MAX_EDITS, Edit, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork, Task
 from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.git.contents import read_contents
-from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.merge.text_merge import merge_text
+from codeconvoy.workers.merge.standalone import merge_by_rules
+from codeconvoy.workers.result.file_versions import Version, own_steps, replayed, reverted
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile
-from codeconvoy.workers.runtime.projection.undoes import moves_of, undone_by_path
+from codeconvoy.workers.runtime.projection.undoes import is_undo, moves_of, undone_by_path
 from codeconvoy.workers.tasks.git_work.workspace_access import MERGE_SECONDS, WorkspaceAccess, parts_of
 
 _NAMED = 5
 """The most files that a summary names."""
-
-
-@dataclass(frozen=True, slots=True)
-class Version:
-    """A version of a file. If it has no entry, the file does not exist."""
-
-    entry: Entry | None
-    content: bytes | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class OwnChange:
-    """A job's consecutive changes of one file, taken as one step."""
-
-    before: Version
-    after: Version
-
-
-def reverted(now: Version, steps: Sequence[OwnChange]) -> Version | None:
-    """Return the file without these ordered steps; None if they can't be separated from other changes.
-
-    If the file is still as a step has left it, the earlier version is restored. Otherwise git merges the
-    inverse of the step into the file.
-    """
-    for step in reversed(steps):
-        if now.entry == step.after.entry:
-            now = step.before
-            continue
-        if now.entry == step.before.entry:  # somebody has taken it back already
-            continue
-        merged = _without(now, step)
-        if merged is None:
-            return None
-        now = merged
-    return now
-
-
-def _without(now: Version, step: OwnChange) -> Version | None:
-    entries = now.entry, step.before.entry, step.after.entry
-    if any(entry is None or entry.mode in (Mode.SYMLINK, Mode.SUBMODULE) for entry in entries):
-        return None
-    here, before, after = (entry for entry in entries if entry is not None)
-    content = merge_text(Sides(step.after.content, now.content, step.before.content))
-    if content is None:
-        return None
-    mode = before.mode if here.mode is after.mode else here.mode
-    return Version(Entry(blob=blob_id(content), mode=mode), content)
 
 
 async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Proposed:
@@ -112,20 +63,20 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
     stayed: list[str] = []
     obstacles: set[int] = set()
     numbers = {change.number for change in own}
-    undone = undone_by_path(changes)
+    is_drop = not task.job_id and not any(number in view.applied for number in numbers)
+    removal = _Removal(changes, numbers, is_drop=is_drop, is_checked=task.terms.is_gated)
     for path in paths:
         # The file may have changed between the reading of its history and the snapshot.
         latest = await access.workspaces.versions(task.workspace, path)
         versions = [*histories[path], *(one for one in latest if one.change > histories[path][-1].change)]
         known = await read_contents(access.workspaces, task.workspace, versions, view.base, access.cache)
         file = now.files[path]
-        steps = own_steps(known, numbers, undone.get(path, ()))
-        current = next(version for version in reversed(known) if version.entry == file.entry)
-        without = await asyncio.to_thread(reverted, Version(file.entry, current.content), steps)
+        known = [version for version in known if version.change <= now.number]
+        without = await asyncio.to_thread(removal.apply, known)
         if without is None:
             stayed.append(path)
             if not task.job_id and len(stayed) <= _NAMED:
-                obstacles.add(await asyncio.to_thread(_find_obstacle, known, numbers, undone.get(path, ())))
+                obstacles.add(await asyncio.to_thread(removal.find_obstacle, known))
         elif without.entry != file.entry:
             edits.append(_edit(file, without))
     later = _describe_later([change for change in changes if change.number in obstacles - numbers])
@@ -148,14 +99,35 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
     return msgspec.structs.replace(whole, edits=tuple(last))
 
 
-def _find_obstacle(versions: Sequence[SeenFile], own: set[int], undone: Collection[int]) -> int:
-    """Return the change since which the `own` changes of a file can't be taken back."""
-    for index in reversed(range(1, len(versions))):
-        before = versions[index - 1]
-        steps = own_steps(versions[:index], own, undone)
-        if reverted(Version(before.entry, before.content), steps) is not None:
-            return versions[index].change
-    return versions[0].change
+class _Removal:
+    """Takes the `own` changes of a workspace out of its files."""
+
+    def __init__(self, changes: Sequence[Change], own: set[int], *, is_drop: bool, is_checked: bool) -> None:
+        self._own = own
+        self._undone = undone_by_path(changes)
+        self._undoes = {change.number for change in changes if is_undo(change)}
+        self._is_drop = is_drop
+        self._is_checked = is_checked
+
+    def apply(self, versions: Sequence[SeenFile]) -> Version | None:
+        """Return the last version of a file without the changes; None if others have built on them."""
+        last = versions[-1]
+        undone = {one.change for one in versions if one.change in self._undone.get(one.path, ())}
+        if not self._is_drop:
+            return reverted(Version(last.entry, last.content), own_steps(versions, self._own, undone))
+        left_out = set(self._own)
+        # An undo can't be replayed without these changes, so its work is left out instead.
+        if any(one.change in self._undoes and one.change > min(self._own) for one in versions):
+            left_out |= undone | self._undoes
+        merge = partial(merge_by_rules, last.path, is_checked_later=self._is_checked)
+        return replayed(versions, left_out, merge)
+
+    def find_obstacle(self, versions: Sequence[SeenFile]) -> int:
+        """Return the change of a file since which the changes can't be taken out."""
+        for index in reversed(range(1, len(versions))):
+            if self.apply(versions[:index]) is not None:
+                return versions[index].change
+        return versions[0].change
 
 
 def _describe_later(changes: Sequence[Change]) -> str:
@@ -209,30 +181,6 @@ async def _land(access: WorkspaceAccess, task: Task, part: Proposed) -> None:
         raise AgentError(
             f"{part.edits[0].path} and {len(part.edits) - 1} more stay: {reason}", retryable=True
         )
-
-
-def own_steps(versions: Sequence[SeenFile], own: set[int], undone: Collection[int] = ()) -> list[OwnChange]:
-    """Return the steps in which these changes edit a file. Consecutive changes are one step.
-
-    A step is dropped if others have reverted it. If somebody makes the same edit again later, that is their
-    own work. The `undone` changes are neither steps nor reverts.
-    """
-    steps: list[OwnChange] = []
-    before = Version(None)
-    was_own = False
-    for version in versions:
-        after = Version(version.entry, version.content)
-        is_own = version.change in own and version.change not in undone
-        if is_own and was_own:
-            steps[-1] = OwnChange(steps[-1].before, after)
-        elif is_own:
-            steps.append(OwnChange(before, after))
-        elif version.change not in undone:
-            restored = (i for i, step in enumerate(steps) if step.before.entry == after.entry)
-            del steps[next(restored, len(steps)) :]
-        before = after
-        was_own = is_own
-    return steps
 
 
 def _edit(file: SeenFile, without: Version) -> Edit:

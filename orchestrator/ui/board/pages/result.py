@@ -81,6 +81,23 @@ class ShownResult:
         workspace = self.parts[-1].workspace
         return workspace.published.pull_request if workspace and workspace.published else None
 
+    def target_for(self, goal: InboxGoal) -> ApplyTarget | None:
+        """Return where a goal would be applied alone; None if it is not ready, or is all that is left."""
+        is_only_one = self.is_ready and len(self.inbox.to_apply) == 1
+        if goal.state is not ResultState.READY or is_only_one or goal in self.inbox.to_update:
+            return None
+        names = (part.workspace.name if part.workspace else "" for part in self.parts)
+        return dict(zip(names, self.targets, strict=False)).get(goal.workspace)
+
+    def can_restore(self, goal: InboxGoal) -> bool:
+        ledger = self.inbox.workspaces.get(goal.workspace)
+        if ledger is None or self.is_earlier or self.is_applied or goal.state is not ResultState.DROPPED:
+            return False
+        changes = [
+            one for task in goal.view.authors for one in ledger.by_task.get(task.state.task.task_id, ())
+        ]
+        return bool(ledger.last_dropped(changes))
+
     def offer(self, step: NextStep | None) -> Literal["update", "apply", "nothing"]:
         """Choose the button. The step may be about something more urgent, so conflicts count too."""
         plan = self.target.plan if self.target else None

@@ -166,7 +166,7 @@ def apply_job(
         bool, typer.Option("--no-check", help="Merge without running the check, and leave any conflicts.")
     ] = False,
 ) -> None:
-    """Merge the result of the current branch, or of one job, into that branch.
+    """Merge the result of the current branch, of one job or of one goal into that branch.
 
     If the merged files have not passed the job's check, it runs first. If they fail it, your branch stays as
     it is, and `convoy update` has the agents adapt their work. The same is true of a conflict at a terminal.
@@ -176,7 +176,8 @@ def apply_job(
     If the result also has the work of other jobs, or builds on commits that your branch lacks, you are asked
     at a terminal. Nothing is done if the merge would touch uncommitted work.
 
-    An applied goal never returns by itself. If you have removed it since, its id brings it again.
+    With the id of a goal, only that goal is applied, and the others stay pending. An applied goal never
+    returns by itself. If you have removed it since, its id brings it again.
 
     ```sh
     convoy apply

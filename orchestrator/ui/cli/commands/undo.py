@@ -1,6 +1,8 @@
 """`convoy undo`: takes the changes of a job or a goal back, by a change of its own."""
 
+from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -8,6 +10,7 @@ import typer
 
 from codeconvoy.orchestrator.actions.applying.apply import PendingApply, find_applied_work
 from codeconvoy.orchestrator.actions.applying.record_applied import after_apply
+from codeconvoy.orchestrator.actions.publishing.choices import GoalNeeded
 from codeconvoy.orchestrator.client.steering import Undone
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
@@ -18,10 +21,14 @@ from codeconvoy.orchestrator.ui.cli.common import (
     OutputOption,
     is_attended,
     print_json,
+    print_note,
     stdout,
     terminal_control,
     with_fleet,
 )
+from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
+from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 
 
 def undo_job(
@@ -30,12 +37,18 @@ def undo_job(
         list[str] | None, typer.Option("--file", help="Undo only this file. May be repeated.")
     ] = None,
     output: OutputOption = Output.TEXT,
+    adapt: Annotated[
+        bool, typer.Option("--adapt", help="If other goals need this one, have their agents adapt them.")
+    ] = False,
 ) -> None:
     """Take back the changes of a job, or drop one of its goals.
 
     The changes of other jobs and goals stay. The result passes the gate, and is published to the result
     branch. If you have already applied the work, you are asked at a terminal whether to revert it there too.
     A stopped goal that you drop is left out of `convoy status`, and of a retry of its job.
+
+    No agent is called without your consent. If other goals need the dropped one, you are asked at a terminal,
+    and a script is refused unless it has `--adapt`. `convoy retry GOAL` takes a drop back.
 
     ```sh
     convoy undo
@@ -44,14 +57,22 @@ def undo_job(
     ```
     """
     control = terminal_control()
+    can_ask = output is Output.TEXT and is_attended()
 
     async def work(fleet: Fleet) -> tuple[Undone, PendingApply | None]:
-        undone = await control.steering(fleet).undo(job, files or ())
+        undone = await control.steering(fleet).undo(job, files or (), insists=adapt or can_ask)
         if not undone.is_reverted:
             return undone, None
         return undone, await find_applied_work(fleet, undone.job, Path.cwd())
 
-    done, pending = with_fleet(work, writes=True)
+    try:
+        done, pending = with_fleet(work, writes=True)
+    except GoalNeeded as needed:
+        if not (adapt or can_ask):
+            raise
+        print_note(f"Other work needs the changes of {needed.goal_id}: {needed.cause}")
+        _settle(needed.goal_id, "a" if adapt else _ask_for_choice(), output)
+        return
     if output is Output.JSON:
         values = {"change": done.change, "summary": done.summary, "published": done.published.phrase}
         print_json({**values, "still_on": pending.branch if pending else ""})
@@ -71,3 +92,35 @@ def undo_job(
     else:
         command = f"convoy apply {done.job.job_id[:SHORT_ID]}"
         stdout().print(f"{fact} To take it out: {command}", soft_wrap=True)
+
+
+def _ask_for_choice() -> str:
+    question = "Have its agents [a]dapt that work, [d]rop it too, or [k]eep the goal?"
+    try:
+        while (answer := typer.prompt(question, "k", err=True).strip().lower()[:1]) not in ("a", "d", "k"):
+            pass
+    except typer.Abort:
+        return "k"
+    return answer
+
+
+def _settle(goal_id: str, choice: str, output: Output) -> None:
+    """Go on with the drop of a goal that other work needs. Exit with 1 if the user keeps the goal."""
+    if choice == "a":
+        from codeconvoy.orchestrator.ui.cli.run_update import run_update  # slow to import
+
+        run_update(goal_id, None, output)
+    elif choice == "d":
+        for other in with_fleet(partial(_read_pending_goals, goal_id)):
+            print_note(f"  {other.goal_id[:SHORT_ID]}  {other.title}")
+        undo_job(typer.prompt("The id of the goal that goes too", err=True).strip())
+    else:
+        with_fleet(lambda fleet: terminal_control().steering(fleet).keep(goal_id), writes=True)
+        print_note("The goal stays.")
+        raise typer.Exit(1)
+
+
+async def _read_pending_goals(goal_id: str, fleet: Fleet) -> Sequence[InboxGoal]:
+    job, _ = await find_job_or_task(fleet.jobs(), goal_id)
+    inbox = await read_inbox_of(fleet, job)
+    return inbox.to_apply if inbox else ()

@@ -305,13 +305,13 @@ def test_a_partly_undone_goal_is_named_when_it_is_applied(repo, jobs):
     assert "bob" not in git(repo, "rev-list", "--objects", "HEAD")
 
 
-def test_the_ids_of_applied_work_lead_to_its_follow_up(repo, jobs):
+@pytest.mark.parametrize("by_goal", [False, True])
+def test_the_ids_of_applied_work_lead_to_its_follow_up(repo, jobs, by_goal):
     job = jobs.run("write a")
     goal_id = goal_ids(job)["write a"]
     jobs.apply()
-    follow_up = jobs.tell(goal_id, "write b")
-    assert f"convoy apply {follow_up.job_id[:8]}" in jobs.apply(goal_id).notes[-1]
-    jobs.apply(job.job_id)
+    jobs.tell(goal_id, "write b")
+    jobs.apply(goal_id if by_goal else job.job_id)
     assert added(repo) == {"a", "b"}
 
 

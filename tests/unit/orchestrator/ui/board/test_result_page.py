@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.ui.board.actions import apply_result
+from codeconvoy.orchestrator.ui.board.actions import apply_goal, apply_result
 from codeconvoy.orchestrator.ui.board.diffs import split_diff
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetSession
 from codeconvoy.orchestrator.ui.board.forms import Form
@@ -122,3 +122,22 @@ def test_separate_workspaces_are_shown_and_applied_together(jobs):
 def test_a_diff_names_the_versions_of_a_picture(path, blobs, pictures):
     (file,) = split_diff(f"diff --git a/{path} b/{path}\nindex {blobs}\nBinary files a and b differ\n")
     assert file.pictures == pictures
+
+
+def test_each_goal_can_be_applied_alone_and_a_dropped_one_restored(jobs):
+    def offered(action):
+        return sorted(name for name, task in goals.items() if f"/tasks/{task}/{action}" in html)
+
+    job = jobs.run("a", "b", "c")
+    goals = goal_ids(job)
+    jobs.undo(goals["a"])
+    html, _ = read(jobs, job)
+    assert offered("apply") == ["b", "c"]
+    assert offered("restore") == ["a"]
+
+    form = Form({name: [value] for name, value in re.findall(r'name="(branch|commit)" value="(.*?)"', html)})
+    visit(jobs, job, lambda visit: apply_goal(visit, form), task=goals["c"])
+    assert git(jobs.repo, "ls-files").split() == ["c", "notes"]
+    html, shown = read(jobs, job)
+    assert list(shown) == ["b"]
+    assert offered("apply") == []

@@ -1,0 +1,317 @@
+"""Any goal can be dropped, restored or applied alone. The judge writes the kept goals without a merge."""
+
+import asyncio
+import random
+from functools import reduce
+from itertools import combinations
+
+import pytest
+
+from codeconvoy.orchestrator.actions.publishing import undo as undoing
+from codeconvoy.orchestrator.actions.publishing.choices import GoalNeeded
+from codeconvoy.orchestrator.client.steering import Steering
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.views.results.inbox import read_inbox
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.tasks.proposal_writer import wait_for
+from tests.support.extended import rotated
+from tests.support.fakes.host_sandbox import run_checks_on_host
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.seeds import seeds
+from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.daily_jobs import texts_of
+from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
+
+pytestmark = pytest.mark.slow
+
+FILES = {
+    "CHANGELOG.md": "# Changelog\n\n## Unreleased\n\n### Fixed\n- A crash\n",
+    "shop.py": 'import abc\n\nROUTES = [\n    "base",\n]\n\n\ndef base():\n    return abc\n',
+    "names": "names:\n",
+}
+NAMES = ("csv", "json", "math", "time")
+SUBSETS = [" ".join(kept) for size in (2, 1, 3, 4) for kept in combinations(NAMES, size)]
+
+
+def add_feature(files, name):
+    log = files["CHANGELOG.md"]
+    if "### Added" not in log:
+        log = log.replace("### Fixed", "### Added\n\n### Fixed")
+    module = files["shop.py"].replace("\nROUTES", f"import {name}\n\nROUTES")
+    module = module.replace("]\n", f'    "use_{name}",\n]\n')
+    return {
+        "CHANGELOG.md": log.replace("\n### Fixed", f"- Use {name}\n\n### Fixed"),
+        "shop.py": f"{module}\n\ndef use_{name}():\n    return {name}\n",
+    }
+
+
+def with_features(names):
+    return FILES | reduce(add_feature, sorted(names), FILES)
+
+
+def agent(task, request, files):
+    """`migrate X` names the migration before it, and `sign X` edits the same line as the others."""
+    verb, _, name = request.rpartition(" ")
+    if verb == "migrate":
+        earlier = [path for path in files if path.endswith(".sql") and path < name]
+        return {f"{name}.sql": max(earlier, default="names")}
+    if verb == "sign":
+        return {"names": files["names"].replace("\n", f" {name}\n")}
+    return add_feature(files, name)
+
+
+@pytest.fixture
+def jobs(tmp_path, monkeypatch):
+    run_checks_on_host(monkeypatch)
+    repo = repository(tmp_path / "shop", {path: text.encode() for path, text in FILES.items()})
+    git(repo, "config", "user.name", "Ann")
+    git(repo, "config", "user.email", "ann@example.org")
+    check = f"echo >> {tmp_path}/runs; cat /dev/null $(find . -name '*.sql' -exec grep -h . {{}} +)"
+    with goal_jobs(repo, agent, check) as running:
+        yield running
+
+
+def run_in_turn(jobs, *goals, **fields):
+    return [goal_ids(jobs.run(goal, **fields))[goal] for goal in goals]
+
+
+def count_runs(jobs):
+    return len((jobs.repo.parent / "runs").read_text())
+
+
+def status(jobs):
+    return jobs.wait(read_inbox(jobs.fleet, jobs.repo))
+
+
+def states(jobs):
+    return [goal.state.value for goal in status(jobs).history]
+
+
+def history(jobs):
+    return git(jobs.repo, "log", "--reverse", "--format=%s").splitlines()[1:]
+
+
+def follow_advice(jobs):
+    if status(jobs).next_step.kind == "update":
+        assert jobs.update(status(jobs).job_to_update).status == "succeeded"
+    assert status(jobs).next_step.kind == "apply"
+    jobs.apply(leaves_conflicts=False)
+
+
+def take_back(jobs, goal_id):
+    steering = Steering(jobs.fleet, Settings(cache=jobs.fleet.cache), lambda note: None)
+    if successor := jobs.wait(steering.retry(goal_id)).successor:
+        assert jobs.finish(successor).status == "succeeded"
+
+
+@pytest.mark.seeded
+@pytest.mark.parametrize("way", ["drop the others", "apply each"])
+@pytest.mark.parametrize("subset", rotated(SUBSETS, 2))
+def test_any_goals_are_kept_without_a_model_and_with_one_check_for_each_choice(jobs, subset, way):
+    kept = subset.split()
+    goals = dict(zip(NAMES, run_in_turn(jobs, *NAMES), strict=True))
+    order = random.Random(f"{subset} {seeds(1)}").sample(NAMES, len(NAMES))
+    runs = count_runs(jobs)
+    if way == "apply each":
+        chosen = [name for name in order if name in kept]
+        for name in chosen:
+            jobs.apply(goals[name])
+        assert history(jobs) == chosen
+        assert states(jobs) == ["applied" if name in kept else "ready" for name in NAMES]
+    else:
+        chosen = [name for name in order if name not in kept]
+        for name in chosen:
+            jobs.undo(goals[name])
+        jobs.apply()
+        assert history(jobs) == kept
+    assert texts_of(jobs.repo, "HEAD") == with_features(kept)
+    patches = git(jobs.repo, "log", "--patch", "--format=")
+    assert [name for name in NAMES if name in patches] == kept
+    assert count_runs(jobs) - runs <= len(chosen)
+
+    if way == "apply each":
+        jobs.apply()
+        assert texts_of(jobs.repo, "HEAD") == with_features(NAMES)
+        assert tuple(sorted(history(jobs))) == NAMES
+    assert len(jobs.rounds) == len(NAMES)
+
+
+@pytest.mark.smoke
+def test_one_goal_is_dropped_one_is_applied_and_a_later_job_keeps_the_third(jobs):
+    csv, _, math = run_in_turn(jobs, "csv", "json", "math")
+    jobs.undo(csv)
+    with pytest.raises(BadInput, match=f"convoy retry {csv[:8]}"):
+        jobs.apply(csv)
+    jobs.apply(math)
+    assert jobs.apply(math).outcome == "already_applied"
+    assert texts_of(jobs.repo, "HEAD") == with_features(["math"])
+    jobs.run("time")
+    jobs.apply()
+    assert history(jobs) == ["math", "json", "time"]
+    assert "csv" not in git(jobs.repo, "log", "--patch")
+    assert len(jobs.rounds) == 4
+
+
+def test_a_goal_is_dropped_after_its_neighbour_was_applied_alone(jobs):
+    csv, _, math = run_in_turn(jobs, "csv", "json", "math")
+    jobs.apply(math)
+    jobs.undo(csv)
+    jobs.apply()
+    assert texts_of(jobs.repo, "HEAD") == with_features(["json", "math"])
+    assert states(jobs) == ["dropped", "applied", "applied"]
+
+
+def test_a_union_merge_brings_no_line_of_a_neighbour(jobs):
+    commit(jobs.repo, {".gitattributes": b"CHANGELOG.md merge=union\n"})
+    _, json = run_in_turn(jobs, "csv", "json")
+    jobs.apply(json, squash=True)
+    assert "csv" not in git(jobs.repo, "log", "--patch")
+    assert states(jobs) == ["ready", "applied"]
+
+
+def test_a_goal_is_applied_beside_the_users_own_line_and_later_its_follow_up(jobs):
+    _, json = run_in_turn(jobs, "csv", "json")
+    commit(jobs.repo, {"CHANGELOG.md": with_features(["array"])["CHANGELOG.md"].encode()}, "array")
+    jobs.apply(json)
+    jobs.tell(json, "time")
+    jobs.apply(json)
+    assert history(jobs) == ["array", "json", "time"]
+    assert states(jobs) == ["ready", "applied"]
+
+
+def test_rules_that_need_a_check_are_not_used_without_one(jobs):
+    csv, json = run_in_turn(jobs, "csv", "json", check="")
+    with pytest.raises(BadInput, match="other pending work"):
+        jobs.apply(json)
+    with pytest.raises(GoalNeeded):
+        jobs.undo(csv)
+
+
+def test_goals_are_chosen_while_another_agent_works(jobs):
+    csv, json, _ = run_in_turn(jobs, "csv", "json", "math")
+    jobs.wait(jobs.memory.pause.acquire())
+    running = jobs.submit(jobs.spec("time"))
+
+    async def is_at_work():
+        job = await jobs.fleet.jobs().job(running)
+        return job if job and job.units else None
+
+    assert jobs.wait(wait_for(is_at_work, WAIT_SECONDS))
+    jobs.apply(json)
+    jobs.undo(csv)
+    jobs.memory.pause.release()
+    assert jobs.wait(jobs.memory.end_of(running)).status == "succeeded"
+    jobs.apply()
+    assert texts_of(jobs.repo, "HEAD") == with_features(["json", "math", "time"])
+    assert len(jobs.rounds) == 4
+
+
+def test_two_goals_are_dropped_at_once(jobs):
+    csv, json, _ = run_in_turn(jobs, "csv", "json", "math")
+    steering = Steering(jobs.fleet, Settings(cache=jobs.fleet.cache), lambda note: None)
+
+    async def drop_both():
+        await asyncio.gather(steering.undo(csv), steering.undo(json))
+
+    jobs.wait(drop_both())
+    jobs.apply()
+    assert texts_of(jobs.repo, "HEAD") == with_features(["math"])
+
+
+@pytest.mark.parametrize("verb", ["migrate", "sign"])
+def test_without_consent_a_needed_goal_stays_and_nothing_is_paid(jobs, verb):
+    first, second = run_in_turn(jobs, f"{verb} a", f"{verb} b")
+    with pytest.raises(GoalNeeded):
+        jobs.undo(first)
+    with pytest.raises(BadInput, match="Nothing was changed"):
+        jobs.apply(second)
+    assert states(jobs) == ["ready", "ready"]
+    assert status(jobs).next_step.kind == "apply"
+    assert history(jobs) == []
+    assert len(jobs.rounds) == 2
+
+
+@pytest.mark.parametrize("fields", [{}, {"workspace": "named"}], ids=["chosen", "named"])
+@pytest.mark.parametrize(
+    ("verb", "edit"), [("migrate", {"b.sql": "names"}), ("sign", {"names": "names: b\n"})]
+)
+def test_only_the_agent_whose_goal_needs_a_dropped_one_adapts_it(jobs, verb, edit, fields):
+    first, _, _ = run_in_turn(jobs, f"{verb} a", "csv", f"{verb} b", **fields)
+    with pytest.raises(GoalNeeded):
+        jobs.undo(first, insists=True)
+    follow_advice(jobs)
+    assert texts_of(jobs.repo, "HEAD") == with_features(["csv"]) | edit
+    assert f"{verb} a" not in git(jobs.repo, "log")
+    assert states(jobs) == ["dropped", "applied", "applied"]
+    [adapting] = jobs.rounds[3:]
+    assert f"* {verb} a" in adapting.feedback[-1]
+    assert jobs.audit().clean
+
+
+def test_a_drop_ends_when_the_goals_that_need_it_go_too(jobs):
+    first, second, third, _ = run_in_turn(jobs, "sign a", "sign b", "sign c", "csv")
+    for needed in (first, second):
+        with pytest.raises(GoalNeeded):
+            jobs.undo(needed, insists=True)
+    jobs.undo(third)
+    jobs.apply()
+    assert history(jobs) == ["csv"]
+    assert len(jobs.rounds) == 4
+
+
+def test_a_drop_counts_from_its_start_even_if_its_command_dies(jobs, monkeypatch):
+    async def die(*arguments, **options):
+        raise Unavailable("git worker", "it is gone", "Start it")
+
+    csv, _ = run_in_turn(jobs, "csv", "json")
+    first_job = status(jobs).views[0].job.job_id
+    monkeypatch.setattr(undoing, "run_task", die)
+    with pytest.raises(Unavailable):
+        jobs.undo(csv)
+    assert states(jobs) == ["dropped", "ready"]
+    for wanted in (None, csv, first_job):
+        with pytest.raises(BadInput, match="dropped"):
+            jobs.apply(wanted)
+    follow_advice(jobs)
+    assert texts_of(jobs.repo, "HEAD") == with_features(["json"])
+    assert len(jobs.rounds) == 2
+
+
+@pytest.mark.parametrize("fields", [{}, {"workspace": "named"}], ids=["chosen", "named"])
+@pytest.mark.parametrize("names", [["csv"], ["csv", "json"]], ids=["only goal", "one of two"])
+def test_a_drop_is_taken_back_without_a_model(jobs, names, fields):
+    csv, *_ = run_in_turn(jobs, *names, **fields)
+    jobs.undo(jobs.tell(csv, "migrate a").job_id)
+    for _ in range(2):
+        jobs.undo(csv)
+        assert states(jobs)[0] == "dropped"
+        take_back(jobs, csv)
+        assert set(states(jobs)) == {"ready"}
+    jobs.apply()
+    assert texts_of(jobs.repo, "HEAD") == with_features(names)
+    assert len(jobs.rounds) == len(names) + 1
+
+
+def test_a_standing_drop_is_taken_back_without_a_job(jobs):
+    first, _ = run_in_turn(jobs, "sign a", "sign b")
+    with pytest.raises(GoalNeeded):
+        jobs.undo(first, insists=True)
+    take_back(jobs, first)
+    assert len(status(jobs).views) == 2
+    jobs.apply()
+    assert history(jobs) == ["sign a", "sign b"]
+
+
+@pytest.mark.parametrize("is_applied", [True, False])
+def test_after_its_result_has_gone_only_its_agent_brings_a_dropped_goal_back(jobs, is_applied):
+    csv, _ = run_in_turn(jobs, "csv", "json")
+    jobs.undo(csv)
+    if is_applied:
+        jobs.apply()
+    else:
+        jobs.update(status(jobs).job)
+    with pytest.raises(BadInput, match="convoy tell"):
+        take_back(jobs, csv)
+    jobs.tell(csv, "csv")
+    jobs.apply()
+    assert history(jobs) == ["json", "csv"]

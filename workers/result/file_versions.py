@@ -1,0 +1,97 @@
+"""Computes a file without some of its changes.
+
+If the user drops work, the other changes are `replayed`, as a rebase would do. That leaves no trace of it,
+such as a heading that a later entry has shared. Work that the user has applied, or that a job's reviewers
+reject, is `reverted` instead.
+"""
+
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
+from itertools import groupby
+
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.merge.text_merge import merge_text
+from codeconvoy.workers.runtime.projection.protocol import SeenFile
+
+MergeText = Callable[[Sides], bytes | None]
+
+
+@dataclass(frozen=True, slots=True)
+class Version:
+    """A version of a file. If it has no entry, the file does not exist."""
+
+    entry: Entry | None
+    content: bytes | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class OwnChange:
+    """A job's consecutive changes of one file, taken as one step."""
+
+    before: Version
+    after: Version
+
+
+def replayed(versions: Sequence[SeenFile], left_out: Collection[int], merge: MergeText) -> Version | None:
+    """Return a file with all of its changes but some; None if one of the others conflicts then."""
+    before = Version(None)
+    result: Version | None = before
+    for is_left_out, consecutive in groupby(versions, lambda version: version.change in left_out):
+        *_, last = consecutive
+        after = Version(last.entry, last.content)
+        if result is not None and not is_left_out:
+            result = _merge_versions(before, result, after, merge)
+        before = after
+    return result
+
+
+def reverted(now: Version, steps: Sequence[OwnChange]) -> Version | None:
+    """Return the file without these ordered steps; None if they can't be separated from other changes."""
+    for step in reversed(steps):
+        merged = _merge_versions(step.after, now, step.before, merge_text)
+        if merged is None:
+            return None
+        now = merged
+    return now
+
+
+def _merge_versions(base: Version, ours: Version, theirs: Version, merge: MergeText) -> Version | None:
+    if ours.entry == base.entry:
+        return theirs
+    if theirs.entry in (base.entry, ours.entry):
+        return ours
+    if base.entry is None or ours.entry is None or theirs.entry is None:
+        return None
+    if {base.entry.mode, ours.entry.mode, theirs.entry.mode} & {Mode.SYMLINK, Mode.SUBMODULE}:
+        return None
+    content = merge(Sides(base.content, ours.content, theirs.content))
+    if content is None:
+        return None
+    mode = theirs.entry.mode if ours.entry.mode is base.entry.mode else ours.entry.mode
+    return Version(Entry(blob=blob_id(content), mode=mode), content)
+
+
+def own_steps(versions: Sequence[SeenFile], own: set[int], undone: Collection[int] = ()) -> list[OwnChange]:
+    """Return the steps in which these changes edit a file. Consecutive changes are one step.
+
+    A step is dropped if others have reverted it. If somebody makes the same edit again later, that is their
+    own work. The `undone` changes are neither steps nor reverts.
+    """
+    steps: list[OwnChange] = []
+    before = Version(None)
+    was_own = False
+    for version in versions:
+        after = Version(version.entry, version.content)
+        is_own = version.change in own and version.change not in undone
+        if is_own and was_own:
+            steps[-1] = OwnChange(steps[-1].before, after)
+        elif is_own:
+            steps.append(OwnChange(before, after))
+        elif version.change not in undone:
+            restored = (i for i, step in enumerate(steps) if step.before.entry == after.entry)
+            del steps[next(restored, len(steps)) :]
+        before = after
+        was_own = is_own
+    return steps

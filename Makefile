@@ -24,7 +24,7 @@ ROTATE :=
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help setup demo demo-large quick test test-all test-extended programs services explore agents soak bench picture reference docs check lock clean
+.PHONY: help setup demo demo-large quick test test-all test-extended programs services explore mutants agents soak bench picture reference docs check lock clean
 
 help: ## explain the targets
 	@echo "codeconvoy: many coding agents on one repository, and no work is lost"
@@ -69,6 +69,11 @@ services: $(VENV)/.dev ## keep a Kafka and a Redis running for single tests
 explore: $(VENV)/.dev ## run the property tests and the simulation with new seeds, until one fails (MINUTES=… SEED=…)
 	@$(INSTALL) bwrap
 	$(BIN)/python -m tests.explore $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED))
+
+mutants: $(VENV)/.dev ## see whether tests notice faults in changed lines (BASE=main PATHS=…|costly COUNT=100|all SEED=0 AGAIN=1 TESTS=… CAP=… MINUTES=9)
+	@$(REAPED) $(BIN)/python -m tests.mutants $(PATHS) $(if $(BASE),--base $(BASE)) $(if $(COUNT),--count $(COUNT)) \
+		$(if $(SEED),--seed $(SEED)) $(if $(AGAIN),--again) $(if $(TESTS),--tests $(TESTS)) $(if $(CAP),--cap $(CAP)) \
+		$(if $(MINUTES),--minutes $(MINUTES))
 
 agents: $(VENV)/.dev ## run each further coding agent (OpenCode, Gemini CLI, Copilot, Aider) once: installs 1.5 GB
 	@$(INSTALL) bwrap npm

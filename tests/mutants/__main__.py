@@ -17,6 +17,7 @@ from tests.mutants.report import format_report
 from tests.mutants.targets import PACKAGES, find_changed_lines, find_files
 
 _SUITES = ("tests/unit/", "tests/property/", "tests/simulation/", "tests/contract/")
+_ABOUT_THE_HARNESS = ("tests/unit/harness/", "tests/simulation/test_planted_bugs.py")
 _UNCAUGHT = Path("build/mutants/uncaught.txt")
 _REPORT = Path("build/mutants/report.txt")
 _SAMPLE = 100
@@ -75,7 +76,9 @@ def _run(options: argparse.Namespace) -> int:
     deadline = time.monotonic() + 60 * options.minutes
     changed = find_changed_lines(options.base)
     uncaught = set(_UNCAUGHT.read_text().splitlines()) if _UNCAUGHT.exists() else set()
-    named = find_files(options.tests or ["tests"])
+    named = [
+        path for path in find_files(options.tests or ["tests"]) if not path.startswith(_ABOUT_THE_HARNESS)
+    ]
     test_files = [path for path in named if path.startswith(_SUITES) and Path(path).match("test_*")]
     if not test_files:
         raise pytest.UsageError(f"TESTS names no test file in {', '.join(_SUITES)}")

@@ -90,9 +90,7 @@ class Experiment:
         for trial in self.trials:
             mutant = trial.mutant
             trial.waiting = order_tests(tests[mutant.path, mutant.traced_line], set(self._near[mutant.path]))
-            reaching = {test.name.partition("::")[0] for test in trial.waiting}
-            partly_measured = [path for path in reaching if self.reaches[path].unmeasured]
-            trial.unmeasured_files = len(self._find_unmeasured(mutant) + partly_measured)
+            trial.unmeasured_files = len(self._find_unmeasured(mutant))
 
     def _try_mutants(self, items: dict[str, pytest.Item], deadline: float, cap: float) -> None:
         files = {name.partition("::")[0] for name in items} & self.reaches.keys()

@@ -116,7 +116,12 @@ def map_on_cores(work: Callable[[Any], Any], inputs: Iterable[Any]) -> Iterator[
     global _work  # the workers inherit it, since tests can't be pickled
     _work = work
     with ProcessPoolExecutor(len(os.sched_getaffinity(0)), multiprocessing.get_context("fork")) as pool:
-        yield from pool.map(_call_work, inputs)
+        try:
+            yield from pool.map(_call_work, inputs)
+        except KeyboardInterrupt:
+            for worker in multiprocessing.active_children():
+                worker.kill()  # the pool would first finish its queued work; the reaper ends the forks
+            raise
 
 
 def _call_work(value: Any) -> Any:

@@ -11,7 +11,7 @@ import sys
 import time
 from collections import defaultdict
 from collections.abc import Generator, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import coverage
@@ -55,12 +55,15 @@ class Reach:
         return path in self.sources and line in _match_lines(path, self.sources[path])
 
     def find_tests(self, path: str, lines: set[int]) -> dict[int, list[MeasuredTest]]:
-        """Return the tests that run each of these lines."""
-        if path not in self.lines:
+        """Return the tests that run each of these lines. Unmeasured tests may run any line that others do."""
+        if path not in self.lines or not self.tests:
             return {}
         indexes = msgspec.msgpack.decode(self.lines[path])
         old = _match_lines(path, self.sources[path])
-        return {line: [self.tests[index] for index in indexes.get(old.get(line), ())] for line in lines}
+        reached = {line: [self.tests[index] for index in indexes.get(old.get(line), ())] for line in lines}
+        slowest = max(self.tests, key=lambda test: test.cpu_seconds)
+        guessed = [replace(slowest, name=name) for name in self.unmeasured]
+        return {line: tests + guessed for line, tests in reached.items() if tests}
 
 
 @functools.cache

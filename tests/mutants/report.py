@@ -18,7 +18,7 @@ def format_report(trials: list[Trial], reaches: dict[str, Reach], test_files: in
         for name in reach.failed:
             yield f"Left out, since it fails without a mutant: {name}"
         if reach.unmeasured:
-            yield f"Left out for their cost: {len(reach.unmeasured)} tests of {path}"
+            yield f"Too costly to measure: {len(reach.unmeasured)} tests of {path}"
     yield f"Tests were chosen from the {len(reaches)} of {test_files} test files that are measured."
     counts = Counter(trial.verdict for trial in trials)
     verdicts = ", ".join(f"{counts[verdict]} {verdict}" for verdict in Verdict)

@@ -124,16 +124,28 @@ def _is_droppable(node: ast.AST, function: ast.AST) -> bool:
     """Without a first assignment or a result, any test would crash, which would flatter the score."""
     match node:
         case ast.Assign([ast.Name(name)]):
-            return any(
-                other.lineno < node.lineno
-                for other in ast.walk(function)
-                if isinstance(other, ast.Name | ast.arg) and name in vars(other).values()
-            )
+            return _is_reassigned(name, node, function)
         case ast.Assign([ast.Attribute() | ast.Subscript()]):
             return function.name != "__init__"
         case ast.Return(None):
             return True
     return isinstance(node, ast.Expr | ast.AugAssign | ast.Raise | ast.Delete | ast.Break | ast.Continue)
+
+
+def _is_reassigned(name: str, assignment: ast.Assign, function: ast.AST) -> bool:
+    """Return whether a name is a parameter, is read for its new value, or was set in an outer block."""
+    if any(isinstance(node, ast.arg) and node.arg == name for node in ast.walk(function.args)):
+        return True
+    outer = [
+        node
+        for node in ast.walk(function)
+        if isinstance(node, ast.Name)
+        and node.lineno < assignment.lineno
+        and node.col_offset < assignment.col_offset
+    ]
+    return any(
+        isinstance(node, ast.Name) and node.id == name for node in (*outer, *ast.walk(assignment.value))
+    )
 
 
 def _is_no_number(node: ast.AST) -> bool:

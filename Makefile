@@ -76,7 +76,7 @@ explore: $(VENV)/.dev ## run the property tests and the simulation with new seed
 	@$(INSTALL) bwrap
 	$(BIN)/python -m tests.explore $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED))
 
-mutants: $(VENV)/.dev ## see whether tests notice faults in changed lines (BASE=main PATHS=…|costly COUNT=100|all SEED=0 AGAIN=1 TESTS=… CAP=… MINUTES=9)
+mutants: $(VENV)/.dev ## see whether tests notice faults in changed lines (BASE=… PATHS=…|costly COUNT=100|all SEED=0 AGAIN=1 TESTS=… CAP=… MINUTES=9)
 	@$(REAPED) $(BIN)/python -m tests.mutants $(PATHS) $(if $(BASE),--base $(BASE)) $(if $(COUNT),--count $(COUNT)) \
 		$(if $(SEED),--seed $(SEED)) $(if $(AGAIN),--again) $(if $(TESTS),--tests $(TESTS)) $(if $(CAP),--cap $(CAP)) \
 		$(if $(MINUTES),--minutes $(MINUTES))

@@ -15,6 +15,7 @@ from tests.mutants.nearness import find_importers, find_near_tests
 from tests.mutants.reach import read_file
 from tests.mutants.report import format_report
 from tests.mutants.targets import PACKAGES, find_changed_lines, find_files
+from tests.support.changes import find_base
 
 _SUITES = ("tests/unit/", "tests/property/", "tests/simulation/", "tests/contract/")
 _ABOUT_THE_HARNESS = ("tests/unit/harness/", "tests/simulation/test_planted_bugs.py")
@@ -35,7 +36,7 @@ def _build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m tests.mutants", description=__doc__)
     add = parser.add_argument
     add("paths", nargs="*", help="source files, folders or `costly` (default: the changed lines)")
-    add("--base", default="main", help="changes count since the branch left this commit (default: main)")
+    add("--base", help="changes count since the branch left this commit (default: as in CI)")
     add("--count", type=count, help=f"the size of the sample, or `all` (default: {_SAMPLE})")
     add("--seed", type=int, default=0, help="draws the sample (default: 0)")
     add("--again", action="store_true", help="try all mutants that were not caught when last tried")
@@ -74,7 +75,7 @@ def _choose_near_tests(sources: set[str], test_files: list[str], changed: list[s
 
 def _run(options: argparse.Namespace) -> int:
     deadline = time.monotonic() + 60 * options.minutes
-    changed = find_changed_lines(options.base)
+    changed = find_changed_lines(options.base or find_base(Path.cwd()))
     uncaught = set(_UNCAUGHT.read_text().splitlines()) if _UNCAUGHT.exists() else set()
     named = [
         path for path in find_files(options.tests or ["tests"]) if not path.startswith(_ABOUT_THE_HARNESS)

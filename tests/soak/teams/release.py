@@ -7,8 +7,8 @@ from tests.support.pages import ROOT
 from tests.support.processes.fleets import Done, executed
 from tests.support.waits import WAIT_SECONDS
 
-COMMIT = "1e4e0109"
-VERSION = "0.5.0"
+COMMIT = "2c482eac"
+VERSION = "0.6.0"
 _MAIN = """
 import runpy, socket, sys
 sys.path.insert(0, {source!r})
@@ -24,6 +24,10 @@ class Release:
         command = ["git", "archive", "--prefix=codeconvoy/", COMMIT, "orchestrator", "schemas", "workers"]
         archive = subprocess.check_output(command, cwd=ROOT)
         subprocess.run(["tar", "--extract", "-C", directory], input=archive, check=True)
+        # The release reads its number from the package's metadata, and would otherwise find today's.
+        metadata = directory / f"codeconvoy-{VERSION}.dist-info"
+        metadata.mkdir()
+        (metadata / "METADATA").write_text(f"Name: codeconvoy\nVersion: {VERSION}\n")
 
     def program(self, host):
         return executed(*self._argv(host))

@@ -149,7 +149,7 @@ class Journey:
         self._wait_until_healthy()
         stale = self._release.convoy(self._fleet, "jobs")
         assert stale.status != 0, stale
-        assert f"Install codeconvoy version {own_version().version}" in stale.err, stale
+        assert f"Install the fleet's version, {own_version().version}" in " ".join(stale.err.split()), stale
         self._audit()
 
     def _hold_turns(self):

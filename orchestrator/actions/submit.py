@@ -34,9 +34,9 @@ from codeconvoy.schemas.job.life_cycle.submission_replies import has_free_key
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec, complete
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.git.partial_clones import open_with_files
 from codeconvoy.workers.git.publish import check_free
 from codeconvoy.workers.git.selection import Selection, Skipped, select
-from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.project_settings.choice import (
     choose_settings,
 )
@@ -86,7 +86,7 @@ def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
     """
     spec = complete(resolve_goals(resolve_planner(job, roles), roles))
     check(spec, roles)
-    source = open_source(spec.repository, spec.ref, cache)
+    source = open_with_files(spec.repository, spec.ref, cache)
     spec = short_form(spec, roles)
     short = spec if spec.goals else None
     if spec.goals and spec.given:  # a local fleet has to know which workers to start

@@ -27,6 +27,7 @@ from codeconvoy.orchestrator.views.results.job_step import read_step
 from codeconvoy.schemas.attachments import Attachable
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.options.table import JobOptions
+from codeconvoy.workers.git.user_directory import working_in
 
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.actions.by_hand.take_over import Opened
@@ -66,7 +67,8 @@ class AsyncClient:
         options.setdefault("wait_for_answers", False)
         cache = self._settings.cache
         on_note = self._control.on_note
-        spec = await asyncio.to_thread(make_job, self._directory, goals, options, cache, on_note)
+        with working_in(self._directory):
+            spec = await asyncio.to_thread(make_job, self._directory, goals, options, cache, on_note)
         return await self._control.start(spec, key=key)
 
     async def start_file(
@@ -74,9 +76,10 @@ class AsyncClient:
     ) -> str:
         """Start the job of a job file, and return its id. `path` is relative to the client's directory."""
         file = (self._directory / path).resolve()
-        spec = await asyncio.to_thread(
-            read_job, file, options, self._settings.cache, self._control.on_note, self._directory
-        )
+        with working_in(self._directory):
+            spec = await asyncio.to_thread(
+                read_job, file, options, self._settings.cache, self._control.on_note, self._directory
+            )
         return await self._control.start(spec, key=key)
 
     async def jobs(self) -> list[JobReport]:

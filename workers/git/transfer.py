@@ -4,6 +4,7 @@ git runs on an empty repository that borrows the objects, so no hook of the user
 its settings but a `Transport`, and none of its refs is written.
 """
 
+import os
 import re
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
@@ -24,7 +25,8 @@ from codeconvoy.workers.git.listings import shared_listing
 from codeconvoy.workers.git.push import dry_run_arguments, push_arguments
 from codeconvoy.workers.git.remote_access import Transport
 from codeconvoy.workers.git.remotes import without_login
-from codeconvoy.workers.git.source import FETCH, Remote, Source
+from codeconvoy.workers.git.source import FETCH, Remote, Source, borrowed_objects
+from codeconvoy.workers.git.trees import MAX_TREE_FILES
 from codeconvoy.workers.redact import Redactor, url_secrets
 from codeconvoy.workers.token_command import RenewedToken
 
@@ -108,12 +110,16 @@ class GitServer:
         if tip not in source.repo:
             raise GitUnavailable("git remote", f"{branch!a} was rewritten while it was read", "Try again")
         if is_partial(common_directory(source.repo.path)):
-            self._fetch_files(source, tip)
+            self.fetch_files(source, [tip])
 
-    def _fetch_files(self, source: Source, commit: str) -> None:
-        """Fetch what a partial clone lacks of a commit, as git itself does for a checkout."""
+    def fetch_files(self, source: Source, commits: Sequence[str]) -> None:
+        """Fetch what a partial clone lacks of some commits, as git itself does for a checkout.
+
+        Raises:
+            BadInput, Unavailable: as `branches`.
+        """
         for _ in ("trees", "blobs"):
-            if missing := _missing_objects(source, commit):
+            if missing := missing_objects(source.repo, commits):
                 # With a filter, git marks the pack as part of a partial clone.
                 arguments = ["fetch", *FETCH, "--filter=blob:none", "--stdin", "--", _PROMISOR]
                 self._git(source, "reading", arguments, wanted=missing)
@@ -168,7 +174,7 @@ class GitServer:
     def _run(
         self, source: Source, arguments: Sequence[str], seconds: float, token: str, wanted: Sequence[str]
     ) -> str:
-        variables = _objects_of(source)
+        variables = _objects_of(source.repo)
         config: dict[str, str] = {}
         if login := self.login:
             # The empty helper turns off the user's own, which would store the token in a file.
@@ -177,7 +183,7 @@ class GitServer:
         if wanted:
             # A server leaves out the files of each commit that the client says it has.
             config |= {f"remote.{_PROMISOR}.url": self.url, "fetch.negotiationAlgorithm": "noop"}
-        with _borrowing(source) as scratch:
+        with scratch_repository() if wanted else _borrowing(source) as scratch:
             with (scratch / "config").open("a", errors="surrogateescape") as file:
                 file.write(self.transport.config_file(has_token=bool(token)))
             return git(
@@ -212,19 +218,25 @@ class GitServer:
         )
 
 
-def _objects_of(source: Source) -> dict[str, str]:
-    """Return the variables with which git reads and writes the objects of the source."""
-    return {"GIT_OBJECT_DIRECTORY": str(common_directory(source.repo.path) / "objects")}
+def _objects_of(repo: pygit2.Repository) -> dict[str, str]:
+    """Return the variables with which git reads and writes the objects of a repository."""
+    return {"GIT_OBJECT_DIRECTORY": str(common_directory(repo.path) / "objects")}
 
 
-def _missing_objects(source: Source, commit: str) -> list[str]:
-    """Return the trees and blobs of a commit that the repository lacks, as far as its trees show them."""
-    tree = str(source.repo[commit].peel(pygit2.Commit).tree_id)
-    if tree not in source.repo:
-        return [tree]
+def missing_objects(repo: pygit2.Repository, commits: Sequence[str]) -> list[str]:
+    """Return the trees and blobs to fetch for some commits, as far as the present trees show them.
+
+    There are none if they exceed what a checkout may have: the download would only delay that refusal.
+    """
+    trees = {str(repo[commit].peel(pygit2.Commit).tree_id) for commit in commits}
+    missing = {tree for tree in trees if tree not in repo}
+    variables = _objects_of(repo)
+    variables["GIT_ALTERNATE_OBJECT_DIRECTORIES"] = os.pathsep.join(map(str, borrowed_objects(repo)))
     with scratch_repository() as scratch:
-        arguments = ["rev-list", "--objects", "--quiet", "--missing=print", tree]
-        return re.findall(r"(?m)^\?(\w+)", git(scratch, arguments, further=_objects_of(source)))
+        arguments = ["rev-list", "--objects", "--quiet", "--missing=print", "--stdin"]
+        listed = git(scratch, arguments, given="\n".join(trees - missing).encode(), further=variables)
+    missing.update(re.findall(r"(?m)^\?(\w+)", listed))
+    return sorted(missing) if len(missing) <= MAX_TREE_FILES else []
 
 
 @contextmanager

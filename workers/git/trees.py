@@ -13,6 +13,8 @@ from codeconvoy.schemas.events import Entry, Mode
 Files = Mapping[str, Entry]
 """Entries by path: of a commit, or of a workspace after a change."""
 
+MAX_TREE_FILES = 200_000
+"""The most files of a checkout."""
 EMPTY_TREE = "4b825dc642cb6eb9a060e54bf8d69288fbee4904"
 GIT_MODES = {
     Mode.FILE: FileMode.BLOB,

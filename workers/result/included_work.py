@@ -8,6 +8,7 @@ If the goals are carried, the next base is the branch's tip with the changes tha
 These workspaces have a series of their own, so that no other job or pull request gets the files.
 """
 
+import os
 import re
 from collections.abc import Collection
 from pathlib import Path
@@ -20,7 +21,7 @@ from codeconvoy.workers.git.merged import conflicts_of
 from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE, is_uncommitted_work
 from codeconvoy.workers.git.picks import merge_change, without_files
 from codeconvoy.workers.git.trailers import text_of
-from codeconvoy.workers.git.trees import changed_paths, is_utf8
+from codeconvoy.workers.git.trees import changed_paths, entry_at, is_utf8
 from codeconvoy.workers.result.identity import RepositoryIdentity
 
 _BRANCH = re.compile(r"^Convoy-Branch: (.+)$", re.MULTILINE)
@@ -105,5 +106,18 @@ def _is_uncommitted(worktree: pygit2.Repository, path: str) -> bool:
         return worktree.status_file(path) not in (FileStatus.CURRENT, FileStatus.IGNORED)
     except (KeyError, ValueError):  # there is no such file, or a folder in its place
         return False
-    except pygit2.GitError:  # libgit2 can't read every kind of index
-        return True
+    except pygit2.GitError:  # libgit2 can read neither a sparse nor a split index
+        return _differs_from_head(worktree, path)
+
+
+def _differs_from_head(worktree: pygit2.Repository, path: str) -> bool:
+    """Compare the bytes of a file with HEAD. If git would convert them, they count as different."""
+    committed = entry_at(worktree, str(worktree.head.target), path)
+    file = Path(worktree.workdir, path)
+    if file.is_symlink():
+        blob = pygit2.hash(os.fsencode(os.readlink(file)))
+    elif file.is_file():
+        blob = pygit2.hashfile(str(file))
+    else:
+        return committed is not None
+    return committed is None or committed.blob != str(blob)

@@ -16,10 +16,12 @@ from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.cache_use import CHECKOUTS_FOLDER, FolderUse
 from codeconvoy.workers.git.base_branches import HEADS, BaseBranches, find_base_branches
 from codeconvoy.workers.git.contents import read_blob
-from codeconvoy.workers.git.history_cache import find_history, keep_history
+from codeconvoy.workers.git.history_cache import find_history, is_partial, keep_history
 from codeconvoy.workers.git.incoming import Differences, contains, incoming
+from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.source import Local, Source, fetch_commits, ref_name
-from codeconvoy.workers.git.trees import Files, changed_files, files_of
+from codeconvoy.workers.git.transfer import missing_objects
+from codeconvoy.workers.git.trees import MAX_TREE_FILES, Files, changed_files, files_of
 from codeconvoy.workers.sandbox.content_file import ContentFile
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory, remove_left_over
 from codeconvoy.workers.snapshots.file_table import FileTable, is_submodule
@@ -35,7 +37,6 @@ from codeconvoy.workers.snapshots.submodules import (
 )
 
 MAX_TREE_BYTES = 2 * 1024**3
-MAX_TREE_FILES = 200_000
 _LAYERS = weakref.WeakValueDictionary[tuple[Path, str], Layers]()
 """The layers of each cache and base commit, shared by all roles and workspaces of this process."""
 
@@ -124,6 +125,7 @@ class WorkspaceRepositories:
         """
         unlisted: dict[str, tuple[Entry | None, Entry | None]] = {}
         for commit in filter(self._add, commits):
+            self._complete(commit)
             repo = self.store.repo
             # A person may have rebased the result branch onto a history with another root.
             related = [head for head in heads if repo.merge_base(head, commit) is not None]
@@ -206,6 +208,11 @@ class WorkspaceRepositories:
                 return False
             self.store.add(keep_history(self.source.repo, commit, self._cache))
         return True
+
+    def _complete(self, commit: str) -> None:
+        """Add the files that a partial clone has fetched since a commit came here with a user's branch."""
+        if is_partial(common_directory(self.source.repo.path)) and missing_objects(self.store.repo, [commit]):
+            self.store.add(keep_history(self.source.repo, commit, self._cache))
 
     def _open(self, parent: Submodule, files: Files, path: str, room: int) -> Submodule:
         declared = Declared(path, path)

@@ -27,9 +27,9 @@ from codeconvoy.workers.git.attributes import FILE_NAME
 from codeconvoy.workers.git.contents import changed_since, open_with, read_blob
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.host_pause import HostPause
+from codeconvoy.workers.git.partial_clones import open_with_files
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.selection import attribute_files
-from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.git.trees import Files
 from codeconvoy.workers.runtime.bus.forgotten import Ends
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
@@ -348,7 +348,7 @@ def read_commit(
         BadInput: the tree is too large, or the repository can't be read.
         Unavailable: a remote can't be reached.
     """
-    source = open_source(repository, ref, cache)
+    source = open_with_files(repository, ref, cache)
     return read_base(WorkspaceRepositories(source, ref, cache, submodule_hosts))
 
 

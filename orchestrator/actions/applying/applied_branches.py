@@ -15,6 +15,7 @@ from codeconvoy.schemas.results import Published
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.linked_worktrees import existing_worktree
+from codeconvoy.workers.git.partial_clones import fetch_history
 from codeconvoy.workers.git.publish import branch_tip, check_not_checked_out
 from codeconvoy.workers.git.source import Local, Source, locate, open_source, ref_name, ref_tip
 from codeconvoy.workers.result.comparison import compare_result
@@ -130,6 +131,7 @@ def _is_applied(job: JobState, source: Source, carried: Collection[str]) -> bool
         # Neither a detached HEAD nor another result keeps the work for long.
         if head is None or name not in source.repo.branches.local or name.startswith(_PREFIX):
             continue
+        fetch_history(source.repo, published.base_commit, head)
         # The record does not count: if the user has reset applied work away, only this branch has it.
         if compare_result(source.repo, spec.workspace, published.base_commit, tip, head).is_applied:
             return True

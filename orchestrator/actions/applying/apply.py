@@ -50,6 +50,7 @@ from codeconvoy.workers.git.clones import find_clone
 from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.git.divergence import Divergence
 from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.partial_clones import FETCH_REMEDY, fetch_history
 from codeconvoy.workers.git.picks import pick
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.publish import branch_tip
@@ -185,14 +186,14 @@ def _plan(
         # The job's own branch has no common history either, after its first commit was amended.
         if not is_own_ref and repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is None:
             raise BadInput("repository", "HEAD shares no history with the job", "Switch to its branch first")
+        for side in (head, commit):
+            fetch_history(repo, view.base.commit, side)
         plan = plan_apply(changes, repo, head, commit, recorded)
         is_pending = any(change.number not in view.applied and not is_undo(change) for change in changes.own)
         return replace(plan, can_update=is_own_ref and is_pending), notes
     except pygit2.NotFoundError as error:
         reason = "it lacks a part of its history, as a partial clone does"
-        raise BadInput(
-            "repository", reason, "Use a full clone, or merge the result branch with git"
-        ) from error
+        raise BadInput("repository", reason, FETCH_REMEDY) from error
 
 
 @dataclass(frozen=True, slots=True)

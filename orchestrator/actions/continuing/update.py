@@ -25,8 +25,9 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobMode, JobSpec, Retry
 from codeconvoy.schemas.pull_records import RetestOutcome
 from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.partial_clones import fetch_history, open_with_files
 from codeconvoy.workers.git.publish import branch_tip
-from codeconvoy.workers.git.source import Source, open_source
+from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.project_settings.choice import (
     checks_all_folders,
     choose_settings,
@@ -173,10 +174,11 @@ def _is_up_to_date(
     published = view.published
     if published is None or published.change < view.changes or published.pull_request is not None:
         return False  # only the git worker reads the base of a pull request
-    source = open_source(view.base.repository, view.base.ref, cache)
+    source = open_with_files(view.base.repository, view.base.ref, cache)
     tip = branch_tip(source, view.base.branch) or published.commit
     if tip != published.commit or tip not in source.repo:
         return False
+    fetch_history(source.repo, view.base.commit, source.commit)
     seen = observe(source.repo, ResultBranch.of(source.repo, view, tip), source.commit)
     if seen.is_exhausted or not published.change:
         return True

@@ -24,7 +24,7 @@ from codeconvoy.schemas.attachments import (
 )
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
-from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.git.partial_clones import open_with_files
 from codeconvoy.workers.sandbox.toolchains.programs import SYSTEM
 
 _OPTION = "--attach"
@@ -112,7 +112,7 @@ def committed_in(repository: Path, ref: str, cache: Path) -> Callable[[Path], bo
         if not path.is_relative_to(root):
             return False
         try:
-            source = open_source(str(root), ref, cache)
+            source = open_with_files(str(root), ref, cache)
         except BadInput:  # a message may be sent from any folder
             return False
         tree = source.repo[source.commit].peel(Tree)

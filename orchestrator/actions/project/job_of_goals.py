@@ -17,6 +17,7 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.options.copying import with_options
 from codeconvoy.workers.git.clones import remotes_of
+from codeconvoy.workers.git.partial_clones import open_with_files
 from codeconvoy.workers.git.source import Local, Source, locate, open_source, ref_tip
 from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults, find_defaults
 
@@ -56,7 +57,7 @@ def find_start(here: Path, cache: Path, ref: str, warn: Warn, *, include_uncommi
     """
     root = find_root(here)
     ref = choose_ref(str(root), ref, cache, warn, include_uncommitted=include_uncommitted)
-    directory = start_folder(open_source(str(root), ref, cache), here.relative_to(root))
+    directory = start_folder(open_with_files(str(root), ref, cache), here.relative_to(root))
     if root / directory != here:
         warn(f"Warning: this folder has no committed file. Starting in {root / directory}")
     return StartingPoint(str(root), ref, directory)

@@ -6,7 +6,8 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.views.results.remote_results import RemoteResults
 from codeconvoy.schemas.job_spec import GivenSettings, JobSpec
-from codeconvoy.workers.git.source import Local, Source, locate, open_source, ref_name
+from codeconvoy.workers.git.partial_clones import fetch_files, open_with_files
+from codeconvoy.workers.git.source import Local, Source, locate, ref_name
 from codeconvoy.workers.project_settings.files import SettingsFiles
 from codeconvoy.workers.result.identity import RepositoryIdentity
 
@@ -19,7 +20,7 @@ def with_uncommitted_settings(spec: JobSpec, cache: Path, root: Path | None = No
     """
     given = spec.given or GivenSettings()
     if isinstance(locate(spec.repository), Local):
-        source = open_source(spec.repository, spec.ref, cache)
+        source = open_with_files(spec.repository, spec.ref, cache)
         ref = ref_name(source, spec.ref)
         if root := root or _worktree_on(source, spec.repository, ref):
             edits = SettingsFiles.at(source.repo, source.commit).read_edits(root, spec.directory)
@@ -41,6 +42,7 @@ def with_unpushed_settings(spec: JobSpec, cache: Path) -> JobSpec:
     root = RepositoryIdentity(str(clone.root)).worktree_on(branch) if branch else None
     if root is None or not (fork := results.divergence(spec.ref).fork):
         return spec
+    fetch_files(clone.repo, [fork])
     edits = SettingsFiles.at(clone.repo, fork).read_edits(root, spec.directory)
     return replace(spec, given=replace(spec.given, uncommitted=edits))
 

@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.common import has_live_view, print_note, stderr
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.git.partial_clones import open_with_files
 from codeconvoy.workers.project_settings.defaults import JobDefaults, find_defaults
 from codeconvoy.workers.project_settings.files import SettingsFiles
 
@@ -29,7 +29,7 @@ def project_folders(cache: Path) -> list[str]:
     """Return the repository's folders that have a convoy.toml, as paths from the user's folder."""
     root = find_root(Path.cwd())
     try:
-        source = open_source(str(root), "HEAD", cache)
+        source = open_with_files(str(root), "HEAD", cache)
     except BadInput:  # there is no repository, or no commit
         return []
     files = SettingsFiles.at(source.repo, source.commit)

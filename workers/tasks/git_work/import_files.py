@@ -101,7 +101,8 @@ async def import_files(
         return Proposed(snapshot=0, result=Imported(commit="", files=()), role=GIT_ROLE)
     continued = task.workspace if work.is_again or _is_for_plan(task) else work.earlier_workspace
     included = ""
-    if continued and (earlier := await access.follow(continued)) is not None:
+    earlier = await access.follow(continued) if continued else None
+    if earlier is not None:
         work = redirect(work, earlier.base)
         included = earlier.base.included
     if work.is_again and not work.chooses_workspace:  # `HEAD` may name another branch by now
@@ -116,6 +117,9 @@ async def import_files(
         included = source.commit
         source = await asyncio.to_thread(open_source, work.repository, branch, access.cache)
         ref = await asyncio.to_thread(ref_name, source, branch)
+    await access.fetch_files(source, *filter(None, (source.commit, included)))
+    if earlier is not None:  # the job's directory may have been renamed since
+        await access.fetch_history(earlier, source)
     before = await access.workspaces.view(task.workspace)
     entered, settled = await _enter(access, task, work, source, ref, included, environment or {})
     view, start, commit, is_after_merge = entered

@@ -17,6 +17,7 @@ from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT, Published
 from codeconvoy.schemas.tasks import PublishWork, Task
 from codeconvoy.workers.git.incoming import Lineage, contains, walk
 from codeconvoy.workers.git.outgoing import check_outgoing
+from codeconvoy.workers.git.partial_clones import NotFetched
 from codeconvoy.workers.git.pruned import open_base, restore
 from codeconvoy.workers.git.publish import branch_tip, check_branch, check_not_checked_out, move_branch
 from codeconvoy.workers.git.source import Remote, Source, ref_tip
@@ -132,7 +133,10 @@ async def _take_in_ref(
     tip = ref_tip(source, view.base.ref)
     if tip is None or not contains(source.repo, tip, fork_point(source.repo, view.base)):
         return None, ""
-    reason = await access.take_in(source, await access.unpublished(view, source), tip, view.base.ref)
+    try:
+        reason = await access.take_in(source, await access.unpublished(view, source), tip, view.base.ref)
+    except NotFetched as error:
+        reason = error.reason
     if reason:
         return None, f"without {view.base.ref} at {tip[:12]}: {reason}"
     return tip, ""

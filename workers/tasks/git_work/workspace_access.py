@@ -31,6 +31,7 @@ from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.git.contents import fill, is_in_git, read_blob, read_blobs
 from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.git.incoming import Differences, Lineage, incoming, walk
+from codeconvoy.workers.git.partial_clones import FetchRights, fetch_files, fetch_history
 from codeconvoy.workers.git.pruned import protect
 from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import Source, fetch_commits
@@ -64,6 +65,19 @@ class WorkspaceAccess:
     jobs: Jobs | None = None
     """The source of the authors of changes."""
     allowed: AllowedPlaces = field(default_factory=AllowedPlaces)
+
+    @property
+    def _fetch_rights(self) -> FetchRights:
+        return FetchRights(self.identity.follows_user, self.allowed)
+
+    async def fetch_files(self, source: Source, *commits: str) -> None:
+        """Fetch the files of these commits that a partial clone lacks, or raise `NotFetched`."""
+        await asyncio.to_thread(fetch_files, source.repo, commits, self._fetch_rights)
+
+    async def fetch_history(self, view: WorkspaceView, source: Source) -> None:
+        """Try to fetch what a partial clone lacks to compare a workspace with the commit of `source`."""
+        if (base := view.base.commit) != source.commit:
+            await asyncio.to_thread(fetch_history, source.repo, base, source.commit, self._fetch_rights)
 
     async def view(self, workspace: str) -> WorkspaceView:
         """Read a workspace that has been opened.
@@ -109,6 +123,7 @@ class WorkspaceAccess:
         changes = await self.workspaces.changes(view.name, since, view.changes)
         taken = [change.commit for change in changes if change.commit]
         await asyncio.to_thread(fetch_commits, source, taken)
+        await self.fetch_history(view, source)
         return Lineage(view.name, view.base.commit, changes, view.published, since)
 
     async def unpublished(self, view: WorkspaceView, source: Source) -> Lineage:
@@ -144,6 +159,8 @@ class WorkspaceAccess:
     async def incoming(self, source: Source, lineage: Lineage, tip: str) -> tuple[Differences | None, str]:
         """Return what a commit brings, or None if the workspace has it, and a commit that it does have."""
         heads = await asyncio.to_thread(lineage.heads, source.repo, tip)
+        if tip not in heads:
+            await self.fetch_files(source, tip)
         heads += await self._taken_without_change(source, lineage, tip, heads)
         return await asyncio.to_thread(incoming, source.repo, tip, heads), heads[0]
 

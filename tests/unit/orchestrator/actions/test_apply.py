@@ -49,6 +49,7 @@ from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline, RetriedTas
 from codeconvoy.schemas.proposals import Edit, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.git.user_directory import working_in
 from tests.support.agents import shop_agent
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import DailyJobs, daily_jobs, texts_of
@@ -172,13 +173,23 @@ def test_a_commit_that_cannot_be_signed_changes_nothing(jobs, squash):
 
 
 @pytest.mark.smoke
-def test_a_partial_clone_that_lacks_the_base_is_refused(jobs, tmp_path):
+def test_a_partial_clone_that_lacks_the_base_needs_its_remote(jobs, tmp_path):
     job = run(jobs, "a.txt", "1\n")
     commit(jobs.repo, {"a.txt": b"uno\n"})
     git(jobs.repo, "config", "uploadpack.allowFilter", "true")
-    git(tmp_path, "clone", "--filter=blob:none", jobs.repo.as_uri(), "clone")
+    identity = ("-c", "user.name=Ann", "-c", "user.email=ann@example.org")
+    git(tmp_path, "clone", *identity, "--filter=blob:none", jobs.repo.as_uri(), "clone")
+    clone = tmp_path / "clone"
+
+    async def prepare():
+        with working_in(clone):
+            return await prepare_apply(jobs.fleet, job, clone)
+
+    git(clone, "remote", "set-url", "origin", (tmp_path / "gone").as_uri())
     with pytest.raises(BadInput, match="partial clone"):
-        applied(jobs, job, tmp_path / "clone")
+        jobs.wait(prepare())
+    git(clone, "remote", "set-url", "origin", jobs.repo.as_uri())
+    assert jobs.wait(prepare()).apply().conflicts == ("a.txt",)
 
 
 @pytest.mark.smoke

@@ -12,9 +12,10 @@ from hypothesis import strategies as st
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Mode
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.git.user_directory import working_in
 from codeconvoy.workers.sandbox.places import place_for
 from codeconvoy.workers.snapshots.path_rules import stays_inside
-from codeconvoy.workers.snapshots.snapshots import Snapshots
+from codeconvoy.workers.snapshots.snapshots import Snapshots, read_commit
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.git_world import GitWorld
 
@@ -154,9 +155,7 @@ def test_a_clone_that_lacks_files_is_named(tmp_path: Path) -> None:
     repo = repository(tmp_path / "repo", {"a": b"a\n", "docs/b": b"b\n"})
     git(repo, "config", "uploadpack.allowFilter", "true")
     git(tmp_path, "clone", "--sparse", "--filter=blob:none", f"file://{repo}", "sparse")
-    world = GitWorld(tmp_path / "sparse")
-    world.imported("a")
-    with pytest.raises(BadInput, match="git sparse-checkout disable"):
-        asyncio.run(snapshots(world).read("w", 0))
-    git(tmp_path / "sparse", "sparse-checkout", "disable")
-    assert "docs/b" in asyncio.run(snapshots(world).read("w", 0)).files
+    with pytest.raises(BadInput, match="partial"):  # a runner does not fetch
+        read_commit(str(tmp_path / "sparse"), "main", tmp_path / "cache")
+    with working_in(tmp_path):
+        assert "docs/b" in read_commit(str(tmp_path / "sparse"), "main", tmp_path / "cache").files

@@ -30,7 +30,8 @@ from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.git.user_directory import USER_DIRECTORY, working_in
+from codeconvoy.workers.git.user_context import USER_DIRECTORY
+from codeconvoy.workers.git.user_directory import working_in
 from codeconvoy.workers.llm.prompt_store import Keep
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.operating_system import container_remedy

@@ -17,7 +17,7 @@ from codeconvoy.schemas.job.reviews.voting import awaits_vote
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import Retry
-from codeconvoy.workers.git.user_directory import USER_DIRECTORY
+from codeconvoy.workers.git.user_context import USER_DIRECTORY
 from codeconvoy.workers.result.goals import goal_records, latest_tasks
 from codeconvoy.workers.runtime.projection.job_index import SUMMARY
 from codeconvoy.workers.runtime.projection.job_search import jobs_matching

@@ -24,7 +24,7 @@ from codeconvoy.workers.git.remote_access import transport_of
 from codeconvoy.workers.git.remotes import git_setting, without_login
 from codeconvoy.workers.git.source import Remote, locate
 from codeconvoy.workers.git.trial_merges import merge_commits
-from codeconvoy.workers.git.user_directory import USER_DIRECTORY
+from codeconvoy.workers.git.user_context import USER_DIRECTORY
 
 
 @dataclass(frozen=True, slots=True)

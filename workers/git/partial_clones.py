@@ -20,7 +20,7 @@ from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.remote_access import transport_of
 from codeconvoy.workers.git.source import Local, Source, open_source
 from codeconvoy.workers.git.transfer import GitServer, missing_objects
-from codeconvoy.workers.git.user_directory import USER_DIRECTORY
+from codeconvoy.workers.git.user_context import USER_DIRECTORY
 
 FETCH_REMEDY = "Check that `git fetch` works there without a prompt, or use a full clone"
 

@@ -43,6 +43,7 @@ from codeconvoy.workers.git.command import (
 from codeconvoy.workers.git.host_reply import HostReply
 from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.listings import forget_listings, share_listing, shared_listing
+from codeconvoy.workers.git.user_context import FIND_ROUTE
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 MAX_CHARS = 4_096
@@ -322,12 +323,7 @@ def _list(url: str) -> RefListing:
 
 
 def _route_to(url: str) -> Route:
-    """In a clone of a URL, take the clone's remote: the user may have no credentials for the fleet's URL."""
-    from codeconvoy.workers.git.clones import find_clone  # it imports this module
-
-    if (clone := find_clone(url)) is None:
-        return Route(url)
-    return clone.route
+    return FIND_ROUTE.get()(url)
 
 
 def explained(failed: GitFailed) -> BadInput | Unavailable:

@@ -1,21 +1,32 @@
-"""The directory in which a user runs a command or a client. The processes of a fleet have none.
-
-It is a context variable, since one Python program may have clients in several directories.
-"""
+"""Runs code on behalf of a user who works in a directory, which may be in a clone."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from contextvars import ContextVar
 from pathlib import Path
 
-USER_DIRECTORY = ContextVar[Path | None]("user_directory", default=None)
+from codeconvoy.workers.git.command import Route
+from codeconvoy.workers.git.user_context import FIND_ROUTE, USER_DIRECTORY
 
 
 @contextmanager
 def working_in(directory: Path | None) -> Iterator[None]:
     before = USER_DIRECTORY.get()
-    USER_DIRECTORY.set(directory)
+    _enter(directory)
     try:
         yield
     finally:
-        USER_DIRECTORY.set(before)  # `reset` would fail in a generator that another task closes
+        _enter(before)  # `reset` would fail in a generator that another task closes
+
+
+def _enter(directory: Path | None) -> None:
+    USER_DIRECTORY.set(directory)
+    FIND_ROUTE.set(_find_route if directory else Route)
+
+
+def _find_route(url: str) -> Route:
+    """In a clone of a URL, take the clone's remote: the user may have no credentials for the fleet's URL."""
+    from codeconvoy.workers.git.clones import find_clone  # Most commands need no libgit2.
+
+    if (clone := find_clone(url)) is None:
+        return Route(url)
+    return clone.route

@@ -3,7 +3,10 @@
 import pygit2
 import pytest
 
+from codeconvoy.workers.git import source
 from codeconvoy.workers.git.clones import remotes_of
+from codeconvoy.workers.git.command import RefListing
+from codeconvoy.workers.git.user_directory import working_in
 
 URL = "https://git.example.invalid/acme/shop.git"
 
@@ -14,3 +17,21 @@ def test_a_folder_is_not_a_url_that_a_fleet_could_use(tmp_path, folder):
     repo.remotes.create("origin", folder)
     repo.remotes.create("forge", URL)
     assert [(clone.remote, clone.urls) for clone in remotes_of(repo)] == [("forge", [URL])]
+
+
+def test_only_a_users_command_reaches_a_url_through_the_clones_remote(tmp_path, monkeypatch):
+    asked = []
+
+    def list_refs(url, config):
+        asked.append(url)
+        return RefListing({}, "")
+
+    monkeypatch.setattr(source, "remote_refs", list_refs)
+    pygit2.init_repository(tmp_path).remotes.create("origin", URL)
+    of_fleet = "git@git.example.invalid:acme/shop.git"
+    with working_in(tmp_path):
+        with working_in(None):
+            source.remote_refs_of(of_fleet)
+        source.remote_refs_of(of_fleet)
+    source.remote_refs_of(of_fleet)
+    assert asked == [of_fleet, URL, of_fleet]

@@ -361,10 +361,45 @@ def test_a_pull_request_is_merged_only_if_it_passes_on_the_present_base(jobs, fo
 def test_a_failed_retest_is_repaired_even_if_it_looks_like_a_missing_tool(jobs, server):
     job = jobs.run("call a", check="sh all.sh || old_name", preflight=True, pull_request=PullRequestSpec())
     push_as_a_colleague(server, RENAMED)
+    assert "To repair it: convoy update" in try_merge(jobs, job)
+    succeeded(jobs.update(job))
+    assert texts_of(server, job.published.branch)["a.call"] == "sum\n"
+
+
+def try_merge(jobs, job):
+    """Return the reason why `convoy pr merge` refuses; empty if it has merged."""
     work = FleetPullWork(jobs.fleet, os.environ)
     work.has_runner = AsyncMock(return_value=True)
     ending = PullEnding(work, PullRequestState.MERGED, jobs.fleet.now)
     listed = jobs.wait(ending.look(jobs.wait(work.current(job.spec.workspace))))
-    assert "To repair it: convoy update" in jobs.wait(ending.end(listed))
+    return jobs.wait(ending.end(listed))
+
+
+@pytest.mark.node
+def test_the_checks_of_folders_judge_a_pull_request_without_a_check(jobs, forge, server):
+    job = succeeded(jobs.run("call a", check="", pull_request=PullRequestSpec()))
+    web = b'check = "test ! -e ../a.call"\n'
+    push_as_a_colleague(server, {"convoy.toml": None, "web/convoy.toml": web})
+    assert "in web/" in try_merge(jobs, job)
+    push_as_a_colleague(server, {"web/convoy.toml": b"check = "})
+    assert "web/convoy.toml" in try_merge(jobs, job)
+    assert not forge.merged_by
+    push_as_a_colleague(server, {"web/convoy.toml": b'check = "false"\n'})  # it fails without the merge, too
+    assert (try_merge(jobs, job), forge.merged_by) == ("", "squash")
+
+
+@pytest.mark.node
+def test_a_pull_request_has_to_pass_both_the_old_check_and_the_one_that_it_writes(jobs, forge, server):
+    job = succeeded(jobs.run("call a", check="sh all.sh", pull_request=PullRequestSpec()))
+    colleagues = server.with_suffix("")
+    git(colleagues, "fetch")
+    git(colleagues, "switch", job.published.branch)
+    push_as_a_colleague(server, {"convoy.toml": b'check = "test -e ready"\n'})
+    git(colleagues, "switch", "main")
     succeeded(jobs.update(job))
-    assert texts_of(server, job.published.branch)["a.call"] == "sum\n"
+    assert "convoy.toml" in try_merge(jobs, job)
+    push_as_a_colleague(server, {"ready": b""} | RENAMED)
+    assert "fails" in try_merge(jobs, job)
+    assert not forge.merged_by
+    push_as_a_colleague(server, {"api": FILES["api"]})
+    assert (try_merge(jobs, job), forge.merged_by) == ("", "squash")

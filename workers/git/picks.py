@@ -5,6 +5,7 @@ from collections.abc import Collection, Sequence
 import pygit2
 from pygit2.enums import MergeFavor
 
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.trailers import COMMITTER, text_of
 from codeconvoy.workers.git.trial_merges import merge_commits, merge_trees
@@ -96,6 +97,21 @@ def _join(repo: pygit2.Repository, first: str, second: str) -> str:
     if merged.conflicts is not None:
         return first
     return scratch_commit(repo, merged.write_tree(repo), [first, second])
+
+
+def commit_trial_merge(repo: pygit2.Repository, base: str, head: str) -> str | None:
+    """Return a commit with the files that `base` would have after merging `head`; None if they conflict.
+
+    Raises:
+        BadInput: the repository lacks a commit or a file that the merge needs.
+    """
+    try:
+        index = merge_commits(repo, head, base)
+    except KeyError as error:
+        raise BadInput("repository", f"it lacks a part of the merge: {error}", "Use a full clone") from error
+    if index.conflicts:
+        return None
+    return scratch_commit(repo, index.write_tree(repo), [base, head])
 
 
 def scratch_commit(repo: pygit2.Repository, tree: pygit2.Oid, parents: Sequence[str]) -> str:

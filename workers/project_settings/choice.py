@@ -39,23 +39,35 @@ class SettingsChoice:
     """The checks of the other files."""
     invalid: Mapping[str, BadInput]
     """The other files that can't be used."""
+    runs_folders: bool
+    """Whether the job runs the checks of the other files. The merge of its result always does."""
 
-    def checks_besides(self, directory: str, *, with_folders: bool) -> tuple[DirectoryCheck, ...]:
-        """Return the checks that run together with the one of a directory."""
+    def checks_besides(self, directory: str, gate: GateSettings | None = None) -> tuple[DirectoryCheck, ...]:
+        """Return the checks that the job runs together with the one of a directory, in an existing `gate`."""
         checks = [directory_check(spec.check, spec) for spec in self.of_jobs.values()]
-        if with_folders:
+        # Another job of the workspace may rely on the folders that its gate has.
+        if self.runs_folders or (gate and any(check.control for check in gate.other_checks)):
             for spec in self.of_folders.values():
                 checks.append(replace(directory_check(spec.check, spec), control=self.commit))
         return tuple(check for check in checks if check.directory != directory)
 
 
-def choose_settings(files: SettingsFiles, spec: JobSpec, earlier: Iterable[JobSpec] = ()) -> SettingsChoice:
+def choose_settings(
+    files: SettingsFiles,
+    spec: JobSpec,
+    earlier: Iterable[JobSpec] = (),
+    *,
+    is_update: bool = False,
+    is_settled: bool = False,
+) -> SettingsChoice:
     """Return the settings of a job, and the checks of a result that also has goals of the `earlier` jobs.
+
+    If the job `is_settled`, it keeps the settings that were read when it began.
 
     Raises:
         BadInput: the file of one of these jobs is invalid, or a job with `goals` lacks a setting.
     """
-    settings = _read_settings(files, spec)
+    settings = _read_settings(files, replace(spec, given=None) if is_settled else spec)
     own = with_settings(spec, settings)
     jobs = (*(with_settings(job, _read_settings(files, job)) for job in earlier), own)
     of_jobs = {job.directory: job for job in jobs if job.check}
@@ -68,7 +80,8 @@ def choose_settings(files: SettingsFiles, spec: JobSpec, earlier: Iterable[JobSp
                 of_folders[folder] = other
         except BadInput as error:
             invalid[folder] = error
-    return SettingsChoice(files.commit, settings, own, of_jobs, of_folders, invalid)
+    runs_folders = _checks_all_folders(spec if is_settled else own, is_update=is_update)
+    return SettingsChoice(files.commit, settings, own, of_jobs, of_folders, invalid, runs_folders)
 
 
 def job_in(files: SettingsFiles, repository: str, folder: str) -> JobSpec:
@@ -77,7 +90,7 @@ def job_in(files: SettingsFiles, repository: str, folder: str) -> JobSpec:
     return with_settings(spec, _read_settings(files, spec))
 
 
-def checks_all_folders(spec: JobSpec, *, is_update: bool) -> bool:
+def _checks_all_folders(spec: JobSpec, *, is_update: bool) -> bool:
     """Return whether a job, or else an update with its settings, runs the checks of the other files.
 
     The folders of a group are separate targets. A job that ignores convoy.toml gets these checks only from an

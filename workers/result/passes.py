@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 
-from codeconvoy.schemas.gate_records import GateSettings
+from codeconvoy.schemas.gate_records import DirectoryCheck, GateSettings
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.named_checks import ProjectCheck, check_commands, is_same_check
@@ -63,6 +63,6 @@ def passed_commits(view: WorkspaceView | None, jobs: Iterable[JobState], spec: J
     return commits - {""}
 
 
-def conditions_of(check: ProjectCheck, setup: JobSpec | GateSettings) -> object:
+def conditions_of(check: ProjectCheck, setup: JobSpec | GateSettings | DirectoryCheck) -> object:
     """Return a value that is equal for two checks if a pass of one stands for the other."""
     return check_commands(check), setup.prepare, setup.directory, setup.check_report, setup.services

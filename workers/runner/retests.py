@@ -8,8 +8,10 @@ from functools import partial
 from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import AgentError, BadInput
+from codeconvoy.schemas.gate_records import DirectoryCheck
 from codeconvoy.schemas.pull_records import PullStage, Retest, RetestOutcome
 from codeconvoy.schemas.pull_request.record import REASON_CHARS
+from codeconvoy.schemas.pull_request.retest import allows_merge
 from codeconvoy.schemas.results import Checked, Effect
 from codeconvoy.schemas.tasks import RetestWork, Task
 from codeconvoy.workers.checks.check_setup import CheckSetup
@@ -18,12 +20,15 @@ from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.git.picks import scratch_commit
+from codeconvoy.workers.git.picks import commit_trial_merge
 from codeconvoy.workers.git.source import fetch_commits, open_source
-from codeconvoy.workers.git.trial_merges import merge_commits
+from codeconvoy.workers.project_settings.choice import directory_check
+from codeconvoy.workers.project_settings.files import file_in
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.result.last_check import Control, run_last_check
+from codeconvoy.workers.result.merge_checks import select_merge_checks
+from codeconvoy.workers.result.passes import conditions_of
 from codeconvoy.workers.runtime.projection.protocol import Jobs, Workspaces
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.repositories import WorkspaceRepositories
@@ -77,27 +82,41 @@ class Retests:
         merged = await asyncio.to_thread(self._read_merge, view.base.repository, view.base.ref, retest)
         if merged is None:
             return replace(retest, outcome=RetestOutcome.CONFLICT)
-        checked = await self._check(task, work, merged)
-        if checked.passed:
-            return replace(retest, outcome=RetestOutcome.PASSED)
-        return replace(retest, outcome=_FAILURES[checked.effect], cause=checked.reason)
+        clock = asyncio.get_running_loop().time
+        ends = clock() + task.deadline_seconds * 2 / 3
+        checked = await self._compare(task, work, merged, ends - clock())
+        ended = replace(retest, outcome=RetestOutcome.PASSED)
+        if not checked.passed:
+            ended = replace(retest, outcome=_FAILURES[checked.effect], cause=checked.reason)
+        if not allows_merge(ended):
+            return ended
+        for check in await asyncio.to_thread(_list_written_checks, work, merged):
+            run = partial(run_check, self._make_commands(task, check), merged)
+            checked = await run_last_check(run, 0, ends - clock(), None)
+            if not checked.passed:
+                outcome = RetestOutcome.FAILED if checked.executed else RetestOutcome.NOT_RUN
+                why = checked.reason or f"exit status {checked.exit_code}"
+                cause = f"the new check in {file_in(check.directory)}: {why}"
+                return replace(retest, outcome=outcome, cause=cause)
+        return ended
 
-    async def _check(self, task: Task, work: RetestWork, merged: SnapshotTree) -> Checked:
-        own, *others = work.checks
-        commands = SnapshotCommands(
+    def _make_commands(self, task: Task, own: DirectoryCheck, *others: DirectoryCheck) -> SnapshotCommands:
+        return SnapshotCommands(
             self.preparations,
-            CheckSetup(check=own.check, other_checks=tuple(others), **own.setup),
+            CheckSetup(check=own.check, other_checks=others, **own.setup),
             CommandLog(),
             max_core_wait=task.deadline_seconds / WAIT_SHARE,
             is_fresh=task.fresh_check,
         )
+
+    async def _compare(self, task: Task, work: RetestWork, merged: SnapshotTree, seconds: float) -> Checked:
+        commands = self._make_commands(task, *work.checks)
 
         async def read_control() -> Control:
             alone = await asyncio.to_thread(lambda: read_base(merged.repositories.at(work.retest.base)))
             deleted = [path for path in alone.files if path not in merged.files]
             return Control(partial(run_check, commands, alone), deleted, has_passed=True)
 
-        seconds = task.deadline_seconds * 2 / 3
         return await run_last_check(partial(run_check, commands, merged), 0, seconds, read_control)
 
     def _read_merge(self, repository: str, ref: str, retest: Retest) -> SnapshotTree | None:
@@ -107,9 +126,15 @@ class Retests:
         repo = source.repo
         if retest.base not in repo:
             raise AgentError(f"the runner can't fetch that commit from {repository}")
-        index = merge_commits(repo, retest.head, retest.base)
-        if index.conflicts:
+        if (commit := commit_trial_merge(repo, retest.base, retest.head)) is None:
             return None
-        commit = scratch_commit(repo, index.write_tree(repo), [retest.base, retest.head])
         merged = dataclasses.replace(source, commit=commit)
         return read_base(WorkspaceRepositories(merged, ref, self.files.cache, self.files.submodule_hosts))
+
+
+def _list_written_checks(work: RetestWork, merged: SnapshotTree) -> list[DirectoryCheck]:
+    """Return the checks that the merge writes into a convoy.toml, apart from those that have run."""
+    source = merged.repositories.source
+    compared = [conditions_of(check.check, check) for check in work.checks]
+    written = select_merge_checks(source.repo, work.retest.base, source.commit).checks
+    return [directory_check(one.spec.check, one.spec) for one in written if one.conditions not in compared]

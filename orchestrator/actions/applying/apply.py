@@ -16,9 +16,13 @@ from pathlib import Path
 
 import pygit2
 
-from codeconvoy.orchestrator.actions.applying.branch_checks import read_checks
 from codeconvoy.orchestrator.actions.applying.deleted_branch import deleted_branch_advice
-from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused, ResultRefused
+from codeconvoy.orchestrator.actions.applying.merge_check import (
+    ApplyCheck,
+    MergeRefused,
+    ResultRefused,
+    read_settings,
+)
 from codeconvoy.orchestrator.actions.applying.needed_files import FileSearch, commit_first
 from codeconvoy.orchestrator.actions.applying.plan import ApplyPlan, describe_commits, plan_apply
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget, TrialMerge
@@ -268,7 +272,7 @@ class PendingApply:
         if not self.can_separate:
             raise BadInput("job", f"{self._short} builds on the other work", "Apply all of it")
         applied = self._pick(self.plan.own, f"{self._name_goals(self.plan.own)} alone", options)
-        if read_checks(self.changes, self.target).of_jobs:
+        if read_settings(self.changes, self.target).choice.of_jobs:
             return applied
         note = "The job has no check of its own that could test it without the other work"
         return replace(applied, notes=(*applied.notes, note))

@@ -2,20 +2,12 @@
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
-from functools import partial
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pygit2
 
-from codeconvoy.orchestrator.actions.applying.branch_checks import (
-    BranchCheck,
-    ResultChecks,
-    read_checks,
-    written_check,
-    written_folders,
-)
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
@@ -26,11 +18,16 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.options.table import CHECK_SETTINGS
 from codeconvoy.schemas.results import Effect
 from codeconvoy.workers.git.picks import scratch_commit
-from codeconvoy.workers.git.renamed_folders import present_folder
-from codeconvoy.workers.git.trees import has_folder
 from codeconvoy.workers.operating_system import require_linux
 from codeconvoy.workers.project_settings.defaults import FILE_NAME
-from codeconvoy.workers.project_settings.files import file_in
+from codeconvoy.workers.project_settings.files import SettingsFiles, file_in
+from codeconvoy.workers.result.merge_checks import (
+    CheckOrigin,
+    MergeCheck,
+    ResultSettings,
+    read_result_settings,
+    select_merge_checks,
+)
 from codeconvoy.workers.result.passes import has_ever_passed, passed_commits
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
@@ -85,7 +82,13 @@ class _Merge:
         return self.target.repo[self.commit].peel(pygit2.Tree)
 
 
-_JudgeFolder = Callable[[str, list[BranchCheck], _Merge], Sequence[str]]
+def read_settings(changes: JobChanges, target: MergeTarget) -> ResultSettings:
+    """Return the settings that a working tree has for a result, or raise `BadInput`."""
+    job = changes.latest
+    files = SettingsFiles.at(target.repo, target.head)
+    files = files.with_edits(files.read_edits(target.root, job.spec.directory if job.spec else ""))
+    base = changes.workspace.base if changes.workspace else None
+    return read_result_settings(files, job, base, changes.neighbours, changes.origins)
 
 
 def check_here(
@@ -128,114 +131,74 @@ class ApplyCheck:
             Unavailable: a check can't run.
         """
         merge = _Merge(target, scratch_commit(target.repo, tree, [target.head]), what)
-        notes: list[str] = []
-        judged: list[BranchCheck] = []
         parts = (changes, *self.earlier)
-        of_parts = [read_checks(part, target) for part in parts]
-        for part, checks in zip(parts, of_parts, strict=True):
-            for check in checks.of_jobs:
-                if check.is_among(judged):
-                    continue
-                judged.append(check)
-                try:
-                    notes += self._judge_by(check, merge)
-                except _Broken as broken:
-                    if part is changes:
-                        raise _own_refusal(changes, check, str(broken)) from broken
-                    raise _foreign_refusal(f"job {part.latest.job_id[:SHORT_ID]}", str(broken)) from broken
-        return (*notes, *self._judge_folders(changes, of_parts, judged, merge))
-
-    def _judge_folders(
-        self, changes: JobChanges, of_parts: Sequence[ResultChecks], judged: list[BranchCheck], merge: _Merge
-    ) -> Sequence[str]:
-        """Judge by each further convoy.toml, and add its check to `judged`.
-
-        One that gives no verdict is reported last, so that the user knows what `--no-check` would skip.
-        """
-        own, *earlier = of_parts
-        steps: list[tuple[_JudgeFolder, str]] = [
-            (partial(self._judge_existing, check), folder)
-            for folder, check in own.of_folders.items()
-            if all(folder in part.of_folders for part in earlier)
+        settings = [read_settings(part, target) for part in parts]
+        selected = select_merge_checks(target.repo, target.head, merge.commit, settings)
+        notes = [
+            f"The check of {path} has not run, since the merge removes that folder"
+            for path in selected.removed
         ]
-        written = written_folders(merge.target, merge.commit)
-        steps += ((self._judge_written, folder) for folder in written)
-        notes: list[str] = []
-        unjudged: dict[str, BadInput | Unavailable] = {}
-        for judge, folder in steps:
+        # Files without a verdict are reported last, so that the user knows what `--no-check` would skip.
+        unjudged: dict[str, BadInput | Unavailable] = dict(selected.invalid)
+        for check in selected.checks:
+            work = _find_work(check, parts)
             try:
-                notes += judge(folder, judged, merge)
+                if check.origin is CheckOrigin.MERGE:
+                    notes += self._judge_written(check, merge)
+                else:
+                    notes += self._judge_by(check, work, merge)
             except _Broken as broken:
-                is_in_place = folder not in written and (not folder or has_folder(merge.tree, folder))
-                if folder in own.updated_folders and is_in_place and not earlier:
-                    raise MergeRefused(changes.latest.job_id, str(broken), _SKIP) from broken
-                raise _foreign_refusal(file_in(folder), str(broken)) from broken
+                raise _refusal(check, parts, str(broken)) from broken
             except (BadInput, Unavailable) as error:
-                unjudged[file_in(folder)] = error
+                if work is not None:
+                    raise
+                unjudged[file_in(check.spec.directory)] = error
         if unjudged:
             raise _refusal_without_verdict(unjudged)
-        return notes
+        return tuple(notes)
 
-    def _judge_existing(
-        self, check: BranchCheck | BadInput, folder: str, judged: list[BranchCheck], merge: _Merge
-    ) -> Sequence[str]:
-        target = merge.target
-        present = present_folder(target.repo, folder, merge.commit, target.head)
-        if present and not has_folder(merge.tree, present):
-            return (f"The check of {file_in(folder)} has not run, since the merge removes that folder",)
-        if isinstance(check, BadInput):
-            raise check
-        if check.is_among(judged):
-            return ()
-        moved = replace(check, merged_directory=present)
-        judged.append(moved)
-        return self._judge_by(moved, merge)
-
-    def _judge_written(self, folder: str, judged: list[BranchCheck], merge: _Merge) -> Sequence[str]:
-        """Require a new check to pass. The branch does not have it yet, so no earlier failure excuses it."""
+    def _judge_written(self, check: MergeCheck, merge: _Merge) -> Sequence[str]:
         from codeconvoy.workers.result.verdict import cause_of  # This is slow to import.
 
-        if (check := written_check(merge.target, merge.commit, folder)) is None or check.is_among(judged):
-            return ()
-        self.on_note(check.note(f"Running the check that {merge.what} would write to {FILE_NAME}…"))
+        self.on_note(_note(check, f"Running the check that {merge.what} would write to {FILE_NAME}…"))
         outcome = self._run(check, merge.target, merge.commit)
         if not outcome.has_passed:
-            raise _Broken(check.reason(f"{merge.what} would bring a check that fails: {cause_of(outcome)}"))
-        return (check.note("The new check has passed on exactly these files"),)
+            raise _Broken(_reason(check, f"{merge.what} would bring a check that fails: {cause_of(outcome)}"))
+        return (_note(check, "The new check has passed on exactly these files"),)
 
-    def _judge_by(self, check: BranchCheck, merge: _Merge) -> Sequence[str]:
+    def _judge_by(self, check: MergeCheck, work: JobChanges | None, merge: _Merge) -> Sequence[str]:
         target = merge.target
         what = merge.what
         repo = target.repo
         spec = check.spec
-        view = check.work.workspace if check.work else None
-        passed = passed_commits(view, check.work.jobs if check.work else (), spec)
+        view = work.workspace if work else None
+        passed = passed_commits(view, work.jobs if work else (), spec)
         if any(repo[one].peel(pygit2.Tree) == merge.tree for one in (target.head, *passed) if one in repo):
             return ()
         has_passed = bool(passed) or (view is not None and has_ever_passed(view))
         verdict = self._reach_verdict(check, merge, has_passed=has_passed)
         if (control := verdict.control) is None:
-            return (check.note("The check has passed on exactly these files"),)
+            return (_note(check, "The check has passed on exactly these files"),)
         branch = target.branch or "HEAD"
         if verdict.effect is Effect.WORSE:
             how_much = "the check" if control.has_passed else "more of the check"
-            raise _Broken(check.reason(f"{what} would make {branch} fail {how_much}: {verdict.cause}"))
+            raise _Broken(_reason(check, f"{what} would make {branch} fail {how_much}: {verdict.cause}"))
         has_run = not (control.failed_prerequisite or control.timed_out or control.exit_code in _NOT_STARTED)
         # A job whose check has never passed may be meant to make it run, step by step.
-        is_excused = not has_passed and (has_run or check.work is not None)
+        is_excused = not has_passed and (has_run or work is not None)
         if verdict.effect is Effect.NO_WORSE or is_excused:
-            return (check.note(f"{branch} failed the check by itself, and still does: {verdict.cause}"),)
+            return (_note(check, f"{branch} failed the check by itself, and still does: {verdict.cause}"),)
         if not has_run:
-            reason = check.reason(f"it can't run on {branch}, even without {what}: {verdict.cause}")
+            reason = _reason(check, f"it can't run on {branch}, even without {what}: {verdict.cause}")
             raise Unavailable("check", reason, f"Nothing was changed. Try it in `convoy shell`. {_SKIP}")
-        reason = check.reason(
-            f"{branch} fails it by itself, which hides what {what} would break: {verdict.cause}"
+        reason = _reason(
+            check, f"{branch} fails it by itself, which hides what {what} would break: {verdict.cause}"
         )
         hint = "" if spec.check_report else f", or set check_report in {FILE_NAME} to compare single tests"
         remedy = f"Nothing was changed. Make {branch} pass first{hint}. {_SKIP}"
         raise ResultRefused("check", reason, remedy, RefusalCause.NO_VERDICT)
 
-    def _reach_verdict(self, check: BranchCheck, merge: _Merge, *, has_passed: bool) -> "ResultVerdict":
+    def _reach_verdict(self, check: MergeCheck, merge: _Merge, *, has_passed: bool) -> "ResultVerdict":
         # These are slow to import.
         from codeconvoy.workers.checks.blame import Blame
         from codeconvoy.workers.result.verdict import ResultRun, judge_result
@@ -250,20 +213,40 @@ class ApplyCheck:
             again = " again" if any(run.has_result == has_result for run in runs) else ""
             files = f"with {merge.what}" if has_result else "as it is"
             self.on_note(
-                check.note(f"{failed}Running the check{again} on {target.branch or 'HEAD'} {files}…")
+                _note(check, f"{failed}Running the check{again} on {target.branch or 'HEAD'} {files}…")
             )
             runs.append(
                 ResultRun(self._run(check, target, merge.commit if has_result else target.head), has_result)
             )
         return verdict
 
-    def _run(self, check: BranchCheck, target: MergeTarget, commit: str) -> "CommandOutcome":
+    def _run(self, check: MergeCheck, target: MergeTarget, commit: str) -> "CommandOutcome":
         spec = check.spec if commit == target.head else check.merged_spec
         try:
             return self.run(spec, target.root, commit)
         except Unavailable as error:
             remedy = f"Nothing was changed. {error.remedy.rstrip('.')}. {_SKIP}"
-            raise Unavailable(error.service, check.reason(error.reason), remedy) from error
+            raise Unavailable(error.service, _reason(check, error.reason), remedy) from error
+
+
+def _find_work(check: MergeCheck, parts: Sequence[JobChanges]) -> JobChanges | None:
+    """Return the work that may have passed a check; None if only a convoy.toml has that check."""
+    if check.origin is CheckOrigin.LATEST_JOB:
+        return parts[check.part]
+    if check.origin is CheckOrigin.EARLIER_JOB:
+        return JobChanges(parts[check.part].origins)
+    return None
+
+
+def _note(check: MergeCheck, text: str, separator: str = ":") -> str:
+    """Put a check's directory before a sentence, unless it is that of the latest job."""
+    if check.origin is CheckOrigin.LATEST_JOB:
+        return text
+    return f"In {check.spec.directory or 'the top directory'}{separator} {text}"
+
+
+def _reason(check: MergeCheck, clause: str) -> str:
+    return _note(check, clause, ",")
 
 
 def _refusal_without_verdict(unjudged: Mapping[str, BadInput | Unavailable]) -> BadInput | Unavailable:
@@ -285,10 +268,17 @@ def _foreign_refusal(owner: str, reason: str) -> BadInput:
     return ResultRefused("check", reason, f"Nothing was changed. {advice}. {_SKIP}", RefusalCause.BROKEN)
 
 
-def _own_refusal(changes: JobChanges, check: BranchCheck, reason: str) -> BadInput:
+def _refusal(check: MergeCheck, parts: Sequence[JobChanges], reason: str) -> BadInput:
     """Advise an update, unless that would not see the failure: a pull request follows its base."""
     spec = check.spec
-    job = (check.work or changes).latest
+    changes = parts[check.part]
+    if check.part:
+        return _foreign_refusal(f"job {changes.latest.job_id[:SHORT_ID]}", reason)
+    if (work := _find_work(check, parts)) is None:
+        if check.is_updated:
+            return MergeRefused(changes.latest.job_id, reason, _SKIP)
+        return _foreign_refusal(file_in(spec.directory), reason)
+    job = work.latest
     if spec.pull_request and any(getattr(spec, name) != getattr(job.spec, name) for name in CHECK_SETTINGS):
         advice = f"Its pull request has another {FILE_NAME}. Push or pull that, and run `convoy update`"
         return ResultRefused("result", reason, f"Nothing was changed. {advice}. {_SKIP}", RefusalCause.BROKEN)

@@ -29,7 +29,6 @@ from codeconvoy.workers.git.partial_clones import fetch_history, open_with_files
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.project_settings.choice import (
-    checks_all_folders,
     choose_settings,
 )
 from codeconvoy.workers.project_settings.files import SettingsFiles
@@ -108,12 +107,12 @@ def _has_passed(
     files = SettingsFiles.at(source.repo, source.commit)
     files = files.with_earlier_edits(planned.given.uncommitted if planned.given else ())
     own = present_job(files, _giver_of_settings(on_result), planned)
-    choice = choose_settings(files, own, present_jobs(files, origins).values())
+    choice = choose_settings(files, own, present_jobs(files, origins).values(), is_update=True)
     spec = choice.spec
     commit = view.published.commit if view.published else ""
     if spec.check and commit not in passed_commits(view, on_result, spec):
         return False
-    others = choice.checks_besides(spec.directory, with_folders=checks_all_folders(spec, is_update=True))
+    others = choice.checks_besides(spec.directory)
     latest = on_result[0]
     if latest.imported is None or latest.status is not JobStatus.SUCCEEDED:
         return not others

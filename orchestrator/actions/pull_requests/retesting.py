@@ -1,19 +1,28 @@
 """Plans a retest: it has the checks that `convoy apply` would run, with the settings of the base."""
 
+from collections.abc import Sequence
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.pull_requests.fixes import PullRequestWork
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.gate_records import DirectoryCheck
 from codeconvoy.schemas.job_facts import RetestAsked
 from codeconvoy.schemas.pull_records import Retest, RetestOutcome
 from codeconvoy.schemas.pull_request.record import REASON_CHARS
 from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.picks import commit_trial_merge
 from codeconvoy.workers.git.source import Source, open_source
-from codeconvoy.workers.project_settings.choice import SettingsChoice, choose_settings, directory_check
+from codeconvoy.workers.project_settings.choice import directory_check
 from codeconvoy.workers.project_settings.files import SettingsFiles
-from codeconvoy.workers.result.directories import held_to, present_job, present_jobs
+from codeconvoy.workers.result.merge_checks import (
+    CheckOrigin,
+    MergeCheck,
+    ResultSettings,
+    read_result_settings,
+    select_merge_checks,
+)
 from codeconvoy.workers.result.passes import passed_commits
 
 
@@ -25,22 +34,46 @@ def plan_retest(work: PullRequestWork, retest: Retest, priority: int, cache: Pat
     """
     try:
         source = open_source(work.view.base.repository, retest.base, cache)
-        choice = _choose_checks(work, source)
+        settings = _read_settings(work, source)
+        # If there is a conflict, the runner reports it.
+        merged = commit_trial_merge(source.repo, retest.base, retest.head) or retest.base
     except BadInput as error:
-        cause = f"{error.field}: {error.reason}"[:REASON_CHARS]
-        return RetestAsked(retest=replace(retest, outcome=RetestOutcome.NOT_RUN, cause=cause))
-    if not choice.of_jobs:
+        return _without_verdict(retest, error)
+    selected = select_merge_checks(source.repo, retest.base, merged, [settings])
+    if invalid := next(iter(selected.invalid.values()), None):
+        return _without_verdict(retest, invalid)
+    if not selected.checks:
         return RetestAsked(retest=replace(retest, outcome=RetestOutcome.NO_CHECK))
-    specs = [*choice.of_jobs.values(), *choice.of_folders.values()]
+    specs = (check.spec for check in selected.checks)
     has_passed = all(retest.head in passed_commits(work.view, work.jobs[::-1], spec) for spec in specs)
     if has_passed and contains(source.repo, retest.head, retest.base):
         return RetestAsked(retest=replace(retest, outcome=RetestOutcome.PASSED))
-    first = specs[0]
-    checks = directory_check(first.check, first), *choice.checks_besides(first.directory, with_folders=True)
+    checks = _list_compared(selected.checks, settings.choice.commit)
     return RetestAsked(retest=retest, checks=checks, priority=priority)
 
 
-def _choose_checks(work: PullRequestWork, source: Source) -> SettingsChoice:
+def _without_verdict(retest: Retest, error: BadInput) -> RetestAsked:
+    cause = f"{error.field}: {error.reason}"[:REASON_CHARS]
+    return RetestAsked(retest=replace(retest, outcome=RetestOutcome.NOT_RUN, cause=cause))
+
+
+def _list_compared(checks: Sequence[MergeCheck], control: str) -> tuple[DirectoryCheck, ...]:
+    """Return the checks that can also run on the base. The runner finds the new and moved ones itself."""
+    of_jobs = []
+    of_folders = []
+    for check in checks:
+        compared = directory_check(check.spec.check, check.spec)
+        if check.origin in (CheckOrigin.LATEST_JOB, CheckOrigin.EARLIER_JOB):
+            of_jobs.append(compared)
+        elif check.origin is CheckOrigin.FOLDER and check.moved_to is None:
+            of_folders.append(replace(compared, control=control))
+    if not of_jobs and all(check.directory for check in of_folders):
+        # A runner takes the first check for a job's, and would not excuse a folder that the base fails.
+        of_jobs.append(DirectoryCheck())
+    return (*of_jobs, *of_folders)
+
+
+def _read_settings(work: PullRequestWork, source: Source) -> ResultSettings:
     base = work.view.base
     # The pull request may bring settings in commits of the user. Those of its agents never count.
     taken = [base.commit, *(change.commit for change in work.changes if change.taken_from == base.ref)]
@@ -49,5 +82,4 @@ def _choose_checks(work: PullRequestWork, source: Source) -> SettingsChoice:
     spec = work.spec
     files = files.with_earlier_edits(spec.given.uncommitted if spec.given else ())
     job = next(job for job in work.jobs if job.spec is spec)
-    own = present_job(files, job, held_to(spec, base, work.jobs))
-    return choose_settings(files, own, present_jobs(files, work.jobs).values())
+    return read_result_settings(files, job, base, work.jobs, work.jobs)

@@ -122,5 +122,7 @@ class PullEnding:
 def _refusal(listed: ListedPull, retest: Retest) -> str:
     verdict = describe_retest(retest, listed.pull.base)
     if retest.outcome is RetestOutcome.FAILED:
-        return f"{verdict}. To repair it: convoy update {listed.record.jobs[0].job_id[:SHORT_ID]}"
+        # An update runs neither a check that the pull request writes, nor the other folders' in a group.
+        update = f"convoy update {listed.record.jobs[0].job_id[:SHORT_ID]}"
+        return f"{verdict}. To repair it: {update} or, if that passes, `convoy tell`"
     return verdict

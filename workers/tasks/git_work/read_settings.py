@@ -1,6 +1,7 @@
 """Reads a job's settings from the user's commits, before its workspace is chosen by them."""
 
 import asyncio
+from functools import partial
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -13,7 +14,7 @@ from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.renamed_folders import present_folder
 from codeconvoy.workers.git.source import Source, ref_tip
-from codeconvoy.workers.project_settings.choice import SettingsChoice, checks_all_folders, choose_settings
+from codeconvoy.workers.project_settings.choice import SettingsChoice, choose_settings
 from codeconvoy.workers.project_settings.files import SettingsFiles
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git_work.carry_plan import read_own_job
@@ -55,7 +56,9 @@ async def read_settings(
         source = _incoming(remote, work, view)
     is_kept = view is not None and await _stays_in(view, work, remote)
     files = await read_users_files(access, work, source, ref, view if is_kept else None)
-    choice = await asyncio.to_thread(_choose, files, spec, view.base.commit if view else "")
+    choice = await asyncio.to_thread(
+        _choose, files, spec, view.base.commit if view else "", is_update=work.is_update
+    )
     return _settle(task, work, choice)._replace(notes=_describe_changes(spec, choice))
 
 
@@ -109,20 +112,20 @@ def _incoming(remote: PullRequestRemote, work: ImportWork, view: WorkspaceView |
     return remote.source_to_merge(view, is_update=work.is_update)
 
 
-def _choose(files: SettingsFiles, spec: JobSpec, earlier_commit: str) -> SettingsChoice:
+def _choose(files: SettingsFiles, spec: JobSpec, earlier_commit: str, *, is_update: bool) -> SettingsChoice:
+    choose = partial(choose_settings, is_update=is_update)
     edits = spec.given.uncommitted if spec.given else ()
     if spec.group:  # it may have waited for days, and its directory is a part of the target's name
-        return choose_settings(files.with_earlier_edits(edits), spec)
+        return choose(files.with_earlier_edits(edits), spec)
     if spec.purpose.is_continuation:
         directory = present_folder(files.repo, spec.directory, files.commit, earlier_commit)
-        return choose_settings(files.with_earlier_edits(edits), replace(spec, directory=directory))
-    return choose_settings(files.with_edits(edits), spec)
+        return choose(files.with_earlier_edits(edits), replace(spec, directory=directory))
+    return choose(files.with_edits(edits), spec)
 
 
 def _settle(task: Task, work: ImportWork, choice: SettingsChoice) -> SettledImport:
     spec = choice.spec
-    with_folders = checks_all_folders(spec, is_update=work.is_update)
-    others = choice.checks_besides(spec.directory, with_folders=with_folders)
+    others = choice.checks_besides(spec.directory)
     replaces_check = spec.retry.replaces_check
     work = replace(
         work,

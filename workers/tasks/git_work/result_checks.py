@@ -13,7 +13,7 @@ from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import ImportWork
 from codeconvoy.workers.git.renamed_folders import present_folder
 from codeconvoy.workers.git.source import Source
-from codeconvoy.workers.project_settings.choice import checks_all_folders, choose_settings, directory_check
+from codeconvoy.workers.project_settings.choice import choose_settings, directory_check
 from codeconvoy.workers.project_settings.files import SettingsFiles, file_in
 from codeconvoy.workers.result.directories import jobs_in, present_jobs
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
@@ -48,10 +48,10 @@ async def add_result_checks(
     files = _with_latest_edits(await read_users_files(access, work, source, ref, view), spec, neighbours)
     pending = await read_pending_jobs(access, view, source, jobs, task.directory)
     earlier = await asyncio.to_thread(present_jobs, files, pending)
-    # The job's own settings were read when it began.
-    choice = await asyncio.to_thread(choose_settings, files, replace(spec, given=None), earlier.values())
-    with_folders = checks_all_folders(spec, is_update=work.is_update)
-    if with_folders:
+    choice = await asyncio.to_thread(
+        choose_settings, files, spec, earlier.values(), is_update=work.is_update, is_settled=True
+    )
+    if choice.runs_folders:
         warnings = (f"Warning: a check does not run: {error}" for error in choice.invalid.values())
         result = replace(result, left_out=(*result.left_out, *warnings))
     lent = None
@@ -59,15 +59,13 @@ async def add_result_checks(
         lent = await _read_lent_check(access, view, files, neighbours)
     if (gate := view.base.gate) is None:
         shared = result.shared_check or lent
-        checks = choice.checks_besides((shared or task).directory, with_folders=with_folders)
+        checks = choice.checks_besides((shared or task).directory)
         return replace(result, shared_check=shared, other_checks=checks)
     configured = GateConfigured(settings=gate)
     if lent is not None and lent != directory_check(view.base.check, gate):
         settings = replace(gate, recheck="", **lent.setup)
         configured = GateConfigured(settings=settings, replaces_check=True, check=lent.check)
-    # Another job of the workspace may rely on the folders that its gate has.
-    with_folders = with_folders or any(check.control for check in gate.other_checks)
-    checks = choice.checks_besides(configured.settings.directory, with_folders=with_folders)
+    checks = choice.checks_besides(configured.settings.directory, gate)
     configured = replace(configured, settings=replace(configured.settings, other_checks=checks))
     if configured != GateConfigured(settings=gate):
         await access.record(access.writer.ownerless(view.name, "", configured))

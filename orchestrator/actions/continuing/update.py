@@ -25,10 +25,10 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobMode, JobSpec, Retry
 from codeconvoy.schemas.pull_records import RetestOutcome
 from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.partial_clones import fetch_history, open_with_files
 from codeconvoy.workers.git.publish import branch_tip
-from codeconvoy.workers.git.source import Source, open_source
+from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.project_settings.choice import (
-    checks_all_folders,
     choose_settings,
 )
 from codeconvoy.workers.project_settings.files import SettingsFiles
@@ -107,12 +107,12 @@ def _has_passed(
     files = SettingsFiles.at(source.repo, source.commit)
     files = files.with_earlier_edits(planned.given.uncommitted if planned.given else ())
     own = present_job(files, _giver_of_settings(on_result), planned)
-    choice = choose_settings(files, own, present_jobs(files, origins).values())
+    choice = choose_settings(files, own, present_jobs(files, origins).values(), is_update=True)
     spec = choice.spec
     commit = view.published.commit if view.published else ""
     if spec.check and commit not in passed_commits(view, on_result, spec):
         return False
-    others = choice.checks_besides(spec.directory, with_folders=checks_all_folders(spec, is_update=True))
+    others = choice.checks_besides(spec.directory)
     latest = on_result[0]
     if latest.imported is None or latest.status is not JobStatus.SUCCEEDED:
         return not others
@@ -173,10 +173,11 @@ def _is_up_to_date(
     published = view.published
     if published is None or published.change < view.changes or published.pull_request is not None:
         return False  # only the git worker reads the base of a pull request
-    source = open_source(view.base.repository, view.base.ref, cache)
+    source = open_with_files(view.base.repository, view.base.ref, cache)
     tip = branch_tip(source, view.base.branch) or published.commit
     if tip != published.commit or tip not in source.repo:
         return False
+    fetch_history(source.repo, view.base.commit, source.commit)
     seen = observe(source.repo, ResultBranch.of(source.repo, view, tip), source.commit)
     if seen.is_exhausted or not published.change:
         return True

@@ -16,9 +16,13 @@ from pathlib import Path
 
 import pygit2
 
-from codeconvoy.orchestrator.actions.applying.branch_checks import read_checks
 from codeconvoy.orchestrator.actions.applying.deleted_branch import deleted_branch_advice
-from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused, ResultRefused
+from codeconvoy.orchestrator.actions.applying.merge_check import (
+    ApplyCheck,
+    MergeRefused,
+    ResultRefused,
+    read_settings,
+)
 from codeconvoy.orchestrator.actions.applying.needed_files import FileSearch, commit_first
 from codeconvoy.orchestrator.actions.applying.plan import ApplyPlan, describe_commits, plan_apply
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget, TrialMerge
@@ -50,6 +54,7 @@ from codeconvoy.workers.git.clones import find_clone
 from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.git.divergence import Divergence
 from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.partial_clones import FETCH_REMEDY, fetch_history
 from codeconvoy.workers.git.picks import has_edits, pick, split_at_gap
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.publish import branch_tip
@@ -186,14 +191,14 @@ def _plan(
         # The job's own branch has no common history either, after its first commit was amended.
         if not is_own_ref and repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is None:
             raise BadInput("repository", "HEAD shares no history with the job", "Switch to its branch first")
+        for side in (head, commit):
+            fetch_history(repo, view.base.commit, side)
         plan = plan_apply(changes, repo, head, commit, recorded)
         is_pending = any(change.number not in view.applied and not is_undo(change) for change in changes.own)
         return replace(plan, can_update=is_own_ref and is_pending), notes
     except pygit2.NotFoundError as error:
         reason = "it lacks a part of its history, as a partial clone does"
-        raise BadInput(
-            "repository", reason, "Use a full clone, or merge the result branch with git"
-        ) from error
+        raise BadInput("repository", reason, FETCH_REMEDY) from error
 
 
 @dataclass(frozen=True, slots=True)
@@ -272,7 +277,7 @@ class PendingApply:
         if not self.can_separate:
             raise BadInput("job", f"{self._short} builds on the other work", "Apply all of it")
         applied = self._pick(self.plan.own, f"{self._name_goals(self.plan.own)} alone", options)
-        if read_checks(self.changes, self.target).of_jobs:
+        if read_settings(self.changes, self.target).choice.of_jobs:
             return applied
         note = "The job has no check of its own that could test it without the other work"
         return replace(applied, notes=(*applied.notes, note))
@@ -389,7 +394,7 @@ class PendingApply:
         return self._finish(ApplyOutcome.SQUASHED, what, len(plan.own), conflicts, *verdict)
 
     def _is_checked(self, options: ApplyOptions) -> bool:
-        return options.check is not None and bool(read_checks(self.changes, self.target).of_jobs)
+        return options.check is not None and bool(read_settings(self.changes, self.target).choice.of_jobs)
 
     def _rebase_if_needed(
         self, merge: TrialMerge | None, commits: Sequence[pygit2.Commit], options: ApplyOptions

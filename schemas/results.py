@@ -217,6 +217,10 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The checks of the other directories of the result. In old logs, only if it has no gate."""
     settings: JobSettings | None = None
     """The settings that the job takes from its repository; None if it has brought all of them."""
+    has_open_reset: bool = False
+    """The workspace was set to a new base alone, and its branch has not got that yet."""
+    has_waiting_goals: bool = False
+    """Kept goals are not carried, since their authors wait for the user. `left_out` names them."""
 
 
 class PullRequestLink(_Result, frozen=True, kw_only=True):
@@ -277,6 +281,8 @@ class Published(_Result, frozen=True, kw_only=True, tag_field="-type", tag="code
     """The workspace has a gate, but has never passed its check, or fails it as the user's branch does."""
     pull_request: PullRequestLink | None = None
     """The workspace's pull request; None if no job of the workspace has asked for one."""
+    awaits_update: bool = False
+    """The branch stays as it was, since some of its work is not yet carried onto its new base."""
 
     @property
     def job_commit(self) -> str:

@@ -533,7 +533,7 @@ TRANSITIONS: tuple[Callable[[PullSituation], PullStep | None], ...] = (
     _fails_on_base,  # → conflict. The update gives the failure to its author
     _may_be_flaky,  # → ci. Another run is cheaper than an agent
     _has_feedback,  # → fix, or person if the rounds or the money are used up
-    _lacks_goals,  # → person. CI may well pass without the goals that a merge has displaced
+    _lacks_goals,  # → person. Earlier versions have pushed merges without the goals that conflicted
     _has_new_title,  # → ci, and then person. Without a push, the failed run is shown until CI repeats it
     _lacks_log,  # → person. A second turn without the log would only be another guess
     _is_red,  # → person if the fix has changed nothing; ci while the base is red too

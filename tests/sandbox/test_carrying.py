@@ -379,9 +379,10 @@ def test_an_archived_goal_is_told_carried_and_applied(repo, jobs, monkeypatch):
     "output",
     ["src/a.py . src/b.py .\\nFAILED src/a.py::test_sum", "src/b.py .\\n./a.py:3: in sum\\n1 failed"],
 )
-def test_a_named_workspace_is_repaired_by_the_author_of_the_file_that_fails(repo, jobs, output):
+def test_a_workspace_without_a_gate_is_repaired_by_the_author_of_the_file_that_fails(repo, jobs, output):
     settings = {
         "workspace": "shared",
+        "gate": False,
         "check": f"test ! -e src/a.py || grep -q total api || ! printf '{output}'",
     }
     first = jobs.run("write src/a.py", **settings)

@@ -121,7 +121,7 @@ def test_a_pull_request_gets_a_red_base_only_if_it_breaks_nothing_further(jobs, 
     push_as_a_colleague(server, RENAMED)
     agent = jobs.memory.agents[ROLE]
     agent.gives_up = True
-    assert jobs.update(first).status is JobStatus.FAILED
+    assert jobs.update(first).status is JobStatus.PARTIAL
     assert texts_of(server, branch)["api"] == "total\n"
     agent.gives_up = False
     succeeded(jobs.update(first))

@@ -41,6 +41,16 @@ _IDENTITY = re.compile(r"[^<>\x00-\x1f\x7f-\x9f\u2028\u2029]+ <[^<>\s]+>")
 
 
 @dataclass(frozen=True, slots=True)
+class Joined:
+    """Several changes that get one commit."""
+
+    tree: str
+    parents: Sequence[str]
+    """The parents after the first."""
+    includes: trailers.Included
+
+
+@dataclass(frozen=True, slots=True)
 class Landed:
     """A change with all that its commit needs."""
 
@@ -51,6 +61,7 @@ class Landed:
     """The people's commit that the change merges. It becomes the second parent."""
     unlisted: Differences = field(default_factory=dict)
     """Files that this commit has changed and that the log can't name."""
+    joined: Joined | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,13 +158,16 @@ class _Writer:
             f"author {_address_of(change.role)} {seconds} +0000\n"
             f"committer {name} <{address}> {seconds} +0000\n"
         ).encode()
-        message = _message(self.workspace, change)
+        message = _message(self.workspace, change, landed.joined)
         safe_message = defuse(message) if self.rules.defuses else message
         yield from _data(safe_message.encode())
         if number == 1:
             yield f"from {self.parent}\n".encode()
         if landed.merged:
             yield f"merge {landed.merged}\n".encode()
+        if joined := landed.joined:
+            yield from (f"merge {parent}\n".encode() for parent in joined.parents)
+            yield f'M 040000 {joined.tree} ""\n'.encode()
         sides = {**landed.unlisted, **{path: (before, after) for path, before, after in change.files}}
         for path, (_, after) in sides.items():  # first, since a file may become a directory
             if after is None and path not in self.rules.hidden:
@@ -214,7 +228,7 @@ def _subject_and_body(change: Change) -> tuple[str, str]:
     return f"{change.role}: {done}", ""
 
 
-def _message(workspace: str, change: Change) -> str:
+def _message(workspace: str, change: Change, joined: Joined | None) -> str:
     subject, body = _subject_and_body(change)
     check_result = "passed" if change.stamp is not None and change.stamp.is_green else ""
     reviewers = [voter if _IDENTITY.fullmatch(voter) else _address_of(voter) for voter in change.reviewed_by]
@@ -229,6 +243,7 @@ def _message(workspace: str, change: Change) -> str:
             role=change.role,
             merged_by=change.merged_by or "",
             check=check_result,
+            includes=joined.includes if joined else (),
         ),
         body,
         reviewers,

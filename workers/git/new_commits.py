@@ -9,7 +9,7 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.git.base_branches import find_base_branches
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.source import Source
-from codeconvoy.workers.git.trailers import one_line, text_of
+from codeconvoy.workers.git.trailers import of_commit, one_line, text_of
 from codeconvoy.workers.git.trees import changed_paths
 
 _SEARCHED = 200
@@ -37,6 +37,21 @@ def describe_new_commits(
     return "\n".join((f"{request} Your copy now has these commits:", *entries, *more))
 
 
+def describe_pushed_commits(repo: pygit2.Repository, tip: str, known: Sequence[str]) -> str:
+    """Tell an agent whose edits it adapts: those of the people's commits in `tip` that `known` lack."""
+    edits = _new_edits(repo, tip, known) if tip in repo else []
+    entries = [
+        f"{_entry(commit, edited)}\n  Author: {_author_of(commit)}"
+        for commit, edited in edits
+        if of_commit(commit) is None
+    ]
+    request = (
+        "The edits that you adapt here are a person's, who has added them to the branch with the agents' "
+        "work. Keep their wording and their intent, and change only what the new commits require."
+    )
+    return "\n".join((request, *entries[:_SHOWN]))
+
+
 def name_new_commits(repo: pygit2.Repository, tip: str, known: Sequence[str], paths: Collection[str]) -> str:
     """Name in one line the commits that `known` lack and that have edited `paths`; empty if none has."""
     names = []
@@ -54,6 +69,10 @@ def _new_edits(
 ) -> list[tuple[pygit2.Commit, Set[str]]]:
     recent = islice(walk(repo, tip, [commit for commit in known if commit in repo]), _SEARCHED)
     return [(commit, changed_paths(commit)) for commit in recent if len(commit.parent_ids) <= 1]
+
+
+def _author_of(commit: pygit2.Commit) -> str:
+    return one_line(commit.author.raw_name.decode("utf-8", "replace"), _SUBJECT_CHARS)
 
 
 def _entry(commit: pygit2.Commit, paths: Collection[str]) -> str:

@@ -30,6 +30,8 @@ _MISREAD = re.compile(r"(?im)^(?=Convoy-[a-z-]+\s*:|---(?:\s|$))")
 _REVIEWED = re.compile(r"(?im)^(?=Reviewed-by\s*:)")
 _TRAILER = re.compile(r"[A-Za-z0-9-]+: .+")
 _DIGEST = "Convoy-Digest"
+_INCLUDES = "Convoy-Includes"
+_INCLUDED = re.compile(r"([0-9]{1,12})((?:[=+][0-9]{1,12})*)")
 _WEAKENED = "Convoy-Weakened"
 """The only trailer that a commit may have more than once."""
 _KEYS = {
@@ -42,6 +44,10 @@ _KEYS = {
     "merged_by": "Convoy-Merged-By",
     "check": "Convoy-Check",
 }
+
+
+Included = tuple[tuple[int, tuple[int, ...]], ...]
+"""Numbers of changes, each with those of the changes that it carries. Written as `3 4=1+2`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +64,8 @@ class Trailers:
     """The strategy that resolved a conflict of the change; empty: there was none."""
     check: str = ""
     """`passed` on the last commit of a batch: the gate has checked exactly its files."""
+    includes: Included = ()
+    """The changes in the merge of an update."""
 
 
 def one_line(text: str, limit: int) -> str:
@@ -82,6 +90,11 @@ def message(
     if reviewers:  # an author can't add to them
         body = _REVIEWED.sub("> ", _CONTROL.sub("", body))
     lines += [f"{key}: {value}" for key, value in values if value]
+    if trailers.includes:
+        included = (
+            f"{copy}={'+'.join(map(str, originals))}".rstrip("=") for copy, originals in trailers.includes
+        )
+        lines.append(f"{_INCLUDES}: {' '.join(included)}")
     lines += [f"{_WEAKENED}: {one_line(str(finding), 1_000)}" for finding in weakened]
     reasons = dict.fromkeys(finding.reason for finding in weakened if finding.reason)
     lines += [f"{_WEAKENED}-Reason: {one_line(reason, 1_000)}" for reason in reasons]
@@ -113,12 +126,20 @@ def parse(text: str) -> Trailers | None:
     if len(values) < len(pairs) or not change.isdecimal() or text.count(f"\n{_KEYS['change']}: ") > 1:
         return None
     named = {name: values.get(key, "").strip() for name, key in _KEYS.items() if name != "change"}
-    return Trailers(change=int(change), **named)
+    included = _INCLUDED.findall(values.get(_INCLUDES, ""))
+    includes = tuple((int(number), tuple(map(int, re.findall("[0-9]+", rest)))) for number, rest in included)
+    return Trailers(change=int(change), includes=includes, **named)
 
 
 def text_of(commit: pygit2.Commit) -> str:
     """Return the message of a commit, whatever its encoding."""
     return commit.raw_message.decode("utf-8", "replace")
+
+
+def included_in(commit: pygit2.Commit) -> dict[int, tuple[int, ...]]:
+    """Return `Trailers.includes` of the merge of an update; nothing for any other commit."""
+    named = parse(text_of(commit))
+    return dict(named.includes) if named else {}
 
 
 def of_commit(commit: pygit2.Commit) -> Trailers | None:

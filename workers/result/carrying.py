@@ -7,9 +7,11 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import groupby
 
-from codeconvoy.schemas.carried import CarriedChange, CarriedResolution, ResolvedFile
+from codeconvoy.schemas.carried import NO_CHANGE, CarriedChange, CarriedResolution, ResolvedFile
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.workers.result.goals import GoalTask, goal_records
 from codeconvoy.workers.result.ledger import ResultLedger
+from codeconvoy.workers.result.resets import Originals, taken_out
 from codeconvoy.workers.runtime.projection.protocol import Change
 
 FileOfChange = tuple[str, int, str]
@@ -63,9 +65,12 @@ def _kept_in(ledger: ResultLedger, inherited: Sequence[KeptChange], jobs: Sequen
     present = []
     wanted = list(inherited)
     paths_of = _pending_paths(ledger)
-    for change in ledger.pending:
+    last_out = taken_out(ledger.changes)
+    for change in _in_original_order(ledger, jobs):
         paths = paths_of[change.number]
         displaced = frozenset(path for path in paths if ledger.merges.displaced.get(path, 0) > change.number)
+        if change.number <= last_out:
+            displaced = paths
         if displaced:
             wanted.append(KeptChange(ledger, change, displaced))
         if paths - displaced:
@@ -73,7 +78,32 @@ def _kept_in(ledger: ResultLedger, inherited: Sequence[KeptChange], jobs: Sequen
     tasks = [state for state in carrying_tasks(jobs) if state.task.workspace == ledger.view.name]
     given_up = {task_id for state in tasks if state.is_dropped for task_id in state.task.continues}
     wanted = [kept for kept in wanted if kept.change.task_id not in given_up]
-    return KeptChanges(present, without(wanted, carried_files(tasks)))
+    dropped = _files_of(state.task.carried for state in tasks if state.is_dropped)  # also people's commits
+    return KeptChanges(present, without(wanted, carried_files(tasks) | dropped))
+
+
+def _in_original_order(ledger: ResultLedger, jobs: Sequence[JobState]) -> list[Change]:
+    """Return the pending changes that no published reset has replaced.
+
+    A copy that was taken out again takes the place of its original, on which later changes may build.
+    """
+    replaced = taken_out(ledger.changes[: ledger.published])
+    unsettled = ledger.changes[ledger.published : taken_out(ledger.changes)]
+    places: dict[int, int] = {}
+    for copy, (original, *_) in originals_of(ledger.view.name, unsettled, jobs).items():
+        places[copy] = places.get(original, original)
+    pending = (change for change in ledger.pending if change.number > replaced)
+    return sorted(pending, key=lambda change: places.get(change.number, change.number))
+
+
+def originals_of(workspace: str, changes: Iterable[Change], jobs: Iterable[JobState]) -> Originals:
+    """Return the originals of those changes that were carried within a workspace."""
+    by_task = {
+        state.task.task_id: carried.numbers
+        for state in carrying_tasks(jobs)
+        if (carried := state.task.carried) and carried.workspace == workspace and carried.change != NO_CHANGE
+    }
+    return {change.number: by_task[change.task_id] for change in changes if change.task_id in by_task}
 
 
 def _pending_paths(ledger: ResultLedger) -> dict[int, frozenset[str]]:
@@ -144,6 +174,24 @@ def carrying_tasks(jobs: Iterable[JobState]) -> Iterator[TaskState]:
     for job in jobs:
         if job.following.wave:
             yield from (state for state in job.tasks.values() if state.task.carried)
+
+
+def waiting_goals(jobs: Sequence[JobState], job_id: str) -> dict[str, GoalTask]:
+    """Return the goals whose authors were left with a question while they carried them, by their ids.
+
+    Those that the job `job_id` continues are not among them: the user has answered, or wants another try.
+    """
+    retried = (task for job in jobs if job.job_id == job_id and job.spec for task in job.spec.retry.tasks)
+    continued = {task.continues[-1] for task in retried if task.continues}
+    latest = {goal.goal_id: goal.tasks[-1] for goal in goal_records(jobs).values()}
+    return {
+        goal_id: last
+        for goal_id, last in latest.items()
+        if last.state.task.carried
+        and last.state.open_question
+        and last.job.ended
+        and goal_id not in continued
+    }
 
 
 def carried_files(tasks: Iterable[TaskState]) -> set[FileOfChange]:

@@ -92,7 +92,7 @@ def compare_result(
     of_workspace = [
         commit
         for commit in walk(repo, result, [base])
-        if len(commit.parent_ids) == 1 and change_of(workspace, commit)
+        if len(commit.parent_ids) == 1 and change_of(workspace, commit) and not trailers.included_in(commit)
     ][::-1]
     if not pending:
         return Comparison(of_workspace, (), foreign, copied)
@@ -127,6 +127,7 @@ def merge_base_without(
 
     If the result has restored the user's version of a file, it has already left out the copies before that.
     """
+    copied = _carried_by_updates(repo, result, head, copied)
     base = base_without(repo, result, head, [*foreign, *copied])
     copied_paths = set[str]().union(*map(changed_paths, copied))
     for restoring in reversed(list(walk(repo, result, [head]))):
@@ -137,6 +138,25 @@ def merge_base_without(
         tree = with_files_of(repo, repo[base].peel(pygit2.Tree), restored, paths)
         base = scratch_commit(repo, tree, [base])
     return base
+
+
+def _carried_by_updates(
+    repo: pygit2.Repository, result: str, head: str, commits: Sequence[pygit2.Commit]
+) -> list[pygit2.Commit]:
+    """Return those commits of a result whose edits no later update has left out."""
+    wanted = {commit.id for commit in commits}
+    holders: dict[pygit2.Oid, int] = {}  # the change that has a commit's edits by now, or 0
+    for commit in reversed(list(walk(repo, result, [head]))):
+        if (named := trailers.parse(trailers.text_of(commit))) is None:
+            continue
+        if named.includes:
+            for copy, originals in named.includes:
+                holders |= {one: copy for one, number in holders.items() if number in originals}
+            first, _ = named.includes[0]
+            holders |= {one: 0 for one, number in holders.items() if number < first}
+        elif commit.id in wanted:
+            holders[commit.id] = named.change
+    return [commit for commit in commits if holders.get(commit.id) != 0]
 
 
 def _restored_paths(repo: pygit2.Repository, commit: pygit2.Commit, head: str, paths: set[str]) -> set[str]:
@@ -161,7 +181,7 @@ def _completes_pending(
 
 def _restores(commit: pygit2.Commit) -> bool:
     named = trailers.parse(trailers.text_of(commit))
-    return named is not None and is_restoration(named.task)
+    return named is not None and (is_restoration(named.task) or bool(named.includes))
 
 
 def change_of(workspace: str, commit: pygit2.Commit) -> int:

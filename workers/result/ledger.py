@@ -8,6 +8,7 @@ from functools import cached_property
 from codeconvoy.schemas.applied import AppliedChanges
 from codeconvoy.workers.result.merges import Merges
 from codeconvoy.workers.result.observing import GitObservation
+from codeconvoy.workers.result.resets import taken_out
 from codeconvoy.workers.result.resolutions import Resolution
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.runtime.projection.undoes import is_undo, moves_of, reverted_paths
@@ -84,7 +85,7 @@ class ResultLedger:
         """The files that still have applied edits, which the user's own version has not displaced."""
         return {
             path
-            for change in filter(self.is_applied, self.changes)
+            for change in filter(self.is_applied, self.changes[taken_out(self.changes) :])
             for path in self.kept_paths(change)
             if self.merges.displaced.get(path, 0) < change.number
         }

@@ -21,7 +21,7 @@ class Merges:
     added: Mapping[int, frozenset[str]] = field(default_factory=dict)
     """The files that people have edited on the result branch and not on their own, by change."""
     displaced: Mapping[str, int] = field(default_factory=dict)
-    """The last change that has replaced a conflicting file with the user's version, by path."""
+    """In old logs, the last change that has replaced a conflicting file with the user's version, by path."""
 
 
 def read_merges(
@@ -46,24 +46,15 @@ def read_merges(
     return Merges(added, displaced)
 
 
-def displacement_id(workspace: str, commit: str) -> str:
-    """Return the task id of the change that takes in a commit with its own version of conflicting files."""
-    return ids.derived("displace", workspace, commit)
-
-
-def restoration_id(workspace: str, commit: str, snapshot: int) -> str:
-    """Return the task id of the change that takes out applied work which the user's commit no longer has."""
-    return _RESTORATION + ids.derived("restore", workspace, commit, snapshot)
-
-
 def is_restoration(task_id: str) -> bool:
     return task_id.startswith(_RESTORATION)
 
 
 def is_displacement(workspace: str, change: Change) -> bool:
+    """Return whether a change has set single files to the user's version, as only old logs have it."""
     if is_restoration(change.task_id):
         return True
-    return bool(change.commit) and change.task_id == displacement_id(workspace, change.commit)
+    return bool(change.commit) and change.task_id == ids.derived("displace", workspace, change.commit)
 
 
 def _paths_of_ref(repo: pygit2.Repository, view: WorkspaceView, tip: str, heads: Sequence[str]) -> set[str]:

@@ -14,6 +14,7 @@ from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.merged import conflicts_of, merge_on
 from codeconvoy.workers.git.outgoing import is_uncommitted_work
 from codeconvoy.workers.git.reflogs import read_reflog
+from codeconvoy.workers.git.trailers import included_in
 from codeconvoy.workers.git.trial_merges import merge_commits
 from codeconvoy.workers.result.comparison import Comparison, change_of, compare_result, squashed_tips
 from codeconvoy.workers.result.edited_copies import find_edited_copies
@@ -121,6 +122,7 @@ def observe(repo: pygit2.Repository, result: ResultBranch, head: str) -> GitObse
     applied = result.applied
     for commit, comparison in compared.items():
         applied |= _applied_in(result, commit, comparison)
+        applied = _with_copies(repo, result, commit, applied)
     left = compared.get(tip or "")
     if left is None or left.is_applied:
         has_copies = not contains(repo, head, tip or result.published)
@@ -206,6 +208,20 @@ def _applied_in(result: ResultBranch, commit: str, comparison: Comparison) -> Ap
         return applied
     through = result.change if commit == result.published else 0
     return applied | AppliedChanges(through=through, commits=(commit,))
+
+
+def _with_copies(
+    repo: pygit2.Repository, result: ResultBranch, tip: str, applied: AppliedChanges
+) -> AppliedChanges:
+    """Add the changes that carry applied ones. They are part of a merge, and have no commit to look for."""
+    if applied == NOTHING_APPLIED:
+        return applied
+    for commit in reversed(list(walk(repo, tip, [result.base]))):
+        included = included_in(commit) if change_of(result.workspace, commit) else {}
+        for copy, originals in included.items():
+            if originals and all(number in applied for number in originals):
+                applied = applied.with_numbers([copy])
+    return applied
 
 
 def _numbers(result: ResultBranch, commits: Iterable[pygit2.Commit]) -> frozenset[int]:

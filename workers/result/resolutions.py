@@ -14,6 +14,7 @@ from codeconvoy.workers.git.incoming import Lineage, contains, walk
 from codeconvoy.workers.git.trees import changed_files, changed_paths, entry_at
 from codeconvoy.workers.git.trial_merges import merge_commits
 from codeconvoy.workers.result.comparison import change_of, changes_nothing
+from codeconvoy.workers.result.resets import taken_out
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,10 +78,11 @@ def _describe(
     repo: pygit2.Repository, lineage: Lineage, held: Sequence[pygit2.Commit], onto: str, last_change: int
 ) -> Resolution:
     tip = str(held[0].id)
-    of_goals = [change for change in lineage.changes[:last_change] if not change.commit]
+    replaced = taken_out(lineage.changes[:last_change])  # the person has seen their copies
+    of_goals = [change for change in lineage.changes[replaced:last_change] if not change.commit]
     of_people = [
         change
-        for change in lineage.changes
+        for change in lineage.changes[replaced:]
         if change.commit and (change.number <= last_change or contains(repo, tip, change.commit))
     ]
     written = {file.path: file.after for change in of_goals for file in change.files}

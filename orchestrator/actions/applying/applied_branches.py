@@ -98,7 +98,8 @@ def find_applied_branches(jobs: Sequence[JobState], cache: Path) -> Iterator[App
                 if (source := _open_local(repository, cache)) and _is_applied(job, source, carried):
                     applied.add(workspace)
                     yield from _deletable(job.published, source)
-        if workspace in applied and has_all_goals(job):
+        has_waiting_goals = job.imported is not None and job.imported.has_waiting_goals
+        if workspace in applied and has_all_goals(job) and not has_waiting_goals:
             carried.update(state.task.carried.workspace for state in job.tasks.values() if state.task.carried)
 
 

@@ -91,6 +91,8 @@ def _check_no_displaced_goal(changes: JobChanges) -> None:
     pending = {(view.name, change.number) for change in changes.own}
     if any((goal.workspace, goal.change) in pending for goal in lacking_goals(changes.latest)):
         command = f"convoy apply {changes.latest.job_id[:SHORT_ID]}"
+        if view.published and view.published.awaits_update:  # the branch still has the goal as it was
+            command = "convoy undo GOAL"
         remedy = f"Then apply it again. To give that work up instead: {command}"
         raise BadInput("result", f"work was {changes.not_carried}", remedy)
 

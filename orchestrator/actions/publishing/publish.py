@@ -95,6 +95,8 @@ async def publish(
         reason = f"{whole.field}: {whole.reason}. {whole.remedy}" if whole else published.reason
         return PublishOutcome.failure(reason)
     view = await fleet.workspaces().view(workspace)
+    if view is not None and view.published and view.published.awaits_update:
+        return PublishOutcome.failure(f"the update of {view.base.branch} is unfinished: convoy update")
     if view is not None and view.base.gate is not None and view.published and view.published.change < change:
         output = last_lines(view.gate.red_output, MAX_QUOTE_CHARS)
         return PublishOutcome.failure(f"the latest changes have not passed the check\n{output}".strip())

@@ -163,7 +163,12 @@ async def plan_fix(
         BadInput: no agent of the workspace can take a message.
     """
     latest = latest_tasks(work.jobs)
-    editors = {task_id for task_id, (_, state) in latest.items() if kind_of(state.task.work).takes_messages}
+    # The agent that has adapted a reviewer's commit belongs to no job's goal, and does not know the work.
+    editors = {
+        task_id
+        for task_id, (_, state) in latest.items()
+        if kind_of(state.task.work).takes_messages and state.task.origin_job_id
+    }
     changes = [change for change in work.changes if change.task_id in editors]
     if not changes:
         raise BadInput("PR", "no agent has written any of its changes", "Give a goal: convoy run --pr")

@@ -18,6 +18,7 @@ from codeconvoy.workers.git.merged import is_merged
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import Source, open_source
+from codeconvoy.workers.git.trailers import included_in
 from codeconvoy.workers.git.trees import files_of, is_utf8
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces, WorkspaceView
@@ -107,7 +108,7 @@ def _commits(report: Report, source: Source, lineage: Lineage, tip: str) -> Sequ
         elif numbers and number < numbers[-1]:
             what = f"the commit of change {number} comes after that of {numbers[-1]}"
             report.add(Check.ORDER, lineage.workspace, what)
-        numbers.append(number)
+        numbers.extend(included_in(commit) or [number])
     return numbers
 
 

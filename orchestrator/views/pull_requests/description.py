@@ -308,6 +308,7 @@ def _listed_goals(view: JobView) -> list[GoalView]:
         for goal in goals_of(view)
         for author in goal.authors
         if kind_of((task := author.state.task).work).takes_messages
+        and task.origin_job_id  # a reviewer's commit that an agent has adapted is no goal
     ]
     if (campaign := view.campaign) is None:
         return goals

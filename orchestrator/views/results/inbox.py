@@ -44,11 +44,12 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import ApplyRefused, RefusalCause
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.git.divergence import Divergence
-from codeconvoy.workers.result.carrying import carried_files
+from codeconvoy.workers.result.carrying import carried_files, originals_of
 from codeconvoy.workers.result.edited_copies import describe_presumed
 from codeconvoy.workers.result.goals import authors_of_changes, latest_tasks
 from codeconvoy.workers.result.identity import BranchFinder
 from codeconvoy.workers.result.ledger import ResultLedger
+from codeconvoy.workers.result.resets import last_reset
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.job_search import jobs_around
 from codeconvoy.workers.runtime.projection.protocol import Change
@@ -308,6 +309,11 @@ class BranchInbox:
         """Return all changes of a goal that were ever applied, the oldest first."""
         authors = authors_of_changes(view.job for view in self.views)
         task_ids = {task_id for task_id, author in authors.items() if author.task.goal_id == goal_id}
+        for name, ledger in self.workspaces.items():
+            # The copies after a reset are parts of a merge, so only their originals have commits.
+            if last_reset(ledger.changes):
+                copies = originals_of(name, ledger.changes, (view.job for view in self.views))
+                task_ids -= {change.task_id for change in ledger.changes if change.number in copies}
         applied = [
             (ledger, change)
             for ledger in self.workspaces.values()

@@ -27,6 +27,7 @@ from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.workers.result.carrying import carried_files
 from codeconvoy.workers.result.goals import repeated_goals
 from codeconvoy.workers.result.ledger import ChangeState, ResultLedger
+from codeconvoy.workers.result.resets import taken_out
 from codeconvoy.workers.runtime.projection.protocol import Change
 
 _PATHS_SHOWN = 2
@@ -183,7 +184,8 @@ def _settle(
     if is_finished:
         return replace(followed, view=_on_branch(attempts, goal, workspace, changes, branch))
     finished = [attempt for _, attempt in attempts if attempt.state.is_done]
-    if not finished:
+    is_taken_out = all(change.number <= taken_out(workspace.changes) for change in changes)
+    if not finished or (is_taken_out and goal.is_carried and goal.result is ResultState.DROPPED):
         return followed
     before = _on_branch(attempts, finished[-1], workspace, changes, branch)
     return _after_stop(followed, before, branch)

@@ -5,6 +5,7 @@ A person may push to the branch between the two. Then both are repeated, a bound
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.group_records import TargetRequest
+from codeconvoy.schemas.job.branch.carrying import describe_lacking
 from codeconvoy.schemas.job.branch.red_ref import control_of, may_excuse
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
@@ -69,6 +70,10 @@ def publication_failure(step: Step) -> str:
     published = step.job.published
     if publications and publications[-1].status is not TaskStatus.DONE:
         return f"not published: {publications[-1].reason}"
+    if published is not None and published.awaits_update:
+        if step.spec.purpose.is_update and describe_lacking(step):
+            return ""  # it has no work of its own, and its end names the lacking goals
+        return f"not published: {published.branch} stays as it was until all its goals are carried"
     if published is not None and _last_passed(step) != UNKNOWN_SNAPSHOT and not published.checked_commit:
         return f"the work has passed the check, but not with what people have put on {published.branch!a}"
     if step.spec.pull_request and published and published.pull_request and published.pull_request.problem:

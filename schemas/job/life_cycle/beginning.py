@@ -197,7 +197,7 @@ def on_imported(step: Step, state: TaskState, result: Imported) -> None:
         services = {**needed, **step.spec.services}
         step.change(spec=msgspec.structs.replace(step.spec, check=result.inherited_check, services=services))
     if isinstance(state.task.work, ImportWork) and state.task.work.is_again:
-        if result.choice is not None or not state.task.work.only_if_merged:
+        if result.choice is not None or result.has_open_reset or not state.task.work.only_if_merged:
             _on_imported_again(step, result)
         return
     step.change(since=step.job.since or state.change)
@@ -235,6 +235,7 @@ def _on_imported_again(step: Step, result: Imported) -> None:
         commit=result.commit,
         has_gate=result.has_gate,
         left_out=left_out,
+        has_waiting_goals=result.has_waiting_goals,
         shared_check=result.shared_check,
         other_checks=result.other_checks,
     )

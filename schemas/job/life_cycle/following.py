@@ -103,7 +103,7 @@ def _may_have_moved(step: Step) -> bool:
     """Return whether the job should read its ref again.
 
     A campaign never does, because its counts belong to its workspace. A job with a pull request must not get
-    the user's unpushed commits, so it only asks whether that was merged.
+    the user's unpushed commits, so it only asks whether that was merged, or was pushed to during an update.
     """
     following = step.job.following
     spec = step.spec

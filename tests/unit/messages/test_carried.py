@@ -8,7 +8,7 @@ import pytest
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.reasons import BranchMoved, FailsAtGate, as_feedback
 from codeconvoy.workers.coding.wording.messages import again_message
-from codeconvoy.workers.git.new_commits import describe_new_commits
+from codeconvoy.workers.git.new_commits import describe_new_commits, describe_pushed_commits
 from tests.support.samples.git_repos import commit, git, repository
 
 REASONS = {
@@ -29,3 +29,19 @@ def test_the_commits_that_touch_its_files_come_first(tmp_path, message, name):
     task = SimpleNamespace(feedback=(as_feedback(BranchMoved(commits, REASONS[name])),), terms=Terms())
     text = again_message(task).replace(renamed[:12], "1" * 12).replace(tip[:12], "2" * 12)
     message(f"carried/{name}", text)
+
+
+def test_a_reviewers_commit_names_its_author(tmp_path, message):
+    repo = repository(tmp_path / "shop", {"CHANGES.md": b"- Paging\n"})
+    base = git(repo, "rev-parse", "HEAD")
+    tip = commit(repo, {"CHANGES.md": b"- Paging\n- Refunds\n"}, "Add refunds")
+    git(repo, "switch", "--detach", base)
+    commit(repo, {"CHANGES.md": b"- Pages of orders\n"}, "Reword the entry")
+    git(repo, "commit", "--amend", "--no-edit", "--author", "Bob <bob@example.org>")
+    pushed = git(repo, "rev-parse", "HEAD")
+    opened = pygit2.Repository(str(repo))
+    commits = describe_new_commits(opened, "main", tip, [base], {"CHANGES.md"})
+    cause = f"{commits}\n\n{describe_pushed_commits(opened, pushed, [tip])}"
+    feedback = as_feedback(BranchMoved(cause, "it conflicts in CHANGES.md"))
+    text = again_message(SimpleNamespace(feedback=(feedback,), terms=Terms()))
+    message("carried/reviewers_commit", text.replace(tip[:12], "1" * 12).replace(pushed[:12], "2" * 12))

@@ -16,7 +16,8 @@ from codeconvoy.schemas.reports import fit_reports
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.workers.checks.runs.causes import find_cause
-from codeconvoy.workers.git.new_commits import describe_new_commits, name_new_commits
+from codeconvoy.workers.git.commit_text import title_of
+from codeconvoy.workers.git.new_commits import describe_new_commits, describe_pushed_commits, name_new_commits
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.result.carrying import (
     KeptChange,
@@ -24,14 +25,16 @@ from codeconvoy.workers.result.carrying import (
     net_changes,
     resolution_of,
     split_by_job,
+    waiting_goals,
     without,
 )
 from codeconvoy.workers.result.goals import GoalRecord, authors_of_changes, goal_records
 from codeconvoy.workers.result.merges import is_displacement
 from codeconvoy.workers.result.passes import awaits_verdict
+from codeconvoy.workers.result.resets import is_rewind, last_reset
 from codeconvoy.workers.runtime.projection.job_index import SUMMARY, by_workspace
 from codeconvoy.workers.runtime.projection.job_search import with_families
-from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.tasks.git_work.read_ledger import predecessors, read_kept_changes
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.proposal_writer import wait_for
@@ -62,7 +65,8 @@ async def read_jobs(access: WorkspaceAccess, task: Task, workspace: str) -> Sequ
     jobs = access.jobs
     if jobs is None:
         return ()
-    await read_own_job(access, task)
+    if task.job_id:
+        await read_own_job(access, task)
     prefixes = set()
     view = await access.view(workspace)
     for one in (view, *await predecessors(access, view)):
@@ -86,18 +90,21 @@ async def add_carry_plan(
     is_mended = bool(work.check_failure) and view.name == task.workspace
     has_check = bool(work.check or result.other_checks)
     needs_check = not is_mended and awaits_verdict(view, changes, work, has_check=has_check)
-    if not (view.base.carried_by or is_mended or any(is_displacement(view.name, one) for one in changes)):
+    may_lack_own = last_reset(changes) or any(is_displacement(view.name, one) for one in changes)
+    if not (view.base.carried_by or is_mended or may_lack_own):
         return msgspec.structs.replace(result, needs_check=needs_check)
     await _wait_for_opener(access, task, view)
     jobs = await read_jobs(access, task, view.name)
-    kept = await read_kept_changes(access, view, source, jobs)
+    kept = await read_kept_changes(access, view, source, jobs, is_continued=True)
     left = without(kept.lacking, files_in_flight(jobs, view.name))
     planner = _Planner(source, view.base.ref, goal_records(jobs), authors_of_changes(jobs), left)
     joined = net_changes(left, planner.authors)
     lacking = [part for net in joined for part in split_by_job(net, planner.authors)]
     carried = await asyncio.to_thread(lambda: [planner.carry(change) for change in lacking])
-    if is_mended and not carried:
+    if is_mended and not carried:  # there is no gate, or the gate has passed what then failed
         carried = await asyncio.to_thread(planner.mend, kept.pending, work.check_failure)
+    waiting = _describe_waiting(task, jobs, changes, carried)
+    carried = [change for change in carried if change.goal_key not in waiting]
     reports = fit_reports([change.report for change in carried])
     carried = [
         msgspec.structs.replace(change, report=report)
@@ -106,8 +113,27 @@ async def add_carry_plan(
     sizes = accumulate(len(msgspec.msgpack.encode(change)) for change in carried)
     listed = max(1, len([size for size in sizes if size <= MAX_PLAN_BYTES]))
     return msgspec.structs.replace(
-        result, carried=tuple(carried[:listed]), unlisted=len(carried[listed:]), needs_check=needs_check
+        result,
+        carried=tuple(carried[:listed]),
+        unlisted=len(carried[listed:]),
+        needs_check=needs_check,
+        left_out=(*result.left_out, *waiting.values()),
+        has_waiting_goals=bool(waiting),
     )
+
+
+def _describe_waiting(
+    task: Task, jobs: Sequence[JobState], changes: Sequence[Change], carried: Sequence[CarriedChange]
+) -> dict[str, str]:
+    """Return a sentence for each goal that waits for the user, by its id. A later push may be the answer."""
+    pushed_at = max((change.number for change in changes if is_rewind(change)), default=0)
+    wanted = {change.goal_key for change in carried}
+    return {
+        goal_id: f"Not included, since its agent waits for you: “{title_of(state.task.goal)}”. "
+        f'Answer it: convoy tell {goal_id[:8]} "…". Or drop it: convoy undo {goal_id[:8]}'
+        for goal_id, (job, state) in waiting_goals(jobs, task.job_id).items()
+        if goal_id in wanted and job.change >= pushed_at
+    }
 
 
 async def _wait_for_opener(access: WorkspaceAccess, task: Task, view: WorkspaceView) -> None:
@@ -139,18 +165,30 @@ class _Planner:
 
     def carry(self, kept: KeptChange) -> CarriedChange:
         change = kept.change
-        known = [earlier.commit for earlier in kept.ledger.changes[: change.number] if earlier.commit]
+        before = kept.ledger.changes[: change.number]
+        if change.commit and change.number > kept.ledger.published:  # its author has seen no open reset
+            before = [
+                one
+                for one in before
+                if one.number <= kept.ledger.published or one.taken_from == change.taken_from
+            ]
+        known = [earlier.commit for earlier in before if earlier.commit]
         cause = describe_new_commits(
             self.source.repo, self.ref, self.source.commit, [kept.ledger.view.base.commit, *known], kept.paths
         )
         if resolution := resolution_of(kept, self.lacking):
             cause += "\n\nYour change includes a person's resolution of an earlier conflict. Keep it."
+        goal = change.message or change.summary
+        if change.commit:
+            goal = f"Keep {change.agent_id}'s commit: {change.summary}"
+            held = [self.source.commit, kept.ledger.view.base.commit, *known[:-1]]
+            cause += f"\n\n{describe_pushed_commits(self.source.repo, change.commit, held)}"
         carried = CarriedChange(
             workspace=kept.workspace,
             change=change.number,
             paths=tuple(sorted(kept.paths)),
             job_id=change.job_id,
-            author=TaskSpec(role=self._last_role(kept), goal=change.message or change.summary),
+            author=TaskSpec(role=self._last_role(kept), goal=goal),
             cause=cause,
             resolution=resolution,
             earlier=tuple(revised.number for revised in kept.earlier),
@@ -160,7 +198,7 @@ class _Planner:
             ),
         )
         if (made := self.authors.get(kept.first.task_id)) is None:
-            return carried
+            return msgspec.structs.replace(carried, continues=self._first_try(kept))
         finished = self.goals[made.task.task_id].finished
         latest = finished.state.task if finished else made.task
         author = latest.carried.author if latest.carried else _spec_of(latest)
@@ -184,6 +222,14 @@ class _Planner:
         carried = self.carry(_find_suspect(authored, output))
         cause = f"{carried.cause}\n\nOn top of these commits, the project's check fails:\n\n{output}"
         return [msgspec.structs.replace(carried, change=NO_CHANGE, paths=(), cause=cause)]
+
+    def _first_try(self, kept: KeptChange) -> tuple[str, ...]:
+        """Return the task that has first tried to carry a person's change. The user knows it by that id."""
+        for goal in self.goals.values():
+            carried = goal.tasks[0].state.task.carried
+            if carried and (carried.workspace, carried.change) == (kept.workspace, kept.change.number):
+                return (goal.goal_id,)
+        return ()
 
     def _last_role(self, kept: KeptChange) -> str:
         """Return the role that adapts a person's change: that of the last goal; empty if there is none."""

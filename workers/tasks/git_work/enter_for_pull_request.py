@@ -21,10 +21,10 @@ from codeconvoy.workers.tasks.git_work.choose_workspace import (
     enter_last_or_next,
     unused_branch,
 )
-from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace, take_in_ref
+from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace, take_out_removed_work
 from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge
+from codeconvoy.workers.tasks.git_work.open_reset import has_open_reset
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote
-from codeconvoy.workers.tasks.git_work.removed_work import take_out_removed_work
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 
@@ -96,7 +96,8 @@ async def enter_for_pull_request(
         await remote.check_branch(view, commit)
     # Only the remote's base counts: a goal that was tried and reverted in a clone stays in the pull request.
     if work.follows_ref and view.has_pull_request and entered.commit == remote.base_tip:
-        await take_out_removed_work(remote.access, view.name, remote.base_source)
+        moved = msgspec.structs.replace(task, workspace=view.name)
+        await take_out_removed_work(remote.access, moved, remote.base_source)
     only_pushed = "; the remote is not on a forge with a token, so the branch will only be pushed"
     start = entered.start + only_pushed if remote.forge is None else entered.start
     return entered._replace(view=await remote.access.view(view.name), start=start)
@@ -136,7 +137,7 @@ async def _enter_named(remote: PullRequestRemote, task: Task, work: ImportWork, 
                 return Entered(entered.view, start, remote.base_tip, is_after_merge=True)
             raise BadInput("workspace", over, "A workspace has one pull request: use another workspace")
         await remote.pull(known)
-        if work.is_update or work.is_again:
+        if work.is_update or work.is_again or await has_open_reset(access, known):
             return await _merge_base(remote, task, work, asked, known)
         source = remote.source_to_merge(known, is_update=False)
         if remote.wanted.feedback:
@@ -178,8 +179,7 @@ async def _merge_base(
     """Merge the remote's base branch. The job's ref may have commits that its user has not pushed."""
     access = remote.access
     base = remote.base_source
-    await enter_workspace(access, task, work, replace(base, commit=view.base.commit), asked)
-    await take_in_ref(access, await access.view(view.name), base, asked.ref, displaces=True)
+    await enter_workspace(access, task, work, replace(base, commit=view.base.commit), asked, merged=base)
     start = f"continues {view.base.branch}, up to date with the remote's {remote.target.base}"
     return Entered(await access.view(view.name), start, base.commit)
 

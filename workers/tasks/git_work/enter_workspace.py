@@ -1,11 +1,10 @@
 """Opens a job's workspace if it is new, checks that the job fits it, and brings it up to the job's ref.
 
-Conflicting files get the ref's version. The edits that this displaces are then carried like any others, so
-the branch only gains commits, and needs no force push.
+If the work does not fit the ref, and the branch may only grow, the workspace is reset to the ref, and its
+work is carried: see `workers.result.resets`.
 """
 
 import asyncio
-from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 import pygit2
@@ -13,31 +12,28 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, CheckedOut, GitUnavailable, Unavailable
-from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.gate_records import GateConfigured, GateSettings
 from codeconvoy.schemas.job_spec import TASK_SECONDS
 from codeconvoy.schemas.named_checks import is_same_check
-from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.workspace.state import Base
-from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.incoming import Lineage, contains
 from codeconvoy.workers.git.publish import check_name_free, check_not_checked_out, confirm_tip
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trailers import of_commit
 from codeconvoy.workers.git.trees import files_of
-from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.merge.text_merge import merge_text
 from codeconvoy.workers.project_settings.choice import (
     directory_check,
 )
 from codeconvoy.workers.result.identity import repository_name
 from codeconvoy.workers.result.included_work import fork_point
-from codeconvoy.workers.result.merges import displacement_id, read_merges
-from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
-from codeconvoy.workers.tasks.git_work.incoming_folders import follow_folders
+from codeconvoy.workers.result.observing import ResultBranch, returning_paths
+from codeconvoy.workers.result.resets import is_rewind
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+from codeconvoy.workers.tasks.git_work.carry_reset import reset_to_base, rewind_for_push
 from codeconvoy.workers.tasks.git_work.list_tree import list_tree
-from codeconvoy.workers.tasks.git_work.removed_work import take_out_removed_work
+from codeconvoy.workers.tasks.git_work.open_reset import read_open_reset, wait_for_other_carrier
+from codeconvoy.workers.tasks.git_work.read_ledger import record_ledger
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import STILL_MERGING, WorkspaceAccess
 from codeconvoy.workers.tasks.proposal_writer import wait_for
@@ -70,10 +66,12 @@ async def enter_workspace(
     asked: Base,
     *,
     is_replaceable: bool = False,
+    merged: Source | None = None,
 ) -> Entered:
     """Make the task's workspace ready for its job. If it is new, it gets the base `asked`.
 
     If the ref conflicts with a workspace that `is_replaceable`, the caller carries the work to a new one.
+    `merged` is the commit to take in, if that is not the one of `source`.
 
     Raises:
         BadInput: the job doesn't fit the workspace, or its ref can't be merged into it.
@@ -92,13 +90,17 @@ async def enter_workspace(
     lineage = await access.lineage(view, source)
     branch = view.base.branch
     await asyncio.to_thread(_check_unused, source, branch, tip, lineage)
+    may_reset = work.follows_ref and not is_replaceable
+    if may_reset:
+        await wait_for_other_carrier(access, task, view)
+        if await rewind_for_push(access, task, view, source, tip):
+            view = await access.view(name)
     # The branch comes first: a person may have resolved a conflict with the ref there.
     conflict = await take_in_branch(access, task, view, source, tip)
-    displaces = work.follows_ref and not is_replaceable
-    await take_in_ref(access, await access.view(name), source, asked.ref, displaces=displaces)
+    await _take_in_ref(access, task, work, merged or source, asked.ref, may_reset=may_reset)
     # A pull request is merged on its forge, so trying its goals in a clone does not apply them.
-    if displaces and view.published and not view.has_pull_request and asked.ref == view.base.ref != branch:
-        await take_out_removed_work(access, name, source)
+    if may_reset and view.published and not view.has_pull_request and asked.ref == view.base.ref != branch:
+        await take_out_removed_work(access, task, source)
     start = _describe_start(before, work, branch, asked.ref)
     if work.gate is not None and view.base.gate is None:
         start += "; its workspace was opened without a gate, so the check runs only at the end"
@@ -150,18 +152,53 @@ def _describe_start(before: WorkspaceView | None, work: ImportWork, branch: str,
     return f"continues {branch}, up to date with {ref}: {why}"
 
 
-async def take_in_ref(
-    access: WorkspaceAccess, view: WorkspaceView, source: Source, ref: str, *, displaces: bool
+async def _take_in_ref(
+    access: WorkspaceAccess, task: Task, work: ImportWork, source: Source, ref: str, *, may_reset: bool
 ) -> None:
-    """Merge the commit of `source` into a workspace. If it `displaces`, it wins in conflicting files.
+    """Merge the commit of `source` into a workspace, or else reset the workspace to it.
 
     Raises:
         RefConflict: it can't be merged.
         Unavailable: no merge worker has answered in time.
     """
-    conflict = await access.take_in(source, await access.lineage(view, source), source.commit, ref)
-    if displaces and conflict not in ("", STILL_MERGING):
-        conflict = await merge_displacing(access, await access.view(view.name), source, ref)
+    view = await access.view(task.workspace)
+    if may_reset and await _needs_reset(access, task, work, view, source):
+        conflict = await reset_to_base(access, task, source, ref)
+    else:
+        conflict = await access.take_in(source, await access.lineage(view, source), source.commit, ref)
+        if may_reset and conflict not in ("", STILL_MERGING):
+            conflict = await reset_to_base(access, task, source, ref)
+    _check_merged(view, source, ref, conflict)
+
+
+async def _needs_reset(
+    access: WorkspaceAccess, task: Task, work: ImportWork, view: WorkspaceView, source: Source
+) -> bool:
+    """Return whether a clean merge of the commit of `source` would not be enough."""
+    if (reset := await read_open_reset(access, task, source)) is not None:
+        if is_rewind(reset.change):
+            return True
+        if contains(source.repo, reset.change.commit, source.commit):
+            return False
+        if reset.lacks_work:  # else the work that is back could fail with it, and count as a red base
+            return True
+    # Only a gate finds the goal that is at fault.
+    return bool(work.check_failure and view.changes) and view.base.gate is not None
+
+
+async def take_out_removed_work(access: WorkspaceAccess, task: Task, source: Source) -> None:
+    """Reset a workspace if its ref has picked a goal and then removed it, which no merge takes in."""
+    view, tip = await read_branch(access, task.workspace, source)
+    ledger = await record_ledger(access, view, source, tip)
+    if not (ledger.seen.has_copies and ledger.applied_paths):
+        return
+    result = await asyncio.to_thread(ResultBranch.of, source.repo, view, tip)
+    if await asyncio.to_thread(returning_paths, source.repo, result, source.commit, ledger.applied_paths):
+        ref = view.base.ref
+        _check_merged(view, source, ref, await reset_to_base(access, task, source, ref))
+
+
+def _check_merged(view: WorkspaceView, source: Source, ref: str, conflict: str) -> None:
     at = f"{ref} at {source.commit[:12]}"
     branch = view.base.branch
     if conflict == STILL_MERGING:
@@ -256,68 +293,3 @@ def _check_unused(source: Source, branch: str, tip: str | None, lineage: Lineage
     if trailers.workspace != lineage.workspace:
         remedy += ". To build on it, name that workspace"
     raise BadInput("branch", reason, remedy)
-
-
-async def merge_displacing(access: WorkspaceAccess, view: WorkspaceView, source: Source, ref: str) -> str:
-    """Take in the commit of `source`, which conflicts with the workspace. Return the reason if that fails."""
-    lineage = await access.lineage(view, source)
-    differences, held = await access.incoming(source, lineage, source.commit)
-    if differences is None:
-        return ""
-    followed = await follow_folders(access.workspaces, source.repo, lineage, source.commit, differences)
-    if unplaced := sorted(followed.conflicts.keys() - followed.left_behind.keys()):  # no agent wrote them
-        return f"{unplaced[0]}: {followed.conflicts[unplaced[0]]}"
-    differences = followed.differences
-    files = (await access.workspaces.snapshot(view.name, [*filter(is_normal, differences)])).files
-    conflicting = await asyncio.to_thread(
-        lambda: [
-            file
-            for file in files.values()
-            if not _merges(source, file.entry, file.content, *differences[file.path])
-        ]
-    )
-    if view.has_pull_request:  # its branch is pushed, whether or not all edits can be carried
-        changes = await access.workspaces.changes(view.name)
-        theirs = {file.path: differences[file.path][1] for file in conflicting}
-        if path := await asyncio.to_thread(_find_persons_conflict, source, view, changes, theirs):
-            return f"{path}: the merge would drop an edit that a person has pushed"
-    displacing = {file.path: (file.entry, differences[file.path][1]) for file in conflicting}
-    displacing |= {path: (entry, None) for path, entry in followed.left_behind.items()}
-    task_id = displacement_id(view.name, source.commit)
-    # They come last: only the last record of a large commit has this task id.
-    ordered = {path: sides for path, sides in differences.items() if path not in displacing} | displacing
-    reason = await access.propose_commit(source, lineage, task_id, ordered, source.commit, ref, held=held)
-    if not reason:
-        await access.withdraw_conflicts(source, lineage, source.commit)
-    return reason
-
-
-def _find_persons_conflict(
-    source: Source, view: WorkspaceView, changes: Sequence[Change], theirs: Mapping[str, Entry | None]
-) -> str:
-    """Return a file in which a person's edit does not fit the ref's version. No agent would redo it."""
-    added = read_merges(source.repo, view, changes, source.commit).added
-    for change in changes:
-        paths = theirs.keys() & added.get(change.number, ())
-        for path, before, after in change.files:
-            # git lacks a version that the workspace has merged, and not published yet.
-            if path in paths and not (
-                all(entry is None or entry.blob in source.repo for entry in (before, after))
-                and _merges(source, after, None, before, theirs[path])
-            ):
-                return path
-    return ""
-
-
-def _merges(
-    source: Source, own: Entry | None, content: bytes | None, base: Entry | None, theirs: Entry | None
-) -> bool:
-    if own in (base, theirs):
-        return True
-    if own is None or base is None or theirs is None:
-        return False
-    if any(entry.mode in (Mode.SYMLINK, Mode.SUBMODULE) for entry in (own, base, theirs)):
-        return False
-    ours = read_blob(source.repo, own.blob) if content is None else content
-    sides = Sides(read_blob(source.repo, base.blob), ours, read_blob(source.repo, theirs.blob))
-    return merge_text(sides) is not None

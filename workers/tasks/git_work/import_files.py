@@ -46,7 +46,8 @@ from codeconvoy.workers.tasks.git_work.enter_for_pull_request import enter_for_p
 from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace
 from codeconvoy.workers.tasks.git_work.included_start import branch_to_follow, with_included
 from codeconvoy.workers.tasks.git_work.left_out_goals import describe_left_out
-from codeconvoy.workers.tasks.git_work.merged_early import is_merged_early
+from codeconvoy.workers.tasks.git_work.merged_early import has_changed_meanwhile
+from codeconvoy.workers.tasks.git_work.open_reset import has_open_reset, wait_for_other_carrier
 from codeconvoy.workers.tasks.git_work.ownership import add_shared_check
 from codeconvoy.workers.tasks.git_work.pull_request_remote import link_of, open_remote
 from codeconvoy.workers.tasks.git_work.read_settings import SettledImport, read_settings
@@ -97,7 +98,7 @@ async def import_files(
             edited.
         Unavailable: the repository can't be read, or the workspace does not open in time.
     """
-    if work.only_if_merged and not await is_merged_early(access, task, work, environment or {}):
+    if work.only_if_merged and not await has_changed_meanwhile(access, task, work, environment or {}):
         return Proposed(snapshot=0, result=Imported(commit="", files=()), role=GIT_ROLE)
     continued = task.workspace if work.is_again or _is_for_plan(task) else work.earlier_workspace
     included = ""
@@ -154,21 +155,39 @@ async def import_files(
         protected=linked,
         is_control=work.follows_ref,
         has_pull_request=link_of(view).number > 0,
+        has_open_reset=await has_open_reset(access, view),
         left_out=settled.notes,
         settings=settled.choice.settings if settled.choice else None,
     )
     result = await add_shared_check(access, view, task, work, result)
     if work.follows_ref and not _is_for_plan(task):
-        source = replace(source, commit=result.commit)
-        result = await add_result_checks(access, settled, source, ref, view, result)
-        result = await add_carry_plan(access, task, work, source, view, result)
-        left_out = await describe_left_out(access, task, source, view, before)
-        result = msgspec.structs.replace(result, left_out=left_out + result.left_out)
-        if work.pull_request is None:  # else `start` compares the ref with the remote itself
-            behind = await asyncio.to_thread(describe_behind, source, ref)
-            result = msgspec.structs.replace(result, behind=behind)
+        result = await _add_kept_work(access, settled, source, ref, view, before, result)
     snapshot = 0 if is_elsewhere else view.changes
     return Proposed(snapshot=snapshot, carried=last, result=result, role=GIT_ROLE)
+
+
+async def _add_kept_work(
+    access: WorkspaceAccess,
+    settled: SettledImport,
+    source: Source,
+    ref: str,
+    view: WorkspaceView,
+    before: WorkspaceView | None,
+    result: Imported,
+) -> Imported:
+    """Add the checks of the earlier goals, the changes to carry, and notes on what the job starts without."""
+    task = settled.task
+    work = settled.work
+    source = replace(source, commit=result.commit)
+    result = await add_result_checks(access, settled, source, ref, view, result)
+    await wait_for_other_carrier(access, task, view)  # both jobs may have entered at once
+    result = await add_carry_plan(access, task, work, source, view, result)
+    left_out = await describe_left_out(access, task, source, view, before)
+    result = msgspec.structs.replace(result, left_out=left_out + result.left_out)
+    if work.pull_request is None:  # else `start` compares the ref with the remote itself
+        behind = await asyncio.to_thread(describe_behind, source, ref)
+        result = msgspec.structs.replace(result, behind=behind)
+    return result
 
 
 def _is_for_plan(task: Task) -> bool:

@@ -10,7 +10,6 @@ from typing import NamedTuple
 
 import pygit2
 
-from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.proposals import Edit
 from codeconvoy.schemas.workspace.landing import Changed
@@ -29,8 +28,6 @@ class FollowedCommit(NamedTuple):
     """The commit's own changes."""
     edits: tuple[Edit, ...]
     """The edits that move the workspace's files."""
-    left_behind: Mapping[str, Entry]
-    """The workspace's files in the folders that the commit renames, also those that conflict."""
     conflicts: Mapping[str, str]
 
 
@@ -43,7 +40,7 @@ async def follow_folders(
     theirs = await asyncio.to_thread(SideChanges, committed, partial(has_folder, repo[tip].peel(pygit2.Tree)))
     sizes = await read_folder_sizes(workspaces, name, theirs.added, lineage.last)
     if not theirs.removed_folders and all(sizes.values()):  # most commits need no look at the history
-        return FollowedCommit(differences, (), {}, {})
+        return FollowedCommit(differences, (), {})
     ours = await _workspace_side(workspaces, repo, lineage, tip, differences)
     compared = await asyncio.to_thread(list, compared_files(ours, theirs))
     wanted = {*theirs.left_behind(ours), *(path for path, _ in compared if path in ours.added)}
@@ -69,7 +66,6 @@ async def follow_folders(
     return FollowedCommit(
         {moves.targets.get(path, path): sides for path, sides in differences.items()},
         tuple(edits),
-        {path: ours.added[path] for path in (*moves.targets, *moves.conflicts) if path in ours.added},
         moves.conflicts,
     )
 

@@ -13,6 +13,9 @@ from codeconvoy.workers.git.listings import forget_listings
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
+from codeconvoy.workers.tasks.git_work.carry_plan import read_own_job
+from codeconvoy.workers.tasks.git_work.carry_reset import tip_before_push
+from codeconvoy.workers.tasks.git_work.open_reset import has_open_reset, wait_for_other_carrier
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote, link_of, open_remote
 from codeconvoy.workers.tasks.git_work.read_ledger import predecessors, read_ledger
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
@@ -44,17 +47,28 @@ async def has_missed_merge(remote: PullRequestRemote, view: WorkspaceView) -> bo
     return bool(ledger.pending)
 
 
-async def is_merged_early(
+async def has_changed_meanwhile(
     access: WorkspaceAccess, task: Task, work: ImportWork, environment: Mapping[str, str]
 ) -> bool:
-    """Return whether a running job's work has missed the merge. If that is unknown, publishing says why."""
+    """Return whether a running job's work has to be carried. If that is unknown, publishing says why.
+
+    It may have missed the merge. After a reset, a person may have pushed, or a part was not listed.
+    """
     assert work.pull_request is not None, "the job has a pull request"
     await access.workspaces.catch_up(task.workspace)
     view = await access.view(task.workspace)
+    await wait_for_other_carrier(access, task, view)
     try:
         source = await asyncio.to_thread(open_base, view.base, access.cache)
         async with open_remote(access, source, view.base.ref, work.pull_request, environment) as remote:
-            return await has_missed_merge(remote, view)
+            if await has_missed_merge(remote, view):
+                return True
+            if not await has_open_reset(access, view):
+                return False
+            if (job := await read_own_job(access, task)) and job.following.unlisted:
+                return True
+            tip = await remote.pushed(view)
+            return tip != link_of(view).commit and bool(await tip_before_push(access, view, source, tip))
     except Outage:
         raise
     except (BadInput, Unavailable):

@@ -23,7 +23,9 @@ from codeconvoy.workers.git.publish import branch_tip, check_branch, check_not_c
 from codeconvoy.workers.git.source import Remote, Source, ref_tip
 from codeconvoy.workers.git.trees import entry_at
 from codeconvoy.workers.result.included_work import fork_point
+from codeconvoy.workers.result.resets import is_reset, last_reset
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
+from codeconvoy.workers.tasks.git_work.open_reset import OpenReset, has_open_reset, read_open_reset
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.git_work.write_changes import how_to_get, write_changes
@@ -86,6 +88,12 @@ async def publish_changes(access: WorkspaceAccess, task: Task, work: PublishWork
     source = await _open(access, view)
     for _ in range(_TRIES):
         view, tip = await read_branch(access, view.name, source)
+        # Only a job's end publishes a reset: until then, it may have to take in a push, or a newer base.
+        if work.is_interim and await has_open_reset(access, view):
+            return _left_as_it_is(view)
+        reset = await read_open_reset(access, task, source)
+        if reset is not None and reset.lacks_work:
+            return _left_as_it_is(view)
         if conflict := await take_in_branch(access, task, view, source, tip):
             reason = f"commit {str(tip)[:12]} on {view.base.branch!a} is not taken in: {conflict}"
             raise BadInput(
@@ -97,13 +105,30 @@ async def publish_changes(access: WorkspaceAccess, task: Task, work: PublishWork
         if _takes_in_ref(view, work):
             ref, left_out = await _take_in_ref(access, view, source)
         view = await access.view(view.name)
-        published = await _publish(access, task, work, view, source, tip, ref)
+        published = await _publish(access, task, work, view, source, tip, ref, reset)
         if published is not None:
             if published.withheld and view.gate.red is not None and not work.is_interim:
-                red_branch = await _publish_red(access, view, work, source, published)
+                red_branch = await _publish_red(access, view, work, source, published, reset)
                 published = msgspec.structs.replace(published, red_branch=red_branch)
             return Proposed(snapshot=view.changes, result=published, role=GIT_ROLE, summary=left_out)
     raise GitUnavailable("git", f"branch {view.base.branch!a} keeps moving", "Publish again")
+
+
+def _left_as_it_is(view: WorkspaceView) -> Proposed:
+    """Return the last publication again, since the workspace lacks some of the work on its branch."""
+    base = view.base
+    known = view.published or Published(
+        branch=base.branch, commit=base.commit, base_commit=base.commit, commits=0, change=0
+    )
+    published = msgspec.structs.replace(
+        known,
+        checked_commit="",
+        needs_check=False,
+        red_branch="",
+        withheld=view.changes - known.change,
+        awaits_update=True,
+    )
+    return Proposed(snapshot=view.changes, result=published, role=GIT_ROLE)
 
 
 async def _open(access: WorkspaceAccess, view: WorkspaceView) -> Source:
@@ -165,6 +190,7 @@ async def _publish(
     source: Source,
     tip: str | None,
     ref: str | None,
+    reset: OpenReset | None,
 ) -> Published | None:
     """Write the changes that the branch may hold and doesn't yet. None if it has moved meanwhile."""
     repo = source.repo
@@ -188,12 +214,18 @@ async def _publish(
     is_ours = tip is None or (contains(repo, commit, tip) and not is_rewritten)
     pushed = None if is_ours else tip
     until = last_publishable(view, lineage, number, pushed)
+    recorded = view.published.change if view.published else 0
+    if newest := last_reset(lineage.after(max(number, recorded))):
+        if reset is None or reset.change != newest:
+            return None  # another job has just made it
+        if until is not None and until < reset.end:  # the check has passed only a part of the work
+            until = None
     if until is not None and not (work.is_interim and gate.green is None):
         # A running job does not wait for a user who looks at the branch: it publishes again at its end.
         with suppress(CheckedOut) if work.is_interim else nullcontext():
             changes = lineage.after(number)[: until - number]
             merged = ref if until == view.changes else None  # its edits may be in any change
-            writer = _BranchWriter(access, view, work, source, lineage)
+            writer = _BranchWriter(access, view, work, source, lineage, reset)
             moved = await writer.advance(view.base.branch, tip, commit, changes, merged)
             if moved is None:
                 return None
@@ -229,6 +261,7 @@ class _BranchWriter:
     work: PublishWork
     source: Source
     lineage: Lineage
+    reset: OpenReset | None
 
     async def advance(
         self, branch: str, tip: str | None, start: str, changes: Sequence[Change], ref: str | None = None
@@ -249,9 +282,10 @@ class _BranchWriter:
         paths = {path for change in changes for path, _, _ in change.files}
         sizes = {"convoy.publish.files": len(paths), "convoy.publish.commits": len(changes)}
         defuses = wanted is not None or bool(view.published and view.published.pull_request)
+        originals = self.reset.originals if self.reset else {}
         with access.tracing.span("convoy.publish", sizes):
             commit = await write_changes(
-                access, source, self.lineage, start, changes, tip, ref, defuses=defuses
+                access, source, self.lineage, start, changes, tip, ref, originals, defuses=defuses
             )
             if wanted is not None and isinstance(source.location, Remote):  # moving the branch pushes it
                 base = ref_tip(source, view.base.ref) or view.base.commit
@@ -272,7 +306,12 @@ async def _find_commit(
 
 
 async def _publish_red(
-    access: WorkspaceAccess, view: WorkspaceView, work: PublishWork, source: Source, green: Published
+    access: WorkspaceAccess,
+    view: WorkspaceView,
+    work: PublishWork,
+    source: Source,
+    green: Published,
+    reset: OpenReset | None,
 ) -> str:
     """Put a red head on a branch of its own, and return its name; empty if that can't be done.
 
@@ -288,7 +327,7 @@ async def _publish_red(
         if not contains(source.repo, start, green.commit):
             start = green.commit
             number = green.change
-        writer = _BranchWriter(access, view, work, source, lineage)
+        writer = _BranchWriter(access, view, work, source, lineage, reset)
         moved = await writer.advance(branch, tip, start, lineage.after(number))
     except Outage:
         raise
@@ -311,7 +350,7 @@ def _unwritten(source: Source, start: str, changes: Sequence[Change]) -> Iterato
 
     for change in changes:
         is_there = change.taken_from and contains(source.repo, start, change.commit)
-        if not is_there or any(held(path) != after for path, _, after in change.files):
+        if is_reset(change) or not is_there or any(held(path) != after for path, _, after in change.files):
             written.update((path, after) for path, _, after in change.files)
             yield change
 

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
+from dataclasses import replace
 
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.proposals import ChangesApplied
@@ -15,6 +16,7 @@ from codeconvoy.workers.result.goals import authors_of_changes, origins_of
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.merges import read_merges
 from codeconvoy.workers.result.observing import ResultBranch, observe
+from codeconvoy.workers.result.resets import last_reset
 from codeconvoy.workers.result.resolutions import read_resolution
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
@@ -53,13 +55,24 @@ async def record_ledger(
 
 
 async def read_kept_changes(
-    access: WorkspaceAccess, view: WorkspaceView, source: Source, jobs: Sequence[JobState]
+    access: WorkspaceAccess,
+    view: WorkspaceView,
+    source: Source,
+    jobs: Sequence[JobState],
+    *,
+    is_continued: bool = False,
 ) -> KeptChanges:
-    """Return the pending changes of a workspace, and of those that it has replaced."""
+    """Return the pending changes of a workspace, and of those that it has replaced.
+
+    A workspace that `is_continued` keeps its work if its branch was deleted, since that is written again.
+    """
     ledgers = []
     for one in reversed([view, *await predecessors(access, view)]):
         tip = await asyncio.to_thread(branch_tip, source, one.base.branch)
-        ledgers.append(await read_ledger(access, one, source, tip))
+        ledger = await read_ledger(access, one, source, tip)
+        if is_continued and one is view and last_reset(ledger.changes):
+            ledger = replace(ledger, seen=replace(ledger.seen, is_exhausted=False), is_red_discarded=False)
+        ledgers.append(ledger)
     return kept_changes(ledgers, jobs)
 
 

@@ -16,9 +16,9 @@ from codeconvoy.workers.git.incoming import Differences, Lineage, contains
 from codeconvoy.workers.git.merged import is_merged
 from codeconvoy.workers.git.publish import confirm_tip
 from codeconvoy.workers.git.source import Source, ref_tip
-from codeconvoy.workers.git.trees import changed_files, files_of
+from codeconvoy.workers.git.trees import changed_files
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
-from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess, files_after
+from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess, differences_to
 
 _TRIES = 10
 
@@ -56,7 +56,7 @@ async def take_in_branch(
     lineage = await access.unpublished(view, source)
     if known is None or not known.change or contains(source.repo, tip, known.commit):
         return await access.take_in(source, lineage, tip, view.base.branch)
-    await asyncio.to_thread(_check_not_reset, source, view, known, tip)
+    await asyncio.to_thread(check_not_reset, source, view, known, tip)
     rewritten = await asyncio.to_thread(_rewritten_files, source.repo, lineage, known, tip)
     task_id = ids.derived("rewrite", view.name, known.commit, known.change, tip)
     if reason := await access.propose_commit(source, lineage, task_id, rewritten, tip, view.base.branch):
@@ -65,7 +65,7 @@ async def take_in_branch(
     return ""
 
 
-def _check_not_reset(source: Source, view: WorkspaceView, known: Published, tip: str) -> None:
+def check_not_reset(source: Source, view: WorkspaceView, known: Published, tip: str) -> None:
     """Raise `BadInput` if the branch was reset and has lost the published work, which is not a rewrite."""
     repo = source.repo
     base = view.base
@@ -84,10 +84,7 @@ def _rewritten_files(repo: pygit2.Repository, lineage: Lineage, known: Published
     """Return the files that differ between the last publication and the commit that has replaced it."""
     if known.commit in repo:
         return changed_files(repo, known.commit, tip)
-    old = files_after(files_of(repo, lineage.base), lineage.changes[: known.change])
-    new = files_of(repo, tip)
-    sides = {path: (old.get(path), new.get(path)) for path in sorted({*old, *new})}
-    return {path: (before, after) for path, (before, after) in sides.items() if before != after}
+    return differences_to(repo, lineage, known.change, tip)
 
 
 async def _adopt(access: WorkspaceAccess, task: Task, known: Published, tip: str) -> None:

@@ -23,6 +23,7 @@ from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
+from codeconvoy.workers.result.resets import taken_out
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile
 from codeconvoy.workers.runtime.projection.undoes import moves_of, undone_by_path
 from codeconvoy.workers.tasks.git_work.workspace_access import MERGE_SECONDS, WorkspaceAccess, parts_of
@@ -92,11 +93,13 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
     if view is None:
         raise BadInput("workspace", f"{task.workspace!a} is not open", "Name the workspace of the job")
     changes = await access.workspaces.changes(task.workspace)
+    last_out = taken_out(changes)
     own = [
         change
         for change in changes
         if not change.commit  # a person's commit is taken in under the id of the job that finds it
         and work.covers(change.job_id, change.task_id)
+        and (change.number > last_out or change.number in view.applied)
     ]
     tasks = tuple(dict.fromkeys(change.task_id for change in own)) if work.rescues else work.tasks
     changed = dict.fromkeys(path for change in own for path, _, _ in change.files)

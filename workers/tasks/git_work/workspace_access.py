@@ -36,7 +36,7 @@ from codeconvoy.workers.git.pruned import protect
 from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import Source, fetch_commits
 from codeconvoy.workers.git.trailers import one_line, text_of
-from codeconvoy.workers.git.trees import Files, is_utf8
+from codeconvoy.workers.git.trees import Files, files_of, is_utf8
 from codeconvoy.workers.result.identity import BranchFinder
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, SeenFile, Workspaces, WorkspaceView
@@ -304,6 +304,14 @@ def files_after(base: Files, changes: Sequence[Change]) -> dict[str, Entry]:
             else:
                 files[path] = after
     return files
+
+
+def differences_to(repo: pygit2.Repository, lineage: Lineage, number: int, commit: str) -> Differences:
+    """Return the files that differ between a snapshot and a commit."""
+    old = files_after(files_of(repo, lineage.base), lineage.changes[:number])
+    new = files_of(repo, commit)
+    sides = {path: (old.get(path), new.get(path)) for path in sorted({*old, *new})}
+    return {path: (before, after) for path, (before, after) in sides.items() if before != after}
 
 
 def edits_of(

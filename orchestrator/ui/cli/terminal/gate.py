@@ -58,6 +58,8 @@ def gate_summary(view: JobView) -> Iterator[tuple[str, str]]:
     withheld = counted(published.withheld, "more change")
     if published.red_branch:
         yield "red", f"{published.red_branch} has {withheld}, and has not passed the check"
+    elif published.awaits_update:
+        yield "withheld", f"{published.branch} stays as it was until all its goals are carried"
     elif published.withheld:
         yield "withheld", f"{withheld} must pass the check first: convoy publish {job.job_id[:SHORT_ID]}"
     elif published.is_unchecked and published.commits:

@@ -12,7 +12,7 @@ from tests.support.fakes.host_sandbox import run_checks_on_host
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.daily_jobs import texts_of
-from tests.support.worlds.goal_jobs import ROLE, goal_jobs
+from tests.support.worlds.goal_jobs import ROLE, goal_ids, goal_jobs
 
 pytestmark = pytest.mark.slow
 
@@ -101,9 +101,8 @@ def test_a_named_branch_is_applied_only_once_its_goals_are_carried_or_given_up(t
             jobs.apply()
 
         jobs.memory.pause.release()
-        if winner == "agent":
-            jobs.update(job)
-            jobs.apply()
-        else:
-            jobs.apply(job.job_id)
+        if winner == "user":
+            jobs.undo(goal_ids(first)["a"])
+        jobs.update(job)
+        jobs.apply()
         assert texts_of(repo, "main") == {"a": winner, "b": "agent"}

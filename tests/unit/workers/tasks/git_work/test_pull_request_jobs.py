@@ -395,11 +395,11 @@ def test_a_merge_of_the_base_never_drops_what_a_person_has_pushed(jobs, server):
     job = jobs.end_of(jobs.submit("a.txt", "one", **PR))
     push_as_a_person(server, job.published.branch, {"a.txt": b"suggestion"})
     push_as_a_person(server, "main", {"a.txt": b"theirs"})
+    jobs.write = lambda context: Edits((FileEdit("a.txt", b"theirs and one"),))
     view = jobs.wait(jobs.fleet.workspaces().view(job.spec.workspace))
-    refused = run_spec(jobs, "update", plan_update(view, [job], [job]), JobStatus.FAILED)
-    assert "a.txt: the merge would drop an edit" in refused.reason
+    refused = run_spec(jobs, "update", plan_update(view, [job], [job]), JobStatus.PARTIAL)
+    assert "conflicts in a.txt" in refused.reason  # a role that edits single files would write over it
     assert texts_of(server, job.published.branch)["a.txt"] == "suggestion"
-    assert len(jobs.seen) == 1
 
 
 def test_a_persons_edit_beside_a_conflict_is_carried(jobs, server):

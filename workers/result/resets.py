@@ -1,0 +1,67 @@
+"""The rules by which a workspace whose branch only grows moves to a new base. Pure.
+
+A pull request, a named branch and a named workspace can't be replaced by a new workspace. If their work
+conflicts with the base, or fails the check with it, it is carried within the workspace:
+
+1. A *reset* is a change that sets the files to the base alone. Each pending goal and each commit of people
+   is then lacking, whole, and the gate's control run is the base.
+2. They are carried like the changes of a replaced workspace. Each lands as a *copy* of its original.
+3. The reset is *open* until it is published. The branch stays as it is while any work is lacking.
+4. The reset and its copies are published as one merge commit. From then on, only the copies count.
+
+A person who pushes while a reset is open builds on the branch, not on the workspace's files. So a *rewind*
+sets these back to the branch, the push lands on that, and another reset follows.
+"""
+
+from collections.abc import Container, Iterator, Mapping, Sequence
+from itertools import groupby
+
+from codeconvoy.schemas import ids
+from codeconvoy.workers.runtime.projection.protocol import Change
+
+Originals = Mapping[int, tuple[int, ...]]
+"""The numbers of the changes that each copy carries, by the number of the copy."""
+_RESET = "reset-"
+
+
+def reset_id(import_id: str, commit: str, snapshot: int) -> str:
+    """Return the task id of the reset that an import makes on a snapshot."""
+    return _RESET + ids.derived("reset", import_id, commit, snapshot)
+
+
+def is_reset(change: Change) -> bool:
+    return change.task_id.startswith(_RESET)
+
+
+def is_rewind(change: Change) -> bool:
+    """Return whether a reset has not reached a base, so that another one has to follow."""
+    return is_reset(change) and not change.taken_from
+
+
+def last_reset(changes: Sequence[Change]) -> Change | None:
+    return next(filter(is_reset, reversed(changes)), None)
+
+
+def taken_out(changes: Sequence[Change]) -> int:
+    """Return the number of the last change that a reset has taken out; 0 if there was none."""
+    reset = last_reset(changes)
+    return reset.snapshot if reset else 0
+
+
+def split_at_resets(
+    changes: Sequence[Change], copies: Container[int]
+) -> Iterator[tuple[Change | None, Sequence[Change]]]:
+    """Yield each reset with the changes that share its commit, and None with the changes in between.
+
+    New work keeps a commit of its own, also if it has landed between two copies.
+    """
+    between: list[Change] = []
+    for _, group in groupby(changes, lambda change: bool(change.commit) or change.number in copies):
+        run = list(group)
+        if reset := last_reset(run):
+            yield None, between
+            yield reset, run
+            between = []
+        else:
+            between += run
+    yield None, between

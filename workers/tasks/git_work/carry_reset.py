@@ -1,0 +1,142 @@
+"""Resets a workspace to a new base, so that its work is carried within it. See `workers.result.resets`."""
+
+import asyncio
+from collections.abc import Sequence
+
+import pygit2
+from msgspec.structs import replace
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import GitUnavailable
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.git.incoming import Lineage, contains
+from codeconvoy.workers.git.merged import conflicts_of
+from codeconvoy.workers.git.picks import scratch_commit, with_files_of
+from codeconvoy.workers.git.pruned import protect
+from codeconvoy.workers.git.source import Source
+from codeconvoy.workers.git.trees import changed_files
+from codeconvoy.workers.git.trial_merges import merge_commits
+from codeconvoy.workers.result.resets import is_rewind, last_reset, reset_id
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+from codeconvoy.workers.tasks.git_work.open_reset import unpublished_changes
+from codeconvoy.workers.tasks.git_work.result_branch import check_not_reset
+from codeconvoy.workers.tasks.git_work.workspace_access import (
+    PEOPLE,
+    WorkspaceAccess,
+    differences_to,
+    parts_of,
+)
+
+_UNMERGED = replace(PEOPLE, strategies=(Strategy.FIRST_WRITER_WINS,))
+"""A merge with a change that has just landed would keep a part of that change."""
+
+
+async def reset_to_base(access: WorkspaceAccess, task: Task, source: Source, ref: str) -> str:
+    """Take in the commit of `source`, and take out all work. Return the reason if that is not possible.
+
+    Raises:
+        Unavailable: other work has landed in between.
+    """
+    view = await access.view(task.workspace)
+    lineage = await access.lineage(view, source)
+    base, conflicts = await asyncio.to_thread(_whole_base, source, view, lineage)
+    if conflicts and view.has_pull_request:
+        return f"{conflicts[0]}: the pull request builds on a commit that its base lacks"
+    await access.withdraw_conflicts(source, lineage, source.commit)
+    await asyncio.to_thread(protect, source, source.commit, access.cache)
+    await _reset(access, task, source, source.commit, base, ref)
+    return ""
+
+
+def _whole_base(source: Source, view: WorkspaceView, lineage: Lineage) -> tuple[str, Sequence[str]]:
+    """Merge into the new base the former ones that it lacks, such as a user's unpushed commits.
+
+    These are nobody's change, so carrying would not bring them back. Return the merge and its conflicting
+    files, which get the version of the new base.
+    """
+    repo = source.repo
+    former = [
+        change.commit
+        for change in lineage.changes
+        if change.commit and change.taken_from != view.base.branch and not is_rewind(change)
+    ]
+    base = source.commit
+    conflicts: list[str] = []
+    for commit in reversed([lineage.base, *former]):
+        if commit not in repo or contains(repo, base, commit):
+            continue
+        merged = merge_commits(repo, base, commit)
+        paths = conflicts_of(merged)
+        for path in paths:
+            del merged.conflicts[path]
+        rest = repo[merged.write_tree(repo)].peel(pygit2.Tree)
+        tree = with_files_of(repo, rest, repo[base].peel(pygit2.Tree), paths)
+        base = scratch_commit(repo, tree, [base, commit])
+        conflicts += paths
+    return base, conflicts
+
+
+async def tip_before_push(
+    access: WorkspaceAccess, view: WorkspaceView, source: Source, tip: str | None
+) -> str:
+    """Return the last known tip of the branch if a person has moved it during an open reset; else empty."""
+    published = view.published
+    if tip is None or published is None or view.base.branch == view.base.ref:
+        return ""
+    changes = await unpublished_changes(access, view)
+    if (reset := last_reset(changes)) is None:
+        return ""
+    pushes = (change.commit for change in reversed(changes) if change.taken_from == view.base.branch)
+    known = next(pushes, published.commit)
+    if known == tip or known not in source.repo:
+        return ""
+    lineage = await access.unpublished(view, source)
+    own, number = await asyncio.to_thread(lineage.newest_in, source.repo, tip)
+    if number > published.change and (own == tip or number >= reset.number):
+        return ""  # a worker has moved the branch, and the log does not show that yet
+    # A push that changes no file has only this answer.
+    taken = await access.workspaces.round(view.name, _push_id(view, known, tip))
+    return "" if taken.answer else known
+
+
+async def rewind_for_push(
+    access: WorkspaceAccess, task: Task, view: WorkspaceView, source: Source, tip: str | None
+) -> bool:
+    """Take in a push during an open reset, on the files that its author has seen. False if there is none.
+
+    Raises:
+        BadInput: the branch has lost all that was published.
+        Unavailable: other work has landed in between.
+    """
+    known = await tip_before_push(access, view, source, tip)
+    if not known or tip is None or view.published is None:
+        return False
+    if not contains(source.repo, tip, view.published.commit):
+        await asyncio.to_thread(check_not_reset, source, view, view.published, tip)
+    await _reset(access, task, source, known, known, "")
+    lineage = await access.lineage(await access.view(view.name), source)
+    await access.withdraw_conflicts(source, lineage, tip)
+    pushed = await asyncio.to_thread(changed_files, source.repo, known, tip)
+    await access.propose_commit(source, lineage, _push_id(view, known, tip), pushed, tip, view.base.branch)
+    return True
+
+
+def _push_id(view: WorkspaceView, known: str, tip: str) -> str:
+    return ids.derived("push", view.name, known, tip)
+
+
+async def _reset(
+    access: WorkspaceAccess, task: Task, source: Source, commit: str, wanted: str, origin: str
+) -> None:
+    """Take in `commit` with the files of the commit `wanted`. What fits into no record takes several."""
+    while True:
+        lineage = await access.lineage(await access.view(task.workspace), source)
+        differences = await asyncio.to_thread(differences_to, source.repo, lineage, lineage.last, wanted)
+        edits, *further = parts_of(await access.edits(source, lineage, differences))
+        proposed = access.proposed(source, lineage, commit, commit, edits, "" if further else origin)
+        task_id = reset_id(task.task_id, commit, lineage.last)
+        if reason := await access.propose(task.workspace, task_id, replace(proposed, terms=_UNMERGED)):
+            raise GitUnavailable("git", f"commit {commit[:12]} was not taken in: {reason}", "It is retried")
+        if not further:
+            return

@@ -8,6 +8,7 @@ from functools import cached_property
 from codeconvoy.schemas.applied import AppliedChanges
 from codeconvoy.workers.result.merges import Merges
 from codeconvoy.workers.result.observing import GitObservation
+from codeconvoy.workers.result.resets import taken_out
 from codeconvoy.workers.result.resolutions import Resolution
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.runtime.projection.undoes import is_undo, moves_of, reverted_paths
@@ -83,8 +84,13 @@ class ResultLedger:
     def unsettled(self) -> Sequence[Change]:
         """The changes that the user has dropped or restored, and for which the files do not show that yet."""
         numbers = {*self.view.choices.dropped, *self.view.choices.restored}
-        chosen = (change for change in self.changes if change.number in numbers)
+        chosen = (change for change in self.changes[self.replaced :] if change.number in numbers)
         return [one for one in chosen if self.kept_paths(one) != self._left_by(one, self.reverts_of(one))]
+
+    @property
+    def replaced(self) -> int:
+        """The last change that a published reset has taken out of the branch."""
+        return taken_out(self.changes[: self.published])
 
     def last_dropped(self, changes: Sequence[Change]) -> list[Change]:
         """Return those of a goal's changes that went with the user's latest drop."""
@@ -93,6 +99,7 @@ class ResultLedger:
         dropped_by = {
             change.number: undo.number
             for change in changes
+            if change.number > self.replaced
             for count, undo in enumerate(self.reverts_of(change))
             if is_undo(undo) and self._left_by(change, self.reverts_of(change)[:count])
         }
@@ -112,7 +119,7 @@ class ResultLedger:
         """The files that still have applied edits, which the user's own version has not displaced."""
         return {
             path
-            for change in filter(self.is_applied, self.changes)
+            for change in filter(self.is_applied, self.changes[taken_out(self.changes) :])
             for path in self.kept_paths(change)
             if self.merges.displaced.get(path, 0) < change.number
         }
@@ -147,7 +154,8 @@ class ResultLedger:
     def undone(self) -> frozenset[int]:
         """The changes that the user has undone, wholly or in part, before applying them."""
         undoes = filter(is_undo, self.changes)
-        return frozenset(
+        dropped = frozenset(number for number in self.view.choices.dropped if number not in self.applied)
+        return dropped.union(
             change.number
             for undo in undoes
             for change in self._targets[undo.number]

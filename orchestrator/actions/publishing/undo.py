@@ -39,6 +39,7 @@ from codeconvoy.schemas.tasks import RevertWork
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.workers.result.goals import authors_of_changes
 from codeconvoy.workers.result.ledger import ResultLedger
+from codeconvoy.workers.result.resets import taken_out
 from codeconvoy.workers.runtime.projection.job_search import jobs_around, jobs_for_task
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.tasks.proposal_writer import wait_for
@@ -229,6 +230,8 @@ async def _revert(
     await record_choice(fleet, workspace, Choice.DROP, pending)
     task_id, answer = await _land_revert(fleet, job, work, titles)
     refusal = _find_refusal(answer, "TASK" if tasks else "job", goal_id if pending == own else "")
+    if refusal is None:  # no revert reaches what a reset has taken out, so its drop has to stand
+        pending = [change for change in pending if change.number > taken_out(changes)]
     if not (insists and isinstance(refusal, GoalNeeded)):
         await record_choice(fleet, workspace, Choice.AS_LANDED, pending)
     if refusal is not None:

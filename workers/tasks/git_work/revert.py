@@ -21,6 +21,7 @@ from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.merge.standalone import merge_by_rules
 from codeconvoy.workers.result.file_versions import Version, own_steps, replayed, reverted
+from codeconvoy.workers.result.resets import taken_out
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile
 from codeconvoy.workers.runtime.projection.undoes import is_undo, moves_of, undone_by_path
 from codeconvoy.workers.tasks.git_work.workspace_access import MERGE_SECONDS, WorkspaceAccess, parts_of
@@ -43,11 +44,13 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
     if view is None:
         raise BadInput("workspace", f"{task.workspace!a} is not open", "Name the workspace of the job")
     changes = await access.workspaces.changes(task.workspace)
+    last_out = taken_out(changes)
     own = [
         change
         for change in changes
         if not change.commit  # a person's commit is taken in under the id of the job that finds it
         and work.covers(change.job_id, change.task_id)
+        and (change.number > last_out or change.number in view.applied)
     ]
     tasks = tuple(dict.fromkeys(change.task_id for change in own)) if work.rescues else work.tasks
     changed = dict.fromkeys(path for change in own for path, _, _ in change.files)
@@ -106,6 +109,7 @@ class _Removal:
         self._own = own
         self._undone = undone_by_path(changes)
         self._undoes = {change.number for change in changes if is_undo(change)}
+        self._taken_out = taken_out(changes)
         self._is_drop = is_drop
         self._is_checked = is_checked
 
@@ -118,7 +122,7 @@ class _Removal:
         left_out = set(self._own)
         # An undo can't be replayed without these changes, so its work is left out instead.
         if any(one.change in self._undoes and one.change > min(self._own) for one in versions):
-            left_out |= undone | self._undoes
+            left_out |= {number for number in undone | self._undoes if number > self._taken_out}
         merge = partial(merge_by_rules, last.path, is_checked_later=self._is_checked)
         return replayed(versions, left_out, merge)
 

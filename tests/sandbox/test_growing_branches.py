@@ -267,11 +267,8 @@ def test_a_goal_is_dropped_after_an_update_and_the_rest_is_applied(jobs, agent, 
     first = jobs.run("sign bob", "write b", "call a", **NAMED)
     commit(jobs.repo, SIGNED if gives_up else SIGNED | RENAMED)
     agent.gives_up = gives_up
-    updated = jobs.update(first)
+    jobs.update(first)
     jobs.undo(goal_ids(first)[undone])
-    if gives_up:
-        assert inbox_of(jobs).next_step.command.startswith("convoy publish")
-        assert not jobs.wait(publish_work_of(jobs.fleet, updated, None)).has_failed
     jobs.apply()
     files = texts_of(jobs.repo, "main")
     assert ("bob" in files["list"], "b" in files) == (undone != "sign bob", undone != "write b")

@@ -352,6 +352,11 @@ class PendingApply:
         title = self.title or result_title(
             next(job for job in self.changes.jobs if job.job_id not in joined), title_of
         )
+        if self.plan.dropped and self.plan.contributing and not (self.title or self._only_undoes):
+            # The job may be named after a goal that must leave no trace.
+            first, *others = self.plan.contributing
+            more = f", and {len(others)} more" if others else ""
+            title = first_line(trailers.text_of(first)) + more
         prefix = ""
         if self._only_undoes:
             prefix = "Undo: " if self.is_undone else "Undo a part of: "

@@ -85,7 +85,7 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
     planned = plan_update(view, on_result, jobs)
     spec = await plan_successor(fleet, _giver_of_settings(on_result), planned, usd)
     ledger = ResultLedger(view, await fleet.workspaces().changes(view.name))
-    may_move = _is_replaceable(latest, jobs)
+    may_move = is_replaceable(latest, jobs)
     is_complete = has_all_goals(latest) and not (is_advised or ledger.unsettled)
     origins = origins_of(view, ledger.changes, jobs)
     has_passed = partial(_has_passed, view, on_result, origins, spec)
@@ -119,7 +119,7 @@ def _has_passed(
     return all(check in (view.base.gate or latest.imported).other_checks for check in others)
 
 
-def _is_replaceable(job: JobState, jobs: Sequence[JobState]) -> bool:
+def is_replaceable(job: JobState, jobs: Sequence[JobState]) -> bool:
     """Return whether the work of a job may move to another workspace, since the user has named none."""
     return job.spec is not None and not (job.spec.branch or with_free_choice(job, job.spec, jobs).workspace)
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from codeconvoy.orchestrator.actions.continuing.update import is_replaceable
 from codeconvoy.orchestrator.fleet.client_records import write_workspace_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
@@ -38,7 +39,7 @@ async def take_back_drop(fleet: Fleet, job: JobState, state: TaskState) -> bool:
     If its changes were reverted already, the result then needs an update.
 
     Raises:
-        BadInput: the result that it was dropped from has been applied or replaced.
+        BadInput: the result that it was dropped from has been applied or replaced, or can't be rebuilt.
     """
     changes = await read_goal_changes(fleet, job, state)
     inbox = await read_inbox_of(fleet, changes.latest) if changes.own else None
@@ -50,10 +51,13 @@ async def take_back_drop(fleet: Fleet, job: JobState, state: TaskState) -> bool:
         return False
     if not (dropped := ledger.last_dropped(changes.own)):
         return False
+    short = state.task.goal_id[:SHORT_ID]
+    remedy = f'Ask its agent for it: convoy tell {short} "Make your change again"'
     if inbox.newest_workspace(name) != name or any(map(ledger.is_applied, dropped)):
-        short = state.task.goal_id[:SHORT_ID]
-        reason = f"{short} was dropped from a result that has since been applied or updated"
-        raise BadInput("TASK", reason, f'Ask its agent for it: convoy tell {short} "Make your change again"')
+        raise BadInput("TASK", f"{short} was dropped from a result that was applied or updated since", remedy)
     is_reverted = not any(change in ledger.unsettled for change in dropped)
+    may_move = is_replaceable(changes.latest, changes.attempts) and not ledger.view.has_pull_request
+    if is_reverted and not (may_move or ledger.pending):  # a reset that changes no file does not land
+        raise BadInput("TASK", f"{short} was the last goal of {ledger.view.base.branch}", remedy)
     await record_choice(fleet, name, Choice.RESTORE if is_reverted else Choice.AS_LANDED, dropped)
     return True

@@ -96,9 +96,10 @@ def undo_job(
 
 def _ask_for_choice() -> str:
     question = "Have its agents [a]dapt that work, [d]rop it too, or [k]eep the goal?"
+    answer = ""
     try:
-        while (answer := typer.prompt(question, "k", err=True).strip().lower()[:1]) not in ("a", "d", "k"):
-            pass
+        while answer not in ("a", "d", "k"):
+            answer = typer.prompt(question, "k", err=True).strip().lower()[:1]
     except typer.Abort:
         return "k"
     return answer

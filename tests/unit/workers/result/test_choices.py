@@ -277,8 +277,17 @@ def test_a_drop_counts_from_its_start_even_if_its_command_dies(jobs, monkeypatch
     assert len(jobs.rounds) == 2
 
 
-@pytest.mark.parametrize("fields", [{}, {"workspace": "named"}], ids=["chosen", "named"])
-@pytest.mark.parametrize("names", [["csv"], ["csv", "json"]], ids=["only goal", "one of two"])
+def test_the_last_goal_of_a_named_workspace_is_not_restored(jobs):
+    [csv] = run_in_turn(jobs, "csv", workspace="named")
+    jobs.undo(csv)
+    with pytest.raises(BadInput, match="convoy tell"):
+        take_back(jobs, csv)
+    assert states(jobs) == ["dropped"]
+
+
+@pytest.mark.parametrize(
+    ("names", "fields"), [(["csv"], {}), (["csv", "json"], {}), (["csv", "json"], {"workspace": "named"})]
+)
 def test_a_drop_is_taken_back_without_a_model(jobs, names, fields):
     csv, *_ = run_in_turn(jobs, *names, **fields)
     jobs.undo(jobs.tell(csv, "migrate a").job_id)

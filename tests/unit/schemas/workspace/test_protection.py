@@ -1,8 +1,10 @@
 """The fold refuses edits of protected files, and sends weakened tests back once."""
 
 import pytest
+from msgspec.structs import replace
 
 from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.campaign_records import Finder, Quota
 from codeconvoy.schemas.events import Entry, Mode, Strategy
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.globs import from_top, literal_glob, matches
@@ -11,6 +13,7 @@ from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.tasks.git_work.import_files import linked_globs
+from tests.support.samples.workspaces import ProposalLog, proposed, record
 from tests.support.worlds.task_world import TaskWorld
 
 TEXT = b"".join(b"line %d\n" % n for n in range(20))
@@ -87,3 +90,21 @@ def test_any_path_has_a_glob(path):
     assert matches([literal_glob(path)], path)
     assert not matches([literal_glob(path)], "axb")
     assert matches([from_top("*.lock", path)], f"{path}/deep/a.lock")
+
+
+@pytest.mark.parametrize(
+    ("finding", "rules", "kind"),
+    [
+        (FindingKind.SILENCED, {}, AnswerKind.SENT_BACK),
+        (FindingKind.FINDER, {}, AnswerKind.SENT_BACK),
+        (FindingKind.SILENCED, {"forbids_silencing": True}, AnswerKind.REFUSED),
+        (FindingKind.SKIPPED, {"forbids_silencing": True}, AnswerKind.LANDED),
+        (FindingKind.FINDER, {"is_groundwork": True}, AnswerKind.LANDED),
+        (FindingKind.SILENCED, {"is_groundwork": True}, AnswerKind.SENT_BACK),
+    ],
+)
+def test_a_change_that_silences_a_finder_returns_with_the_places(finding, rules, kind):
+    place = CheckFinding(kind=finding, name="a:1")
+    terms = Terms(quota=Quota(finder=Finder(command="lint"), **rules))
+    answer = ProposalLog().add(record(replace(proposed(), terms=terms, weakened=(place,)))).answer
+    assert (answer.kind, str(place) in answer.reason) == (kind, kind is not AnswerKind.LANDED)

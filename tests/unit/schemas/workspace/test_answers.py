@@ -173,3 +173,9 @@ def test_a_shorter_publication_replaces_no_longer_one(log, is_closed):
 def test_a_proposal_requires_all_files_that_it_names():
     keys = required_keys(record(proposed(edit("D/a", None, b"0"), reads=("b",))))
     assert keys == RequiredKeys({"D/a", "b"}, {"d", "d/a"}, {"t"}, {"j"})
+
+
+def test_a_second_deletion_of_a_file_is_merged_since_either_may_be_a_rename(log):
+    deletion = replace(proposed(edit("b", b"0", None)), began=0)
+    assert log.add(record(deletion, "earlier")).changed
+    assert log.add(record(deletion)).conflict.files == ("b",)

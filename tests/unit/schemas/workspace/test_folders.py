@@ -30,6 +30,7 @@ def log_after(*changes, follows_folders=True):
         (ADD, (*RENAME, edit("p/old/c", None, b"0")), ()),
         (ADD, (edit("p/x", b"0", None), *ELSEWHERE), ()),
         (ELSEWHERE, RENAME, ()),
+        (RENAME, (*ADD, edit("p/old/a", b"0", b"1")), ("p/old/b",)),
     ],
 )
 def test_a_folder_is_disputed_only_if_it_may_have_been_renamed(landed, late, disputed):

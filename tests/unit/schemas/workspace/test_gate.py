@@ -265,4 +265,4 @@ def test_only_the_runs_of_the_latest_step_are_running_each_with_its_commands():
 )
 def test_the_end_of_a_run_is_counted_once(fields, expected):
     ended = replace(CheckEnded(run_id="a", head=0, outcome=CheckOutcome.PASSED, seconds=9), **fields)
-    assert GatedLog(begun("a"), ended, ended).gate == expected
+    assert GatedLog(begun("a"), ended).gate == GatedLog(begun("a"), ended, ended).gate == expected

@@ -50,3 +50,8 @@ def test_an_approval_survives_only_a_clean_merge(
 def test_an_approval_that_rests_on_the_same_lines_never_lands_without_a_gate() -> None:
     released = replace(proposed(edit("a", b"0", b"2")), approval=APPROVAL, keeps_own_lines=True)
     assert ProposalLog({"a": b"0"}).add(record(released)).answer.kind is AnswerKind.REFUSED
+
+
+def test_an_approved_proposal_that_needs_no_merge_lands() -> None:
+    released = replace(proposed(edit("a", b"0", b"1")), approval=APPROVAL)
+    assert ProposalLog({"a": b"0"}).add(record(released)).changed

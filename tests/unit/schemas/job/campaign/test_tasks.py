@@ -25,11 +25,11 @@ from codeconvoy.schemas.job.campaign.tasks import (
     has_slow_cause,
     why_stopped,
 )
-from codeconvoy.schemas.job.state_parts.campaign_progress import Campaign, Pilot
+from codeconvoy.schemas.job.state_parts.campaign_progress import Campaign, Miscount, Pilot
 from codeconvoy.schemas.job_facts import FleetPaused, Heartbeat, JobStatus, PilotApproved
 from codeconvoy.schemas.job_spec import GroupSpec, HumanSpec, Retry
 from codeconvoy.schemas.problems import Problem
-from codeconvoy.schemas.results import Found
+from codeconvoy.schemas.results import Found, Worked
 from codeconvoy.schemas.tasks import FindWork
 from tests.support.samples.submitted import old_log, submitted
 from tests.support.worlds.campaign_world import CampaignWorld, problems_in
@@ -204,3 +204,24 @@ def test_a_campaign_that_is_cancelled_before_its_last_count_has_not_succeeded():
     world.cancel()
     world.publishes()
     world.ended(JobStatus.CANCELLED)
+
+
+def test_a_task_with_a_change_uses_up_no_attempt():
+    world = CampaignWorld([])
+    find(world, share(1))
+    world.answer(world.agents[0], result=Worked(), changed=["1.py"])
+    assert (demand(world).failed, world.state.campaign.task_ms) == ((), 0)
+
+
+def test_the_finders_own_total_is_compared_with_accepted_problems_included():
+    world = CampaignWorld([])
+    find(world, count=9, accepted=2, own_total=20)
+    assert world.state.campaign.miscount == Miscount(own_total=20, count=11)
+
+
+def test_the_last_count_asks_for_no_tasks():
+    world = CampaignWorld([])
+    find(world)
+    world.closes()
+    world.publishes()
+    assert demand(world).tasks == 0

@@ -130,3 +130,19 @@ def test_a_changed_test_file_makes_both_judgements_stale_but_is_not_rewritten():
     assert (unit.reviewed, unit.tested, job.state.tally.stale) == (-1, -1, 1)
     job.votes()
     assert job.doing() == ["RunWork"]
+
+
+def test_tests_are_rewritten_if_any_author_has_changed_the_file_since():
+    job = landed(goal("b", path="a.py"), max_rounds=2)
+    job.land("b")
+    job.writes(job.one(TestWork))
+    job.runs("regressed")
+    job.land("b")
+    assert job.doing() == ["TestWork"]
+
+
+def test_a_file_that_lands_after_the_budget_is_used_up_gets_no_review():
+    job = SteeredJob(EDIT, goal("b"), pipeline=NO_TESTS)
+    job.void(job["b"].task, is_over_budget=True)
+    job.land("a")
+    assert job.doing() == []

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.ids import derived
 from codeconvoy.schemas.job.reviews.earlier_votes import with_votes
 from codeconvoy.schemas.job.reviews.voting import awaits_vote, ballots_of
 from codeconvoy.schemas.job_spec import AcceptSpec, GroupSpec, Pipeline
@@ -112,6 +113,7 @@ def test_a_person_has_a_task_of_their_own_whose_vote_counts_and_whose_time_does_
     job.votes(False)
     (person,) = filter(awaits_vote, job.state.tasks.values())
     assert (person.change, person.task.round, person.task.prepare) == (1, 1, "install")
+    assert person.task.task_id == derived("arbitration", job.state.units["f"].tasks[0])
     assert ballots_of([person, job["a"]]) == ()
     job.now += 5_000
     decide(job, approved)

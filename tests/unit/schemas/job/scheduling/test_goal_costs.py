@@ -2,11 +2,13 @@
 
 import pytest
 
+from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.job.scheduling.pacing import FIRST_GUESS, affordable_goals, expected_cost
 from codeconvoy.schemas.job.scheduling.parallel import waits_for_money
 from codeconvoy.schemas.job.state_parts.features import AgentSlots, GoalCosts
-from codeconvoy.schemas.job_spec import Budget
+from codeconvoy.schemas.job_spec import AcceptSpec, Budget
+from codeconvoy.schemas.tasks import ReviewWork
 from tests.support.worlds.steered_job import SteeredJob, goal
 
 
@@ -74,3 +76,27 @@ def test_no_goal_starts_while_another_is_pausing():
     assert job.statuses == "done voided waiting"
     job.answer_voids()
     assert job.statuses == "done dispatched waiting"
+
+
+def test_a_goal_keeps_the_last_money_until_its_last_reviewer_has_voted():
+    job = SteeredJob(goal("a"), goal("b"), budget=Budget(usd=1), accept=AcceptSpec(reviewers=("x", "y")))
+    job.hold(job["a"].task)
+    job.votes()
+    assert job.statuses == "held waiting"
+
+
+def test_a_reviewer_is_not_paused_for_lack_of_money():
+    job = SteeredJob(goal("a"), parallel=2, budget=Budget(usd=1), accept=AcceptSpec(reviewers=("x", "y")))
+    job.hold(job["a"].task)
+    job.spend(job.one(ReviewWork)[0], 0.5)
+    assert not job.proposed
+
+
+@pytest.mark.parametrize(("usd", "statuses"), [(1, "waiting dispatched"), (1.1, "dispatched voided")])
+def test_a_goal_that_is_sent_back_displaces_only_one_that_has_cost_less(usd, statuses):
+    job = SteeredJob(goal("a"), goal("b"), budget=Budget(usd=3.5), max_rounds=2)
+    job.queues(job["a"].task)
+    job.spend(job["a"].task, usd)
+    job.spend(job["b"].task, 1)
+    job.answer(job["a"].task, AnswerKind.SENT_BACK, check_output="fails")
+    assert job.statuses == statuses

@@ -48,3 +48,23 @@ def test_answers_that_just_fit_are_not_cut():
     for name, text in zip("ab", texts, strict=True):
         job.land(name, summary=text)
     assert [len(answer.text) for answer in job["c"].task.answers] == list(map(len, texts))
+
+
+def test_long_answers_get_equal_shares():
+    job = SteeredJob(goal("a"), goal("b"), goal("c", "a", "b"))
+    for name in "ab":
+        job.land(name, summary="#" * MAX_ANSWERS_BYTES)
+    assert [answer.text.count("#") for answer in job["c"].task.answers] == [MAX_ANSWERS_BYTES // 2] * 2
+
+
+def test_a_cycle_through_a_file_names_that_file():
+    (problem,) = order_problems([goal("a", path="f.py"), goal("b", "a"), goal("c", "b", path="f.py")])
+    assert "f.py" in problem.reason
+
+
+def test_a_further_round_of_a_need_does_not_start_its_dependant_again():
+    job = SteeredJob(goal("a"), goal("b", "a"))
+    job.land("a")
+    job.tell("a")
+    job.land("a")
+    assert [task.goal for task in job.queue].count("b") == 1

@@ -20,12 +20,13 @@ FILE = Attachment(name="log.txt", sha256="0" * 64, size=1)
 def test_a_message_to_a_finished_task_is_new_work_with_all_rounds():
     job = SteeredJob(goal("a"), goal("b"), max_rounds=2)
     for text in ("one", "two"):
-        job.tell("a", text)
+        job.tell("a", text, attachments=(FILE,))
     assert job.state.inbox.addressed == (job["a"].task.task_id,)
     job.land("a")
     assert job.state.inbox.addressed == ()
     job.tell("a", "three")
     assert [message.is_follow_up for message in job["a"].task.messages] == [False, False, True]
+    assert job["a"].task.all_attachments == (FILE,)
     assert not job["a"].task.terms.is_last_round
     assert (job.stages["goal 1"], job.state.units["goal 1"].visits) == ("generate", 1)
 

@@ -3,8 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
+from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job_facts import JobStatus, RoleUnavailable, TaskDropped
-from codeconvoy.schemas.job_spec import Budget, TaskKind
+from codeconvoy.schemas.job_spec import AcceptSpec, Budget, TaskKind
+from codeconvoy.schemas.tasks import ReviewWork
 from tests.support.samples.submitted import old_log
 from tests.support.worlds.job_world import NO_TESTS
 from tests.support.worlds.steered_job import SteeredJob, goal
@@ -119,3 +121,14 @@ def test_a_stopped_dependant_stays_stopped_when_its_need_is_continued():
     job.void(job["a"].task)
     job.resume("a")
     assert job.statuses == "dispatched cancelled dispatched"
+
+
+def test_a_review_ends_if_its_reviewer_has_no_money_for_another_round():
+    job = SteeredJob(
+        goal("a"), budget=Budget(task_usd=1), max_rounds=2, accept=AcceptSpec(reviewers=("judge",))
+    )
+    job.hold(job["a"].task)
+    review, _ = job.one(ReviewWork)
+    job.spend(review, 1)
+    job.answer(review, AnswerKind.REFUSED)
+    assert job.statuses == "failed"

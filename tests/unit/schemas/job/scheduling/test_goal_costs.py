@@ -100,3 +100,18 @@ def test_a_goal_that_is_sent_back_displaces_only_one_that_has_cost_less(usd, sta
     job.spend(job["b"].task, 1)
     job.answer(job["a"].task, AnswerKind.SENT_BACK, check_output="fails")
     assert job.statuses == statuses
+
+
+def test_a_goal_that_lands_before_its_pause_is_done():
+    job = SteeredJob(goal("a"), goal("b"), budget=Budget(usd=6))
+    job.spend(job["a"].task, 3)
+    assert job["b"].status == "voided"
+    job.land("b")
+    assert job["b"].status == "done"
+
+
+def test_the_first_goals_need_a_margin_if_more_wait_than_there_are_agents():
+    assert (
+        SteeredJob(*map(goal, "abc"), parallel=2, budget=Budget(usd=4)).statuses
+        == "dispatched waiting waiting"
+    )

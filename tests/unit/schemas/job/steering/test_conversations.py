@@ -5,12 +5,14 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.job.steering.conversations import NO_ANSWER, TRY_AGAIN, without_answer
-from codeconvoy.schemas.job_facts import RuleAdded
+from codeconvoy.schemas.job_facts import MessageSent, RuleAdded
 from codeconvoy.schemas.job_spec import HumanSpec, TaskKind
 from codeconvoy.schemas.messages import MAX_UNREAD_BYTES, ReviewComment, size_of_comments
 from codeconvoy.schemas.reasons import AgentBlocked, UnansweredQuestion
+from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.results import Asked, Worked
 from tests.support.worlds.campaign_world import CampaignWorld, problems_in
+from tests.support.worlds.job_world import cast
 from tests.support.worlds.steered_job import SteeredJob, goal
 
 WAITS = HumanSpec(at_terminal=True)
@@ -142,3 +144,21 @@ def test_an_unread_message_starts_no_round_without_a_budget(result):
     job.void(job["b"].task, is_over_budget=True)
     job.answer(job["a"].task, result=result)
     assert (job["a"].task.round, job.doing()) == (1, [])
+
+
+def test_a_round_without_a_report_keeps_the_earlier_one():
+    job = SteeredJob(goal("a"), goal("b"))
+    job.land("a", report=AgentReport(did="all"))
+    job.tell("a")
+    job.land("a")
+    assert job["a"].task.report == AgentReport(did="all")
+
+
+@pytest.mark.parametrize("changed", [[], ["a.py"]])
+def test_the_round_for_a_missed_message_owes_a_fix_only_if_none_has_landed(changed):
+    world = CampaignWorld(problems_in(1, 1))
+    world.serve()
+    (task,) = world.agents
+    cast(world, MessageSent(task_id=task.task_id, text="more", by="ann"))
+    world.answer(task, result=Worked(), changed=changed)
+    assert world.agents[0].terms.quota.claims == (() if changed else task.terms.quota.claims)

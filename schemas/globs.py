@@ -9,10 +9,12 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import lru_cache
-
-import pathspec
+from typing import TYPE_CHECKING
 
 from codeconvoy.schemas.errors import BadInput
+
+if TYPE_CHECKING:
+    import pathspec
 
 _MAGIC = re.compile(r"[*?\[\\]|/\Z")
 _WINDOWS = re.compile(r"\\[\w.*]")
@@ -20,7 +22,7 @@ _WINDOWS = re.compile(r"\\[\w.*]")
 _REMEDY = "Write it like a line of .gitignore: *.py, docs/**/*.py, docs/"
 
 
-def compile_glob(glob: str, field: str) -> pathspec.GitIgnoreSpec:
+def compile_glob(glob: str, field: str) -> "pathspec.GitIgnoreSpec":
     """Return a matcher of paths for one glob.
 
     Raises:
@@ -46,7 +48,7 @@ def compile_glob(glob: str, field: str) -> pathspec.GitIgnoreSpec:
     return spec
 
 
-def compile_globs(globs: Sequence[str], field: str) -> tuple[pathspec.GitIgnoreSpec, ...]:
+def compile_globs(globs: Sequence[str], field: str) -> tuple["pathspec.GitIgnoreSpec", ...]:
     """Return a matcher for each of the globs.
 
     Raises:
@@ -101,7 +103,9 @@ def from_directory(glob: str, directory: str) -> str:
 
 
 @lru_cache(maxsize=1_000)
-def _compile(glob: str) -> pathspec.GitIgnoreSpec:
+def _compile(glob: str) -> "pathspec.GitIgnoreSpec":
+    import pathspec  # slow to import
+
     return pathspec.GitIgnoreSpec.from_lines([glob])
 
 

@@ -29,11 +29,13 @@ from codeconvoy.orchestrator.client.placement import place_job
 from codeconvoy.orchestrator.client.recorded_settings import describe_differences, read_recorded
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.client.threads import in_thread
+from codeconvoy.orchestrator.fleet.addresses import has_fleet, has_standing_fleet
 from codeconvoy.orchestrator.fleet.client_records import current_owner, write_fact
 from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.hosting.local.data_directory import has_history
 from codeconvoy.orchestrator.hosting.local.job_fleet import (
     FleetKind,
     fleet_for_job,
@@ -46,9 +48,6 @@ from codeconvoy.orchestrator.hosting.local.outages import is_disturbed, printing
 from codeconvoy.orchestrator.hosting.local.reservations import (
     FleetGrant,
     OnNote,
-    has_fleet,
-    has_history,
-    has_standing_fleet,
     has_working_fleet,
     reserve,
     reserve_stored,

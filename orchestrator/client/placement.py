@@ -15,7 +15,8 @@ from codeconvoy.orchestrator.actions.project.remote_job import (
     describe_divergence,
     on_remote,
 )
-from codeconvoy.orchestrator.fleet.connection import find_connection, roles_of
+from codeconvoy.orchestrator.fleet.addresses import find_connection
+from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.pools import find_pools
 from codeconvoy.orchestrator.fleet.reach import ReachAnswer, ReachChannel, ReachQuestion, stamp_of
 from codeconvoy.orchestrator.fleet.redis_client import open_redis

@@ -14,8 +14,7 @@ from pydantic import SecretStr
 from codeconvoy.orchestrator.fleet.settings import ENV_PREFIX, Settings
 from codeconvoy.schemas.roles import CODING_AGENT, Role
 from codeconvoy.workers.coding.programs.configured_accounts import claude_account, configured_account
-from codeconvoy.workers.coding.programs.program import ON_REQUEST
-from codeconvoy.workers.coding.programs.subscriptions import consented_login
+from codeconvoy.workers.coding.programs.subscriptions import ON_REQUEST, consented_login
 from codeconvoy.workers.llm.clouds import cloud
 from codeconvoy.workers.llm.provider import key_variable
 from codeconvoy.workers.llm.providers.servers import NO_KEY, SUBSCRIPTIONS, Account, is_same_server

@@ -1,50 +1,40 @@
-"""How a command finds its fleet: by the settings, or by the file DIR/fleet.json.
-
-`convoy up` records the addresses of its broker and Redis; any other command that is run in the same
-directory finds them there, unless CONVOY_KAFKA or CONVOY_REDIS is set.
-"""
+"""Connects to a fleet, with the roles, keys and codec that the settings name."""
 
 import os
 import re
 import socket
-from collections.abc import AsyncIterator, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
 from dataclasses import replace
-from pathlib import Path
 
-import msgspec
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.accounts import accounts_of, with_accounts
-from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
+from codeconvoy.orchestrator.fleet.addresses import (
+    find_connection,
+    is_on_demand,
+)
 from codeconvoy.orchestrator.fleet.fleet import Fleet, wrong_partitions
 from codeconvoy.orchestrator.fleet.fleet_version import mismatch, own_version, read_version
 from codeconvoy.orchestrator.fleet.old_format import refuse_old_format
 from codeconvoy.orchestrator.fleet.redis_client import check_redis, open_redis, redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.telemetry import tracing
-from codeconvoy.schemas import decoding
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.encoding.schema_registry import ConfluentRegistry
-from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
+from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.git.user_directory import USER_DIRECTORY, working_in
-from codeconvoy.workers.llm.prompt_store import Keep
+from codeconvoy.workers.llm.prompt_retention import Keep
 from codeconvoy.workers.llm.provider import Credentials
-from codeconvoy.workers.operating_system import container_remedy
 from codeconvoy.workers.redact import Redactor, url_secrets
 from codeconvoy.workers.roles.pools import pool_queues
 from codeconvoy.workers.roles.registry import load_roles
-from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
-from codeconvoy.workers.runtime.bus.kafka.client import PATIENCE_SECONDS, RETRY_SECONDS
 from codeconvoy.workers.runtime.bus.protocol import Bus
 from codeconvoy.workers.sandbox.toolchains.shared_files import read_shared_files
 
-FLEET_FILE = "fleet.json"
-ON_DEMAND_LOCK = "own-fleet.lock"
-"""A file in the fleet's directory. It is locked from before a fleet on demand starts until it has ended."""
 CLIENT = "client"
 """The kind of a process that is not part of the fleet, such as a command."""
 START_SECONDS = 30.0
@@ -55,94 +45,6 @@ _SECRET_HEADER = re.compile(r"(?:auth|key|token|secret)[\w-]* *: *(?:\w+ )?(\S+)
 _SECRET_VARIABLE = re.compile(
     r"(?:API_?KEY|ACCESS_?KEY|PRIVATE_?KEY|TOKEN|SECRET|PASSWORD|PASSWD|CREDENTIALS?)\Z", re.IGNORECASE
 )
-
-
-class Connection(msgspec.Struct, frozen=True, kw_only=True):
-    """The addresses of a fleet's broker and Redis, as fleet.json holds them."""
-
-    kafka: str
-    """Bootstrap servers."""
-    redis: str
-    """The URL of Redis."""
-    prefix: str
-    partitions: int
-    embedded: bool = False
-    """The broker is librdkafka's mock cluster."""
-
-
-@contextmanager
-def connection_file(data: Path, connection: Connection) -> Iterator[None]:
-    """Keep fleet.json while the fleet is up, for its owner only: a Redis URL may hold a password.
-
-    It appears whole, and locked: one that a killed fleet has left behind is not.
-    """
-    data.mkdir(parents=True, exist_ok=True)
-    partial = data / f".{FLEET_FILE}.{os.getpid()}"
-    partial.touch(mode=0o600)
-    with partial.open("wb") as file:
-        lock(file)
-        file.write(msgspec.json.format(msgspec.json.encode(connection), indent=2) + b"\n")
-        file.flush()
-        partial.replace(data / FLEET_FILE)
-        try:
-            yield
-        finally:
-            (data / FLEET_FILE).unlink(missing_ok=True)
-
-
-def is_on_demand(settings: Settings) -> bool:
-    return not settings.names_fleet and is_locked(settings.data / ON_DEMAND_LOCK)
-
-
-def read_connection(data: Path) -> Connection | None:
-    """Read fleet.json. Return None unless the fleet that has written it is up.
-
-    Raises:
-        BadInput: it can't be read.
-    """
-    path = data / FLEET_FILE
-    try:
-        if is_locked(path):
-            return decoding.from_json(path.read_bytes(), type=Connection)
-        return None
-    except FileNotFoundError:
-        return None
-    except (OSError, msgspec.DecodeError) as error:
-        raise BadInput(str(path), f"it can't be read: {error}", "Remove it") from error
-
-
-def find_connection(settings: Settings) -> Connection:
-    """Return the addresses of the broker and Redis: from the settings, or else from fleet.json.
-
-    A broker that is not the file's never goes with the file's Redis: the state in Redis names
-    offsets of its own broker's log.
-
-    Raises:
-        Unavailable: neither has their addresses.
-        BadInput: fleet.json can't be read.
-    """
-    explicit = settings.model_fields_set
-    announced = read_connection(settings.data)
-    if announced is not None and settings.kafka in ("", announced.kafka):
-        prefix = settings.prefix if "prefix" in explicit else announced.prefix
-        partitions = settings.partitions if "partitions" in explicit else announced.partitions
-        return Connection(
-            kafka=announced.kafka,
-            redis=settings.redis or announced.redis,
-            prefix=prefix,
-            partitions=partitions,
-            embedded=announced.embedded,
-        )
-    remedy = "go to the directory where you started your jobs, or run `convoy up` for a fleet in this one"
-    if elsewhere := container_remedy():
-        remedy = f"or use a local fleet. {elsewhere}"
-    if not settings.kafka:
-        raise Unavailable("Kafka", "no broker is set", f"Set CONVOY_KAFKA=HOST:PORT, {remedy}")
-    if not settings.redis:
-        raise Unavailable("Redis", "no Redis is set", f"Set CONVOY_REDIS=redis://HOST:PORT/0, {remedy}")
-    return Connection(
-        kafka=settings.kafka, redis=settings.redis, prefix=settings.prefix, partitions=settings.partitions
-    )
 
 
 def kafka_settings(settings: Settings, kafka: str) -> Mapping[str, str]:
@@ -197,12 +99,6 @@ def find_redactor(environment: Mapping[str, str]) -> Redactor:
     except ConvoyError:
         pass  # The caller gets the same error, and reports it. The secrets read so far are still redacted.
     return redactor_of(settings, roles, environment, redis)
-
-
-def is_users_machine(settings: Settings) -> bool:
-    local = read_connection(settings.data)
-    is_local = not settings.kafka or (local is not None and local.kafka == settings.kafka)
-    return is_local or settings.own_machine
 
 
 def roles_of(settings: Settings) -> Mapping[str, Role]:
@@ -264,6 +160,10 @@ async def connect(
         BadInput: a setting or a role can't be used, or the fleet has another version.
         Unavailable: the broker, Redis or the schema registry does not answer, or none is set.
     """
+    # A command that reads the copy of a stopped fleet needs no Kafka client.
+    from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
+    from codeconvoy.workers.runtime.bus.kafka.client import PATIENCE_SECONDS, RETRY_SECONDS
+
     connection = find_connection(settings)
     topics = Topics(connection.prefix, connection.partitions)
     roles = roles_of(settings)

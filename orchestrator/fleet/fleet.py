@@ -19,7 +19,8 @@ from codeconvoy.schemas.job_facts import Heartbeat
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.coding.turns.activities import RedisActivities
-from codeconvoy.workers.llm.prompt_store import KEEP, Keep, RedisPrompts
+from codeconvoy.workers.llm.prompt_retention import KEEP, Keep
+from codeconvoy.workers.llm.prompt_store import RedisPrompts
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.roles.worker_settings import WorkerSettings

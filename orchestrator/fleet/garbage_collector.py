@@ -1,6 +1,8 @@
-"""Tunes Python's garbage collector for a process that holds many states."""
+"""Tunes Python's garbage collector for a process that loads many modules, or holds many states."""
 
 import gc
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 COLLECT_AFTER = (50_000, 20, 100)
 """The arguments of `gc.set_threshold`: new objects, then collections of each younger generation."""
@@ -12,3 +14,17 @@ def collect_rarely() -> None:
     gc.collect()
     gc.freeze()
     gc.set_threshold(*COLLECT_AFTER)
+
+
+@contextmanager
+def loading_modules() -> Iterator[None]:
+    """Pause the collector, and exempt all objects so far from later collections.
+
+    Loading modules leaves no garbage, and looking for it takes a tenth of the time.
+    """
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()
+        gc.enable()

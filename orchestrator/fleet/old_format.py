@@ -1,17 +1,11 @@
-"""Recognises topics that need `convoy migrate`, and remembers the prefix that they were migrated to."""
+"""Recognises topics that need `convoy migrate`."""
 
-from pathlib import Path
-
-import msgspec
-
-from codeconvoy.schemas import decoding
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, BusError, Flaw, Undecodable
 from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.protocol import Bus, TopicPartition
 
-_FILE = "migrated.json"
 _OLD_FINGERPRINTS = ("0b9e2852f106d8c7", "803a3b0274b6a897")
 """The fingerprints of the job facts of format 0."""
 _READ_SECONDS = 5.0
@@ -52,30 +46,3 @@ def _is_old(codec: Codec, value: bytes) -> bool:
         is_from_registry = value[:1] == b"\0" and error.flaw is Flaw.UNKNOWN_SCHEMA
         return is_from_registry or value[2:10].hex() in _OLD_FINGERPRINTS
     return False
-
-
-def migrated_prefixes(data: Path, kafka: str) -> dict[str, str]:
-    """Return the new prefix of each old one. `kafka` is the setting: empty for a local broker.
-
-    Raises:
-        BadInput: the file that lists them is damaged.
-    """
-    return _read(data).get(kafka, {})
-
-
-def remember_migration(data: Path, kafka: str, old: str, new: str) -> None:
-    """Make the commands that use this directory and broker take the new prefix for the old one."""
-    known = _read(data)
-    partial = data / f".{_FILE}"
-    known.setdefault(kafka, {})[old] = new
-    partial.write_bytes(msgspec.json.encode(known))
-    partial.replace(data / _FILE)
-
-
-def _read(data: Path) -> dict[str, dict[str, str]]:
-    try:
-        return decoding.from_json((data / _FILE).read_bytes(), type=dict[str, dict[str, str]])
-    except OSError:  # without the new prefix, the old topics are refused
-        return {}
-    except msgspec.DecodeError as error:
-        raise BadInput(str(data / _FILE), str(error), "Remove it, and run `convoy migrate` again") from error

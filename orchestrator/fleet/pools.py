@@ -7,7 +7,7 @@ import msgspec
 from redis.asyncio import Redis
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.fleet.connection import Connection
+from codeconvoy.orchestrator.fleet.addresses import Connection
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.orchestrator.fleet.settings import Settings

@@ -3,17 +3,15 @@
 A command can't know these from its own environment: the workers may have been started with another one.
 """
 
-import asyncio
 import os
 from collections.abc import Collection, Iterable, Mapping
-from contextlib import suppress
 from hashlib import sha256
 
 import msgspec
 from redis.asyncio import Redis
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.fleet.connection import find_connection
+from codeconvoy.orchestrator.fleet.addresses import find_connection
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.pools import current_pool, read_pools
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
@@ -21,19 +19,10 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.queues import queue_name, split_queue
-from codeconvoy.schemas.roles import Role
-from codeconvoy.workers.backoff import sleep_unless
-from codeconvoy.workers.coding.programs.program import model_of
-from codeconvoy.workers.coding.programs.subscriptions import uses_subscription, vendor_servers
-from codeconvoy.workers.llm.clouds.cloud import TITLES, cloud_of
-from codeconvoy.workers.llm.prices import MODEL_PROVIDERS, budget_price
-from codeconvoy.workers.llm.provider import host_of
-from codeconvoy.workers.llm.providers.servers import NO_KEY, url_of
 from codeconvoy.workers.roles.pools import queue_for
 from codeconvoy.workers.roles.worker_settings import SandboxSettings
 from codeconvoy.workers.sandbox.toolchains.shared_files import read_shared_files, read_shared_variables
 
-ANNOUNCE_SECONDS = 10.0
 KEEP_SECONDS = 40
 _DIGEST_CHARS = 4
 """The hex digits kept of a digest: enough to notice a change, and too few to recover a secret."""
@@ -51,38 +40,9 @@ class Presence(msgspec.Struct, frozen=True):
     """A digest of each shared file and variable, by its path or name. Workers of older versions have none."""
 
 
-def presence_of(role: Role) -> Presence:
-    if uses_subscription(role):
-        hosts = " and ".join(map(host_of, vendor_servers(role))) or "its vendor"
-        return Presence((f"{hosts} directly, with a subscription",), is_subscription=True)
-    model = model_of(role)
-    models = [variant for _, variant in model.by_provider() if variant.provider in MODEL_PROVIDERS]
-    # A coding agent's model is known only from its requests.
-    assumptions = (budget_price(variant).assumption for variant in models if model is role)
-    return Presence(tuple(map(_server, models)), tuple(filter(None, assumptions)))
-
-
-def _server(role: Role) -> str:
-    if (cloud := cloud_of(role)) is not None:
-        return f"{TITLES[cloud.platform]} at {host_of(url_of(role))}"
-    return host_of(url_of(role)) + (" without a key" if role.options.get("key") == NO_KEY else "")
-
-
-async def announce(fleet: Fleet, queue: str, stop: asyncio.Event) -> None:
-    role, _ = split_queue(queue)
-    declared = fleet.roles.get(role)
-    described = presence_of(declared) if declared else Presence()
-    shared = _digest_shares(fleet.settings.sandbox.files, fleet.settings.sandbox.variables)
-    presence = msgspec.json.encode(msgspec.structs.replace(described, shared=shared))
-    while not stop.is_set():
-        with suppress(RedisError, OSError):  # while Redis is unavailable, the key can't be read either
-            await fleet.redis.set(_key(fleet.redis_prefix, queue), presence, ex=KEEP_SECONDS)
-        await sleep_unless(stop, ANNOUNCE_SECONDS)
-
-
 async def running_workers(fleet: Fleet, queues: Iterable[str]) -> Mapping[str, Presence]:
     """Return those of the queues whose worker was running within the last `KEEP_SECONDS`."""
-    stored = {queue: await fleet.redis.get(_key(fleet.redis_prefix, queue)) for queue in queues}
+    stored = {queue: await fleet.redis.get(presence_key(fleet.redis_prefix, queue)) for queue in queues}
     return {queue: decoding.from_json(raw, type=Presence) for queue, raw in stored.items() if raw}
 
 
@@ -109,7 +69,7 @@ def _no_worker_warning(queue: str) -> str:
 async def running_roles(redis: Redis, prefix: str, roles: Iterable[str], pools: Collection[str]) -> list[str]:
     """Return those of the roles that have a worker in any of the pools. An empty name stands for no pool."""
     queues = {queue_name(role, pool): role for role in roles for pool in pools}
-    running = [role for queue, role in queues.items() if await redis.get(_key(prefix, queue))]
+    running = [role for queue, role in queues.items() if await redis.get(presence_key(prefix, queue))]
     return list(dict.fromkeys(running))
 
 
@@ -133,11 +93,11 @@ def outdated_shares(workers: Iterable[Presence], sandbox: SandboxSettings) -> li
     """
     announced = [worker.shared for worker in workers if worker.shared is not None]
     paths = {name for shared in announced for name in shared if os.path.isabs(name)}
-    own = _digest_shares((*sandbox.files, *paths), sandbox.variables)
+    own = digest_shares((*sandbox.files, *paths), sandbox.variables)
     return sorted(name for name in own if any(shared.get(name) != own[name] for shared in announced))
 
 
-def _digest_shares(files: Iterable[str], variables: Iterable[str]) -> dict[str, str]:
+def digest_shares(files: Iterable[str], variables: Iterable[str]) -> dict[str, str]:
     contents = {file.source: file.content for file in read_shared_files(files)[0]}
     contents |= {
         name: os.fsencode(text) for name, text in read_shared_variables(variables, os.environ).items()
@@ -145,5 +105,5 @@ def _digest_shares(files: Iterable[str], variables: Iterable[str]) -> dict[str, 
     return {name: sha256(content).hexdigest()[:_DIGEST_CHARS] for name, content in contents.items()}
 
 
-def _key(prefix: str, queue: str) -> str:
+def presence_key(prefix: str, queue: str) -> str:
     return f"{prefix}:worker:{queue}"

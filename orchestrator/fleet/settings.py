@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, SecretStr, ValidationError
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
-from codeconvoy.orchestrator.fleet.old_format import migrated_prefixes
+from codeconvoy.orchestrator.fleet.migrated_prefixes import migrated_prefixes
 from codeconvoy.schemas.budget import Ceilings
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import MAX_PARALLEL, MAX_PRIORITY
@@ -25,7 +25,7 @@ from codeconvoy.workers.ecosystems.mirrors import WebOrigin
 from codeconvoy.workers.git.allowed import AllowedPlaces, check_repository_pattern
 from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.git.linked_worktrees import main_worktree
-from codeconvoy.workers.llm.prompt_store import KEEP_MEGABYTES, KEEP_SECONDS
+from codeconvoy.workers.llm.prompt_retention import KEEP_MEGABYTES, KEEP_SECONDS
 from codeconvoy.workers.roles.bounds import MAX_QUEUED_JOBS, JobBounds
 from codeconvoy.workers.roles.pools import PoolMap, parse_rule
 from codeconvoy.workers.roles.worker_settings import SandboxSettings, WorkerSettings

@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 
 SHORT_ID = 8
 """The number of characters that are shown of an id that the user may type."""
+JOB_ID_REMEDY = "Give its id, or its first characters: `convoy jobs` lists them"
 MAX_LINE_CHARS = 160
 
 

@@ -15,9 +15,9 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 from redis.exceptions import RedisError
 
+from codeconvoy.orchestrator.fleet.announcing import presence_of
 from codeconvoy.orchestrator.fleet.ceilings import PUBLISH_SECONDS, DayCosts, FleetCeilings
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.presence import presence_of
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.orchestrator.service.orchestrator import NAME
 from codeconvoy.schemas import ids

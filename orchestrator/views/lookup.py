@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
+from codeconvoy.orchestrator.fleet.wording import JOB_ID_REMEDY, SHORT_ID, counted
 from codeconvoy.orchestrator.views.groups.row_names import resolve_row
 from codeconvoy.orchestrator.views.owners import own_jobs
 from codeconvoy.orchestrator.views.titles import subject_of
@@ -30,7 +30,6 @@ SETTLE_SECONDS = 5.0
 """How long a job may take to be found by its whole id."""
 ID_LENGTH = 36
 """The length of a whole job id."""
-JOB_ID_REMEDY = "Give its id, or its first characters: `convoy jobs` lists them"
 NO_JOB_IN_CLONE = "you have no recent job in this repository"
 NAME_OTHER_JOB = "`convoy jobs` lists the fleet's jobs. Name one by its id, as in `convoy watch JOB`"
 _START_OF_ID = re.compile(r"[0-9a-f]{4}[0-9a-f-]*")

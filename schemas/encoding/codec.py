@@ -11,7 +11,7 @@ schema from outside could crash the decoder. To release, copy `*.avsc` to a new 
 
 import json
 import struct
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cache, cached_property, lru_cache
 from importlib import resources
@@ -116,12 +116,17 @@ class SchemaSet:
     def of_package(cls) -> Self:
         """Load the `.avsc` files that this package ships."""
         folder = resources.files("codeconvoy.schemas")
-        released = [
-            (kind, version.joinpath(name).read_text("utf-8"))
-            for version in _folders(folder.joinpath("released"))
-            for kind, name in FILES.items()
-        ]
-        return cls({kind: folder.joinpath(name).read_text("utf-8") for kind, name in FILES.items()}, released)
+        current = {kind: folder.joinpath(name).read_text("utf-8") for kind, name in FILES.items()}
+        return cls(current, _ReleasedSchemas())
+
+
+class _ReleasedSchemas:
+    """The released schemas. They take megabytes, so they are read only if an old record needs them."""
+
+    def __iter__(self) -> Iterator[tuple[type[Record], str]]:
+        for version in _folders(resources.files("codeconvoy.schemas").joinpath("released")):
+            for kind, name in FILES.items():
+                yield kind, version.joinpath(name).read_text("utf-8")
 
 
 def schemas_version() -> int:
@@ -137,17 +142,18 @@ def _folders(folder: Traversable) -> list[Traversable]:
 class _KnownSchemas:
     """Finds a schema by its fingerprint.
 
-    Most commands meet only current records, so the released schemas are fingerprinted at the first other one.
+    Many commands meet no record, and most only current ones. So fingerprints are computed when needed.
     """
 
     def __init__(self, schemas: SchemaSet) -> None:
         self._schemas = schemas
-        self._current = {
-            _fingerprint(text): _WriterSchema(kind, text) for kind, text in schemas.current.items()
-        }
 
     def get(self, mark: bytes) -> _WriterSchema | None:
         return self._current.get(mark) or self._released.get(mark)
+
+    @cached_property
+    def _current(self) -> dict[bytes, _WriterSchema]:
+        return {_fingerprint(text): _WriterSchema(kind, text) for kind, text in self._schemas.current.items()}
 
     @cached_property
     def _released(self) -> dict[bytes, _WriterSchema]:
@@ -162,8 +168,8 @@ class Codec:
     """Encodes and decodes every record. Call `Codec.create` once in each process."""
 
     _current: Mapping[type[Record], _WriterSchema]
-    _markers: Mapping[type[Record], bytes]
-    """The single-object header of each kind: marker and fingerprint."""
+    _markers: dict[type[Record], bytes]
+    """The single-object header of each kind that has been encoded so far: marker and fingerprint."""
     _writers: _KnownSchemas
     _registry: Registry | None = None
     _ids: Mapping[tuple[type[Record], str], int] = field(default_factory=dict)
@@ -194,8 +200,7 @@ class Codec:
         current = {kind: _WriterSchema(kind, text) for kind, text in texts.current.items()}
         ids = {} if registry is None else _register(registry, topics or Topics(), roles, texts.current)
         by_id = {id_: current[kind] for (kind, _), id_ in ids.items()}
-        headers = {kind: _SINGLE_OBJECT + _fingerprint(text) for kind, text in texts.current.items()}
-        return cls(current, headers, _KnownSchemas(texts), registry, ids, by_id)
+        return cls(current, {}, _KnownSchemas(texts), registry, ids, by_id)
 
     def encode(self, record: Record) -> bytes:
         """Return the record's bytes, with their header.
@@ -237,6 +242,8 @@ class Codec:
         role = record.role if isinstance(record, Task) else ""
         id_ = self._ids.get((kind, role)) if self._ids else None
         if id_ is None:
+            if kind not in self._markers:
+                self._markers[kind] = _SINGLE_OBJECT + _fingerprint(self._current[kind].text)
             return self._markers[kind]
         return _CONFLUENT + id_.to_bytes(4, "big")
 

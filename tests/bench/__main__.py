@@ -73,6 +73,7 @@ ALL: Mapping[str, Measure] = {
     **{f"{name}-sound": partial(small_day.measure, name, is_sound=True) for name in PROJECTS},
     "django": partial(ordinary_job.measure, has_migrations=False),
     "django-migrations": partial(ordinary_job.measure, has_migrations=True),
+    "commands": overhead.measure_commands,
     "start": overhead.measure_start,
     "standing": overhead.measure_standing,
     "waiting": overhead.measure_waiting,
@@ -134,7 +135,10 @@ def _options(arguments: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("-o", dest="output", choices=("table", "json"), default="table")
     parser.add_argument("--lines", type=Path, metavar="FILE", help="write JSON lines there too")
     parser.add_argument(
-        "--against", type=Path, metavar="CONVOY", help="another version's command, for `start` and `no-fleet`"
+        "--against",
+        type=Path,
+        metavar="CONVOY",
+        help="another version's command, for `commands`, `start` and `no-fleet`",
     )
     parser.add_argument("--repository", type=Path, metavar="PATH", help="a Python project, for `crowd`")
     given = parser.parse_args(arguments)

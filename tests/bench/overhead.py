@@ -1,14 +1,15 @@
-"""The fixed costs on a laptop: a run without a fleet, the same run on a standing fleet, and waiting.
+"""The fixed costs on a laptop: commands, a run without a fleet, one on a standing fleet, and waiting.
 
 The job is one goal in a repository of ten files, for an agent that appends a line and ends. CPU time and
 memory include Kafka, Redis and the command itself.
 """
 
 import json
+import resource
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
@@ -21,6 +22,7 @@ from tests.bench.user import CONVOY, START_SECONDS, User
 from tests.support.samples.git_repos import repository, tree_of
 
 ROUNDS = 3
+COMMAND_ROUNDS = 7
 SETTLE_SECONDS = 15
 IDLE_SECONDS = 60
 IDLE_AIM = 2.0
@@ -66,6 +68,40 @@ def measure_start(testbed: BenchTestbed) -> Iterator[Figure]:
     how = f"from the command to its exit, with the fleet's start and stop; median of {len(costs[0])}"
     yield Figure("run without a fleet", ours.elapsed, "s", name, elapsed, how=how)
     yield Figure("run without a fleet, CPU", ours.cpu, "s", name, cpu)
+
+
+def measure_commands(testbed: BenchTestbed) -> Iterator[Figure]:
+    """Measure the CPU time of everyday commands, without that of their fleet."""
+    programs = [CONVOY, testbed.against] if testbed.against else [CONVOY]
+    repos = {
+        User(testbed.directory / str(side), ROLES, program): repository(
+            testbed.directory / f"repository-{side}", FILES
+        )
+        for side, program in enumerate(programs)
+    }
+    rounds = testbed.count(COMMAND_ROUNDS)
+
+    def measure(name: str, *arguments: str) -> Figure:
+        costs = [[_command_cpu(user, repo, arguments) for user, repo in repos.items()] for _ in range(rounds)]
+        ours, *other = map(median, zip(*costs, strict=True))
+        baseline = ("other version", *other) if other else ()
+        return Figure(f"{name}, CPU", ours, "s", *baseline, how=f"median of {rounds}")
+
+    yield measure("run --help", "run", "--help")
+    yield measure("status before any job", "status")
+    with ExitStack() as fleets:
+        for user, repo in repos.items():
+            fleets.enter_context(user.lingering(repo))
+            user.run_at_terminal(repo, "run", "--agent", "scripted", "--check", "true", "Add a line")
+        yield measure("status with a running fleet", "status")
+    yield measure("status with a stopped fleet", "status")
+
+
+def _command_cpu(user: User, repo: Path, arguments: Sequence[str]) -> float:
+    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    user.run(repo, *arguments)
+    after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 
 
 def measure_standing(testbed: BenchTestbed) -> Iterator[Figure]:

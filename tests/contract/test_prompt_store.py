@@ -9,7 +9,8 @@ from redis.asyncio import Redis
 
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.workers.llm import prompt_store
-from codeconvoy.workers.llm.prompt_store import MAX_CALLS, Keep, KeptCall, KeptPrompt, RedisPrompts, reply_key
+from codeconvoy.workers.llm.prompt_retention import Keep
+from codeconvoy.workers.llm.prompt_store import MAX_CALLS, KeptCall, KeptPrompt, RedisPrompts, reply_key
 from codeconvoy.workers.llm.provider import Message, Origin
 from tests.contract.bus_world import run
 

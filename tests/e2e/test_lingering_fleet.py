@@ -93,12 +93,18 @@ class User:
         found = set()
         for process in fleet.children(recursive=True) if (fleet := self.fleet()) else ():
             with suppress(psutil.Error):
-                found |= {process} if word in process.cmdline() else set()
+                title, *arguments = process.cmdline() or [""]  # a fork has all its words in its title
+                found |= {process} if word in (*title.split(), *arguments) else set()
         return found
 
     def published(self, path):
         [branch] = git(self.repository, "for-each-ref", "--format=%(refname)", "refs/heads/convoy").split()
         return git(self.repository, "show", f"{branch}:{path}").strip()
+
+
+def is_fork_of(parent, child):
+    """Whether two processes have the same addresses, which the kernel draws anew for each program."""
+    return len({Path(f"/proc/{process.pid}/auxv").read_bytes() for process in (parent, child)}) == 1
 
 
 def has_ended(process):
@@ -150,6 +156,7 @@ def test_a_fleet_lingers_with_current_workers_and_never_spends_by_itself(user):
     workers = user.processes("script")
     status = json.loads(user.script("status", "-o", "json"))
     assert workers
+    assert all(is_fork_of(fleet, process) for process in workers | user.processes("orchestrator"))
     assert status["pid"] == fleet.pid
     assert 0 < status["stops_in_seconds"] <= 600
 
@@ -159,6 +166,7 @@ def test_a_fleet_lingers_with_current_workers_and_never_spends_by_itself(user):
     assert [user.published(f"{name}.txt") for name in ("first", "second", "third")] == ["red", "red", "blue"]
     assert user.fleet() == fleet
     assert all(map(has_ended, workers))
+    assert not any(is_fork_of(fleet, process) for process in user.processes("script"))
 
     killed = user.type("run", "--agent", "script", "RUN sleep 54321", COLOUR="blue")
     [agent] = until(lambda: user.processes("54321"), lambda: repr(user.shown))

@@ -16,7 +16,8 @@ from codeconvoy.schemas.errors import OverBudget
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.llm.metrics import ModelMetrics
-from codeconvoy.workers.llm.prompt_store import KEEP, RedisPrompts
+from codeconvoy.workers.llm.prompt_retention import KEEP
+from codeconvoy.workers.llm.prompt_store import RedisPrompts
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.providers.servers import access_of
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls

@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.admin.operations.forget import erase_states, look
 from codeconvoy.orchestrator.admin.operations.rebuild import rebuild
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
-from codeconvoy.orchestrator.ui.cli import common
+from codeconvoy.orchestrator.ui.cli import connecting
 from codeconvoy.orchestrator.ui.cli.commands import jobs as jobs_command
 from codeconvoy.orchestrator.ui.cli.common import Output
 from codeconvoy.orchestrator.views.history.history import locate
@@ -325,7 +325,7 @@ def test_a_command_says_that_it_waits_for_old_jobs(clock, fleet, old, runner, mo
     notes = asyncio.Queue()
 
     async def after_the_note(*arguments):
-        clock.advance(common.SILENT_SECONDS)
+        clock.advance(connecting.SILENT_SECONDS)
         async with asyncio.timeout(WAIT_SECONDS):
             assert "Reading old jobs" in await notes.get()
         async for record in read_range(*arguments):
@@ -333,11 +333,11 @@ def test_a_command_says_that_it_waits_for_old_jobs(clock, fleet, old, runner, mo
 
     async def story():
         client = fleet.connect()
-        with common.noting_archive_reads(client):
+        with connecting.noting_archive_reads(client):
             assert await client.jobs().job(old.job_id) == old
 
     monkeypatch.setattr(archive_reader, "read_range", after_the_note)
-    monkeypatch.setattr(common, "print_note", notes.put_nowait)
+    monkeypatch.setattr(connecting, "print_note", notes.put_nowait)
     runner.run(story())
 
 

@@ -15,6 +15,7 @@ _NEEDS = {"board": pytest.mark.browser, "bytecode": pytest.mark.uv}
 _LEFT_OUT = {
     *PROJECTS,
     *(f"{name}-sound" for name in PROJECTS),
+    "commands",
     "django",
     "django-migrations",
     "gate-one",

@@ -10,7 +10,7 @@ from urllib.parse import urlencode, urljoin
 import pytest
 from playwright.sync_api import expect
 
-from codeconvoy.orchestrator.fleet.connection import ON_DEMAND_LOCK
+from codeconvoy.orchestrator.fleet.addresses import ON_DEMAND_LOCK
 from codeconvoy.orchestrator.fleet.file_locks import is_locked
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalKafka, LocalRedis

@@ -25,7 +25,8 @@ from codeconvoy.orchestrator.hosting.local.local_fleet import only_here
 from codeconvoy.orchestrator.hosting.local.server_programs import embedded_redis_binary
 from codeconvoy.orchestrator.hosting.local.service_choice import ServicePaths, choose_broker, choose_redis
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.llm.prompt_store import KEEP, RedisPrompts
+from codeconvoy.workers.llm.prompt_retention import KEEP
+from codeconvoy.workers.llm.prompt_store import RedisPrompts
 from codeconvoy.workers.llm.proxy.conversation import CountedRequest
 from codeconvoy.workers.llm.safeguards.chain import shared_states
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus

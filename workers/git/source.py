@@ -18,7 +18,6 @@ from pathlib import Path
 from urllib.parse import unquote, urlsplit
 from weakref import WeakKeyDictionary
 
-import filelock
 import pygit2
 from pygit2.enums import RepositoryOpenFlag
 
@@ -525,6 +524,8 @@ def _write(mirror: Path, *arguments: str, config: Mapping[str, str] | None = Non
 @contextmanager
 def _locked(path: Path) -> Iterator[None]:
     """Hold a mirror against other processes: two fetches at once would trip over each other's refs."""
+    import filelock  # slow to import
+
     try:
         held = filelock.FileLock(path, mode=0o600).acquire(DEADLINE_SECONDS)
     except filelock.Timeout as error:

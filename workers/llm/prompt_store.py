@@ -8,7 +8,6 @@ hold only hashes, and no decision depends on this store: Redis may lose it at an
 import uuid
 import zlib
 from collections.abc import Sequence, Set
-from dataclasses import dataclass
 from enum import StrEnum
 from hashlib import sha256
 from typing import Any, Protocol, TypeVar, cast
@@ -19,12 +18,11 @@ from typing_extensions import override
 
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.events import Usage
+from codeconvoy.workers.llm.prompt_retention import Keep
 from codeconvoy.workers.llm.provider import Call, Message, Origin
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
-KEEP_SECONDS = 7 * 24 * 3_600
-KEEP_MEGABYTES = 1_024
 MAX_TEXT_BYTES = 2 * 2**20
 """Limit on the compressed size of one text. A larger one is not stored."""
 MAX_PLAIN_BYTES = 64 * 2**20
@@ -88,19 +86,6 @@ _DROP = (
 for i = 3, #KEYS do drop(KEYS[1], KEYS[2], KEYS[i]) end
 """
 )
-
-
-@dataclass(frozen=True, slots=True)
-class Keep:
-    """The retention time and the size limit of the prompt store."""
-
-    seconds: int = KEEP_SECONDS
-    """The retention time; 0 turns the store off."""
-    megabytes: int = KEEP_MEGABYTES
-    """Limit on the compressed size of the whole fleet's store."""
-
-
-KEEP = Keep()
 
 
 class KeptPrompt(msgspec.Struct, frozen=True, kw_only=True):

@@ -32,7 +32,7 @@ from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.llm.safeguards.recorded_replies import TTL_SECONDS
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.roles.factory import agent_access, coding_agent, make_agent, map_tokens
-from codeconvoy.workers.roles.sandboxes import preparations_of
+from codeconvoy.workers.roles.sandboxes import FindPolicy, policy_of, preparations_of
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.runner.executor import RunnerTasks
 from codeconvoy.workers.runner.retests import Retests
@@ -94,12 +94,14 @@ class Handlers:
         agent_id: str,
         waiters: ChangeWaiters,
         is_broker_down: Callable[[], bool] = lambda: False,
+        find_policy: FindPolicy = policy_of,
     ) -> None:
         """`agent_id` names the process in the logs: its role and instance."""
         self._fleet = fleet
         self._agent_id = agent_id
         self._waiters = waiters
         self._is_broker_down = is_broker_down
+        self._find_policy = find_policy
         self._reader = fleet.bus.reader()
         self.workspaces = fleet.workspaces(self._reader)
         self.records = fleet.records(self._reader)
@@ -163,7 +165,9 @@ class Handlers:
         settings = self._fleet.settings
         outputs = CommandOutputs(self.writer, redact, self.records)
         snapshots = Snapshots(self.files)
-        preparations = preparations_of(settings, InstallOutages(snapshots, self._fleet.jobs()))
+        preparations = preparations_of(
+            settings, InstallOutages(snapshots, self._fleet.jobs()), self._find_policy
+        )
         finders = SandboxFinders(preparations)
         sandboxed = SandboxTasks(
             self.files,
@@ -224,7 +228,9 @@ class Handlers:
             workspaces=self.workspaces,
             records=self.records,
             checkouts=checkouts,
-            preparations=preparations_of(settings, InstallOutages(checkouts.snapshots, fleet.jobs())),
+            preparations=preparations_of(
+                settings, InstallOutages(checkouts.snapshots, fleet.jobs()), self._find_policy
+            ),
             proxy=proxy,
             writer=self.writer,
             activities=RedisActivities(fleet.redis, fleet.redis_prefix, fleet.redact),

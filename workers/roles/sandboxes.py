@@ -1,16 +1,14 @@
 """Applies a worker's settings to its sandboxes. Workers, `convoy shell` and `convoy doctor` share this."""
 
-import os
+from collections.abc import Callable
 
 from codeconvoy.workers.checks.runs.install_outages import InstallOutages
 from codeconvoy.workers.checks.runs.preparation import Preparations
-from codeconvoy.workers.roles.worker_settings import SandboxSettings, WorkerSettings
+from codeconvoy.workers.roles.toolchains import toolchains_of
+from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.sandbox.toolchains.toolchains import Toolchains, find_toolchains
 
-
-def toolchains_of(sandbox: SandboxSettings) -> Toolchains:
-    return find_toolchains(os.environ, sandbox.paths, sandbox.variables, sandbox.mirrors, sandbox.files)
+FindPolicy = Callable[[WorkerSettings], SandboxPolicy]
 
 
 def policy_of(settings: WorkerSettings) -> SandboxPolicy:
@@ -25,5 +23,7 @@ def policy_of(settings: WorkerSettings) -> SandboxPolicy:
     )
 
 
-def preparations_of(settings: WorkerSettings, outages: InstallOutages | None = None) -> Preparations:
-    return Preparations(settings.cache, policy_of(settings), settings.sandbox.prepared_megabytes, outages)
+def preparations_of(
+    settings: WorkerSettings, outages: InstallOutages | None = None, find_policy: FindPolicy = policy_of
+) -> Preparations:
+    return Preparations(settings.cache, find_policy(settings), settings.sandbox.prepared_megabytes, outages)

@@ -8,7 +8,8 @@ from dataclasses import asdict, replace
 from codeconvoy.orchestrator.actions.project.hooks import detect_hooks
 from codeconvoy.orchestrator.actions.project.job_of_goals import Warn
 from codeconvoy.orchestrator.actions.project.services import detect_services, lacks_mysql
-from codeconvoy.orchestrator.fleet.connection import credentials_of, is_users_machine, roles_of
+from codeconvoy.orchestrator.fleet.addresses import is_users_machine
+from codeconvoy.orchestrator.fleet.connection import credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.job_file.model_checks import require_model
 from codeconvoy.schemas.errors import BadInput

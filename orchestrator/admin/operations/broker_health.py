@@ -17,7 +17,8 @@ from codeconvoy.orchestrator.admin.operations.rights import (
     check_processes,
     rights_by_process,
 )
-from codeconvoy.orchestrator.fleet.connection import Connection, kafka_settings, roles_of
+from codeconvoy.orchestrator.fleet.addresses import Connection
+from codeconvoy.orchestrator.fleet.connection import kafka_settings, roles_of
 from codeconvoy.orchestrator.fleet.fleet import wrong_partitions
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.versions import why_too_old

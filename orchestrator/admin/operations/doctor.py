@@ -26,16 +26,9 @@ from codeconvoy.orchestrator.admin.operations.model_health import (
 from codeconvoy.orchestrator.admin.operations.pool_health import diagnose_pools
 from codeconvoy.orchestrator.admin.operations.redis_health import diagnose_redis
 from codeconvoy.orchestrator.admin.operations.version_health import diagnose_version
+from codeconvoy.orchestrator.fleet.addresses import Connection, find_connection, is_users_machine
 from codeconvoy.orchestrator.fleet.build import build_name
-from codeconvoy.orchestrator.fleet.connection import (
-    Connection,
-    credentials_of,
-    find_connection,
-    find_redactor,
-    is_users_machine,
-    redactor_of,
-    roles_of,
-)
+from codeconvoy.orchestrator.fleet.connection import credentials_of, find_redactor, redactor_of, roles_of
 from codeconvoy.orchestrator.fleet.pools import find_pools
 from codeconvoy.orchestrator.fleet.presence import deployed_roles
 from codeconvoy.orchestrator.fleet.settings import Settings
@@ -46,7 +39,7 @@ from codeconvoy.workers.coding.programs.subscriptions import MissingAccount, use
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.operating_system import container_remedy
 from codeconvoy.workers.roles.factory import check_role
-from codeconvoy.workers.roles.sandboxes import toolchains_of
+from codeconvoy.workers.roles.toolchains import toolchains_of
 from codeconvoy.workers.run_program import run_program
 from codeconvoy.workers.run_ruff import run_ruff
 from codeconvoy.workers.sandbox.bubblewrap import system_files

@@ -13,8 +13,8 @@ from redis.asyncio import Redis
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.admin.operations.doctor_findings import Finding, Grade, ModelState, bad, good
-from codeconvoy.orchestrator.fleet.connection import Connection
-from codeconvoy.orchestrator.fleet.presence import presence_of
+from codeconvoy.orchestrator.fleet.addresses import Connection
+from codeconvoy.orchestrator.fleet.announcing import presence_of
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.roles import CODING_AGENT, Role

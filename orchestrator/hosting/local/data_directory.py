@@ -10,8 +10,9 @@ from typing import IO
 
 import psutil
 
+from codeconvoy.orchestrator.fleet.addresses import is_on_demand
 from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
-from codeconvoy.orchestrator.fleet.settings import DATA_NAME
+from codeconvoy.orchestrator.fleet.settings import DATA_NAME, Settings
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.command import GitFailed, git
 from codeconvoy.workers.git.linked_worktrees import common_directory
@@ -157,3 +158,9 @@ def _writing(data: Path) -> Iterator[None]:
     except OSError as error:
         remedy = "Give another --data, or set CONVOY_DATA"
         raise BadInput("data", f"{data} can't be written: {error.strerror}", remedy) from error
+
+
+def has_history(settings: Settings) -> bool:
+    """Whether a fleet on demand runs in this directory, or one that started would find earlier logs."""
+    started_here = "redis" if settings.kafka else "kafka"
+    return is_on_demand(settings) or (settings.data / started_here).is_dir()

@@ -54,7 +54,7 @@ def take_fingerprint(settings: Settings) -> Fingerprint:
     Raises:
         BadInput: the roles can't be loaded.
     """
-    from codeconvoy.workers.roles.sandboxes import toolchains_of  # commands that only read don't load this
+    from codeconvoy.workers.roles.toolchains import toolchains_of
 
     roles = roles_of(settings)
     tools = toolchains_of(settings.sandbox)

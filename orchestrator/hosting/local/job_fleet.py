@@ -14,27 +14,22 @@ from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.actions.applying.record_applied import record_pushed
 from codeconvoy.orchestrator.actions.submit import Preview, preview, submit
+from codeconvoy.orchestrator.fleet.addresses import find_connection, has_standing_fleet, is_on_demand
+from codeconvoy.orchestrator.fleet.announcing import presence_of
 from codeconvoy.orchestrator.fleet.ceilings import FleetCeilings
-from codeconvoy.orchestrator.fleet.connection import (
-    check_partitions,
-    connect,
-    credentials_of,
-    find_connection,
-    is_on_demand,
-    roles_of,
-)
+from codeconvoy.orchestrator.fleet.connection import check_partitions, connect, credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.pools import current_pool
 from codeconvoy.orchestrator.fleet.presence import (
     deployed_roles,
     missing_worker_warnings,
     outdated_shares,
-    presence_of,
     workers_for,
 )
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import Routine
+from codeconvoy.orchestrator.hosting.local.data_directory import has_history
 from codeconvoy.orchestrator.hosting.local.fingerprints import (
     DIRECTORY,
     SIZE,
@@ -46,13 +41,7 @@ from codeconvoy.orchestrator.hosting.local.fingerprints import (
     without_other_roles,
 )
 from codeconvoy.orchestrator.hosting.local.outages import read_through_outage
-from codeconvoy.orchestrator.hosting.local.reservations import (
-    OnNote,
-    compare_with_foreground,
-    has_history,
-    has_standing_fleet,
-    reserve,
-)
+from codeconvoy.orchestrator.hosting.local.reservations import OnNote, compare_with_foreground, reserve
 from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER, prepare_topics
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
 from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings

@@ -22,7 +22,8 @@ from pathlib import Path
 import msgspec
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.fleet.connection import Connection, connect
+from codeconvoy.orchestrator.fleet.addresses import Connection
+from codeconvoy.orchestrator.fleet.connection import connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.author_needs import settle_authors
@@ -53,6 +54,7 @@ from codeconvoy.orchestrator.hosting.local.reservations import (
     socket_address,
 )
 from codeconvoy.orchestrator.hosting.local.service_choice import Force
+from codeconvoy.orchestrator.hosting.local.spares import Spare
 from codeconvoy.orchestrator.hosting.local.supervisor import Child, Service, State, Supervisor
 from codeconvoy.orchestrator.hosting.local.upkeep_needs import UpkeepNeeds
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
@@ -99,10 +101,12 @@ class LocalFleet:
         services: Sequence[Service] = (),
         fingerprint: Fingerprint | None = None,
         changed: Callable[[Child], None] = lambda child: None,
+        spares: Sequence[Spare] = (),
     ) -> None:
         """A fleet in the foreground has `services`, and the `fingerprint` of this process's environment."""
         self._settings = settings
         self._connection = connection
+        self._spares = list(spares)
         self._is_foreground = bool(services)
         self.supervisor = Supervisor(services, child_environment(settings, connection), changed=changed)
         self.stopping = asyncio.Event()
@@ -292,6 +296,8 @@ class LocalFleet:
             self._fingerprint = merge_fingerprints(self._fingerprint, request.fingerprint, missing)
         self._start("core", 1, [name for name in missing if name in FOLDS], request)
         self._start("workers", 0, [name for name in missing if name not in FOLDS], request)
+        while self._spares:  # the code may be upgraded before the next request
+            self._spares.pop().dismiss()
         if GIT_ROLE in missing:
             self._upkeep = UpkeepNeeds(now_ms())
         if GIT_ROLE in request.components:
@@ -352,7 +358,8 @@ class LocalFleet:
         service = local_service(self._settings.data.resolve(), name, ("host", *components), stage, number)
         directory = Path(os.fsdecode(request.directory)) if request.directory else None
         environment = child_environment(self._settings, self._connection, request.variables)
-        child = self.supervisor.add(replace(service, directory=directory), environment)
+        spare = self._spares.pop() if self._spares else None
+        child = self.supervisor.add(replace(service, directory=directory), environment, spare)
         self._children |= dict.fromkeys(components, child)
 
     @property

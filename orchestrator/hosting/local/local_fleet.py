@@ -3,18 +3,13 @@
 import hashlib
 import os
 import socket
-import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
-from codeconvoy.orchestrator.fleet.connection import (
-    Connection,
-    connection_file,
-    find_redactor,
-    kafka_settings,
-)
+from codeconvoy.orchestrator.fleet.addresses import Connection, connection_file
+from codeconvoy.orchestrator.fleet.connection import find_redactor, kafka_settings
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.data_directory import locked_data, remove_copy
@@ -27,6 +22,7 @@ from codeconvoy.orchestrator.hosting.local.service_choice import (
     choose_redis,
 )
 from codeconvoy.orchestrator.hosting.local.service_keeper import keeping
+from codeconvoy.orchestrator.hosting.local.spares import PROGRAM
 from codeconvoy.orchestrator.hosting.local.supervisor import Service
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WORKER
 from codeconvoy.schemas.errors import Unavailable
@@ -73,8 +69,7 @@ def local_service(data: Path, name: str, arguments: Sequence[str], stage: int, n
 
 def _command(arguments: tuple[str, ...], instance: str, port: int) -> Sequence[str]:
     options = ("--instance", instance, "--metrics-port", str(port), "--supervised")
-    # Without -P, modules in the user's working directory would be imported in place of ours.
-    return (sys.executable, "-P", "-m", "codeconvoy.orchestrator", *arguments, *options)
+    return (*PROGRAM, *arguments, *options)
 
 
 def child_environment(

@@ -14,7 +14,7 @@ from typing import TypeVar
 import msgspec
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.fleet.connection import FLEET_FILE, read_connection
+from codeconvoy.orchestrator.fleet.addresses import FLEET_FILE, read_connection
 from codeconvoy.orchestrator.fleet.file_locks import is_locked
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.schemas import decoding

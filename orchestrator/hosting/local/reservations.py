@@ -23,18 +23,20 @@ from typing import IO
 
 import msgspec
 
-from codeconvoy.orchestrator.fleet.connection import (
+from codeconvoy.orchestrator.fleet.addresses import (
     ON_DEMAND_LOCK,
-    find_connection,
-    find_redactor,
+    has_fleet,
+    has_standing_fleet,
     is_on_demand,
 )
+from codeconvoy.orchestrator.fleet.connection import find_redactor
 from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import Routine, duration
-from codeconvoy.orchestrator.hosting.local.data_directory import is_up, open_lock
+from codeconvoy.orchestrator.hosting.local.data_directory import has_history, is_up, open_lock
 from codeconvoy.orchestrator.hosting.local.fingerprints import Fingerprint, fleet_identity, take_fingerprint
 from codeconvoy.orchestrator.hosting.local.outages import OutageNotes
+from codeconvoy.orchestrator.hosting.local.spares import PROGRAM
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -106,26 +108,6 @@ def socket_address(data: Path) -> Iterator[str]:
         yield str((short if short.exists() else data) / SOCKET)
     finally:
         os.close(directory)
-
-
-def has_fleet(settings: Settings) -> bool:
-    try:
-        find_connection(settings)
-    except Unavailable:
-        return False
-    return True
-
-
-def has_standing_fleet(settings: Settings) -> bool:
-    """Whether there is a fleet that runs regardless of commands."""
-    # Checked twice, since a fleet on demand may start or end in between.
-    return not is_on_demand(settings) and has_fleet(settings) and not is_on_demand(settings)
-
-
-def has_history(settings: Settings) -> bool:
-    """Whether a fleet on demand runs in this directory, or one that started would find earlier logs."""
-    started_here = "redis" if settings.kafka else "kafka"
-    return is_on_demand(settings) or (settings.data / started_here).is_dir()
 
 
 @contextmanager
@@ -325,7 +307,7 @@ def _start(
     if not is_chosen and isinstance(problem := fetch_local_kafka(paths), str) and not paths.uses_docker():
         on_note(problem)
         broker = "embedded"
-    argv = (sys.executable, "-P", "-m", "codeconvoy.orchestrator", "up", "--on-demand", "--broker", broker)
+    argv = (*PROGRAM, "up", "--on-demand", "--broker", broker)
     log = _log(settings.data)
     log.write_bytes(b"")
     _failure_file(settings.data).unlink(missing_ok=True)

@@ -8,7 +8,7 @@ from pathlib import Path, PurePosixPath
 
 from pygit2 import Blob, Tree
 
-from codeconvoy.orchestrator.fleet.connection import is_users_machine
+from codeconvoy.orchestrator.fleet.addresses import is_users_machine
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import Routine
 from codeconvoy.schemas.errors import BadInput, Unavailable

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from codeconvoy.orchestrator.hosting.local.daemons import describe_exit
 from codeconvoy.orchestrator.hosting.local.ports import ReservedPort
+from codeconvoy.orchestrator.hosting.local.spares import Spare
 from codeconvoy.orchestrator.hosting.processes.probe import Probe, probe
 from codeconvoy.workers.backoff import pause_after, sleep_unless
 
@@ -97,6 +98,8 @@ class Child:
     draining: asyncio.Event = field(default_factory=asyncio.Event)
     refusal: str = ""
     """The error with which the process has refused its settings; empty once it has started."""
+    spare: Spare | None = None
+    """Becomes the service's first process if it can, and is dismissed otherwise."""
 
     def needs_probe(self, now: float) -> bool:
         """A healthy process is spared the frequent probes during the start of another."""
@@ -125,9 +128,9 @@ class Supervisor:
         self._keeper_failed = asyncio.Event()
         self._state_changed = asyncio.Event()
 
-    def add(self, service: Service, environment: Mapping[str, str]) -> Child:
+    def add(self, service: Service, environment: Mapping[str, str], spare: Spare | None = None) -> Child:
         """Start one more service, with an environment of its own. Call it before the drain."""
-        child = Child(service)
+        child = Child(service, spare=spare)
         self.children += (child,)
         self._start_keeper(child, environment)
         return child
@@ -193,21 +196,7 @@ class Supervisor:
         self._set_state(child, State.STOPPED)
 
     async def _run_once(self, child: Child, environment: Mapping[str, str]) -> int:
-        service = child.service
-        service.log.parent.mkdir(parents=True, exist_ok=True)
-        with service.log.open("ab") as log:
-            directory = service.directory if service.directory and service.directory.is_dir() else None
-            # A session of its own: Ctrl-C is for the supervisor, which then drains in order. Its standard
-            # input stays open as long as the supervisor lives, whatever ends that.
-            process = await asyncio.create_subprocess_exec(
-                *service.command(child.port),
-                stdin=subprocess.PIPE,
-                stdout=log,
-                stderr=subprocess.STDOUT,
-                start_new_session=True,
-                env=environment,
-                cwd=directory,
-            )
+        process = await _start_process(child, environment)
         child.pid = process.pid
         child.hangs_since = None
         if child.draining.is_set():
@@ -299,6 +288,31 @@ class Supervisor:
         if child.pid is not None:
             with suppress(ProcessLookupError):
                 os.killpg(child.pid, number)
+
+
+async def _start_process(child: Child, environment: Mapping[str, str]) -> Spare | asyncio.subprocess.Process:
+    service = child.service
+    argv = service.command(child.port)
+    directory = service.directory if service.directory and service.directory.is_dir() else None
+    service.log.parent.mkdir(parents=True, exist_ok=True)
+    with service.log.open("ab") as log:
+        if (spare := child.spare) is not None:
+            child.spare = None
+            if spare.can_run(argv, environment, directory):
+                spare.launch(argv, environment, service.log)
+                return spare
+            spare.dismiss()
+        # A session of its own: Ctrl-C is for the supervisor, which then drains in order. Its standard
+        # input stays open as long as the supervisor lives, whatever ends that.
+        return await asyncio.create_subprocess_exec(
+            *argv,
+            stdin=subprocess.PIPE,
+            stdout=log,
+            stderr=subprocess.STDOUT,
+            start_new_session=True,
+            env=environment,
+            cwd=directory,
+        )
 
 
 def _last_lines(log: Path, number: int) -> str:

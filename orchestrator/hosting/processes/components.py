@@ -13,15 +13,16 @@ import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
+from cachetools.func import ttl_cache
 from prometheus_client import CollectorRegistry
 from redis.exceptions import RedisError
 
+from codeconvoy.orchestrator.fleet.announcing import announce
 from codeconvoy.orchestrator.fleet.ceilings import FleetCeilings
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.pools import publish_pools
-from codeconvoy.orchestrator.fleet.presence import announce
 from codeconvoy.orchestrator.fleet.reach import ReachChannel
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WORKER
 from codeconvoy.orchestrator.hosting.processes.redis_metrics import RedisMetrics
@@ -72,12 +73,17 @@ from codeconvoy.workers.runtime.projection.projector import (
     WorkspaceProjector,
 )
 
+if TYPE_CHECKING:
+    from codeconvoy.workers.roles.sandboxes import FindPolicy
+
 SERVICE_SLOTS: Mapping[str, int] = {GIT_ROLE: 4, MERGE_ROLE: 32, RUNNER_ROLE: 4}
 """Tasks of a service role in flight in one worker. Merges mostly wait for their answers."""
 MAX_PAUSE_SECONDS = 30.0
 """How long a worker waits after its grace period for agents to come to their next model request."""
 RESTART_SECONDS = (0.5, 10.0)
 """First and longest pause before an engine that lost its place is restarted."""
+_TOOLCHAINS_SECONDS = 2.0
+"""A worker that starts later searches again, since its program may have been installed meanwhile."""
 
 Engine = Callable[[asyncio.Event], Awaitable[None]]
 """Runs until the event is set."""
@@ -151,6 +157,13 @@ class ComponentMaker:
     @cached_property
     def _ceiling_watch(self) -> CeilingWatch:
         return CeilingWatch(self._fleet, self._ceilings, self._jobs, CeilingMetrics(self._registry))
+
+    @cached_property
+    def _find_policy(self) -> "FindPolicy":
+        """Workers that start together share one search for toolchains, which reads the whole PATH."""
+        from codeconvoy.workers.roles.sandboxes import policy_of
+
+        return ttl_cache(ttl=_TOOLCHAINS_SECONDS)(policy_of)
 
     def make(self, kind: str, role: str = "") -> Component:
         """Make the component of a kind: a name of `FOLDS`, or `worker` and its ROLE or ROLE.POOL.
@@ -226,7 +239,9 @@ class ComponentMaker:
         pause = Pause()
 
         def handler() -> Handler:
-            handlers = Handlers(fleet, agent_id, self._waiters, lambda: health.is_broker_down)
+            handlers = Handlers(
+                fleet, agent_id, self._waiters, lambda: health.is_broker_down, self._find_policy
+            )
             if declared is None:
                 return handlers.for_service(role, WorkspaceReport)
             return handlers.for_agent(declared, chain, pause)

@@ -11,7 +11,8 @@ from typing import Any, TypeVar
 from cachetools import LRUCache
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.fleet.connection import Connection, check_partitions, connect, find_connection
+from codeconvoy.orchestrator.fleet.addresses import Connection, find_connection
+from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import Settings

@@ -3,7 +3,6 @@
 `commands` implements them, `terminal` formats their output, and `live` has the full-screen views.
 """
 
-import gc
 import io
 import logging
 import os
@@ -16,6 +15,7 @@ from typing import Annotated
 
 import typer
 
+from codeconvoy.orchestrator.fleet.garbage_collector import loading_modules
 from codeconvoy.orchestrator.fleet.logs import kafka_client
 from codeconvoy.orchestrator.ui.cli.command_table import COMMANDS
 from codeconvoy.orchestrator.ui.cli.root_command import RootCommand
@@ -122,10 +122,8 @@ def main() -> None:
     a traceback of any other shows holds no secrets."""
     set_up_output()
     try:
-        gc.disable()  # loading modules leaves no garbage, and looking for it takes a tenth of the time
-        app = make_app(commands_for(sys.argv[1:]))
-        gc.freeze()
-        gc.enable()
+        with loading_modules():
+            app = make_app(commands_for(sys.argv[1:]))
         with working_in(Path()):
             app()
     except ConvoyError as error:

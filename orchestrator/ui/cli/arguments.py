@@ -4,9 +4,9 @@ from typing import Annotated
 
 import typer
 
+from codeconvoy.orchestrator.fleet.wording import JOB_ID_REMEDY
 from codeconvoy.orchestrator.ui.cli.common import not_empty
 from codeconvoy.orchestrator.ui.cli.job_flags import job_flag
-from codeconvoy.orchestrator.views.lookup import JOB_ID_REMEDY
 from codeconvoy.schemas.options.option import Panel
 
 given_job = not_empty("job", JOB_ID_REMEDY)

@@ -18,14 +18,8 @@ from codeconvoy.orchestrator.client.fix_request import FixOptions, FixRequest, p
 from codeconvoy.orchestrator.client.pull_watch import POLL_SECONDS, PullPatience, read_polled
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
-from codeconvoy.orchestrator.ui.cli.common import (
-    Output,
-    print_json,
-    print_note,
-    stdout,
-    terminal_control,
-    with_fleet,
-)
+from codeconvoy.orchestrator.ui.cli.common import Output, print_json, print_note, stdout
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.interrupts import cancel_and_wait
 from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted
 from codeconvoy.orchestrator.ui.cli.pull_watching import PullProgress

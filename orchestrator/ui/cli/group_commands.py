@@ -14,15 +14,8 @@ from codeconvoy.orchestrator.client.groups import GroupSteering
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind
-from codeconvoy.orchestrator.ui.cli.common import (
-    Output,
-    print_json,
-    print_note,
-    stdout,
-    stored_fleet,
-    terminal_control,
-    with_fleet,
-)
+from codeconvoy.orchestrator.ui.cli.common import Output, print_json, print_note, stdout
+from codeconvoy.orchestrator.ui.cli.connecting import stored_fleet, terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines, result_cell, target_lines
 from codeconvoy.orchestrator.views.groups.applied_targets import read_applied_targets
 from codeconvoy.orchestrator.views.groups.group import GroupView, awaits_ci, view_group, with_delays

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING
 
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.ui.cli.common import Output, stored_fleet, terminal_control, with_fleet
+from codeconvoy.orchestrator.ui.cli.common import Output
+from codeconvoy.orchestrator.ui.cli.connecting import stored_fleet, terminal_control, with_fleet
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.record import NAME, JobGroup
 from codeconvoy.workers.runtime.projection.job_search import jobs_matching

@@ -11,7 +11,8 @@ from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.cli.command_text import readable
-from codeconvoy.orchestrator.ui.cli.common import Output, print_note, terminal_control, with_fleet
+from codeconvoy.orchestrator.ui.cli.common import Output, print_note
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.run_job import run_spec
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.life_cycle.project_setup import setup_key

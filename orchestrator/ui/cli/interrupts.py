@@ -9,7 +9,8 @@ import typer
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.ui.cli.common import print_note, terminal_control
+from codeconvoy.orchestrator.ui.cli.common import print_note
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control
 from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus

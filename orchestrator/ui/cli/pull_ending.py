@@ -18,14 +18,8 @@ from codeconvoy.orchestrator.client.fix_request import workspace_of_pull
 from codeconvoy.orchestrator.client.groups import GroupSteering
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
-from codeconvoy.orchestrator.ui.cli.common import (
-    Output,
-    is_interactive,
-    print_json,
-    print_note,
-    stored_fleet,
-    with_fleet,
-)
+from codeconvoy.orchestrator.ui.cli.common import Output, is_interactive, print_json, print_note
+from codeconvoy.orchestrator.ui.cli.connecting import stored_fleet, with_fleet
 from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.upkeep.pull_requests.ending import ListedPull, PullEnding

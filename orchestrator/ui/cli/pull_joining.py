@@ -9,7 +9,8 @@ from codeconvoy.orchestrator.client.placement import place_job
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.ui.cli.common import print_note, terminal_control, with_fleet
+from codeconvoy.orchestrator.ui.cli.common import print_note
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fleet
 from codeconvoy.schemas.job_spec import JobSpec
 
 

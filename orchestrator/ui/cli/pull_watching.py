@@ -8,7 +8,8 @@ from codeconvoy.orchestrator.client.pull_watch import CiState, follow_ci
 from codeconvoy.orchestrator.client.threads import in_thread
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.ui.cli.common import print_note, terminal_control
+from codeconvoy.orchestrator.ui.cli.common import print_note
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control
 from codeconvoy.orchestrator.views.pull_requests.pull_status import status_of
 from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord

@@ -12,7 +12,8 @@ from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli import commands_for, make_app
-from codeconvoy.orchestrator.ui.cli.common import print_note, stdout, with_fleet
+from codeconvoy.orchestrator.ui.cli.common import print_note, stdout
+from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.orchestrator.ui.cli.live.review import Review
 from codeconvoy.orchestrator.ui.cli.live.terminal import full_screen, own_console, read_key
 from codeconvoy.orchestrator.ui.cli.terminal.cells import named_row

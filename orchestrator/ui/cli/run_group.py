@@ -27,14 +27,8 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, server_lines
 from codeconvoy.orchestrator.job_file.group_checks import group_problems
-from codeconvoy.orchestrator.ui.cli.common import (
-    Output,
-    print_json,
-    print_note,
-    stdout,
-    stored_fleet,
-    terminal_control,
-)
+from codeconvoy.orchestrator.ui.cli.common import Output, print_json, print_note, stdout
+from codeconvoy.orchestrator.ui.cli.connecting import stored_fleet, terminal_control
 from codeconvoy.orchestrator.ui.cli.goal_files import is_goal_file, read_goals
 from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions

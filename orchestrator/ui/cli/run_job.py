@@ -21,9 +21,8 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_note,
     stderr,
     stdout,
-    terminal_control,
-    with_fleet,
 )
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.interrupts import attend
 from codeconvoy.orchestrator.ui.cli.own_fleet import FATES, Interrupted
 from codeconvoy.orchestrator.ui.cli.preamble import Preamble, one_row

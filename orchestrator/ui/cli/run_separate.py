@@ -23,24 +23,19 @@ from codeconvoy.orchestrator.client.separate_goals import (
 )
 from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.fleet.wording import counted, short_line
-from codeconvoy.orchestrator.ui.cli.common import (
-    Output,
-    print_json,
-    print_note,
-    stdout,
-    stored_fleet,
-    with_fleet,
-)
+from codeconvoy.orchestrator.ui.cli.common import Output, print_json, print_note, stdout
+from codeconvoy.orchestrator.ui.cli.connecting import stored_fleet, with_fleet
 from codeconvoy.orchestrator.ui.cli.goal_checks import check_goals, check_quotes
 from codeconvoy.orchestrator.ui.cli.goal_files import read_goals
 from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands
+from codeconvoy.orchestrator.ui.cli.run_arguments import are_goals, confirm_issue
 from codeconvoy.orchestrator.ui.cli.run_group import (
     PlannedCommand,
     group_control,
     limits_of,
     options_for_targets,
 )
-from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, are_goals, confirm_issue
+from codeconvoy.orchestrator.ui.cli.run_options import RunOptions
 from codeconvoy.orchestrator.ui.cli.starting_point import project_defaults
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import aligned
 from codeconvoy.schemas.attachments import joined

@@ -23,13 +23,8 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, report_costs
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
-from codeconvoy.orchestrator.ui.cli.common import (
-    print_note,
-    stdout,
-    stored_fleet,
-    terminal_control,
-    with_fleet,
-)
+from codeconvoy.orchestrator.ui.cli.common import print_note, stdout
+from codeconvoy.orchestrator.ui.cli.connecting import stored_fleet, terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.intake_monitor import IntakeMonitor
 from codeconvoy.orchestrator.ui.cli.run_group import group_limits
 from codeconvoy.schemas.errors import BadInput, ConvoyError

@@ -3,7 +3,8 @@
 from pathlib import Path
 
 from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.ui.cli.common import Output, stdout, terminal_control
+from codeconvoy.orchestrator.ui.cli.common import Output, stdout
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control
 from codeconvoy.orchestrator.ui.cli.run_job import run_spec
 from codeconvoy.orchestrator.ui.cli.watching import watch_job
 

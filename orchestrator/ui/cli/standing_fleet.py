@@ -14,7 +14,8 @@ from rich.text import Text
 
 from codeconvoy.orchestrator.admin.operations.doctor_findings import Grade
 from codeconvoy.orchestrator.admin.operations.redis_health import diagnose_redis
-from codeconvoy.orchestrator.fleet.connection import FLEET_FILE, Connection, credentials_of, roles_of
+from codeconvoy.orchestrator.fleet.addresses import FLEET_FILE, Connection
+from codeconvoy.orchestrator.fleet.connection import credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, find_data
 from codeconvoy.orchestrator.fleet.wording import plain

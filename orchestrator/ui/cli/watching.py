@@ -22,10 +22,9 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_note,
     stderr,
     stdout,
-    terminal_control,
-    with_fleet,
     wrapped,
 )
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.interrupts import interruptible
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier
 from codeconvoy.orchestrator.ui.cli.pull_watching import ending_line, wait_for_ci

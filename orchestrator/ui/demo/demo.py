@@ -23,7 +23,8 @@ from codeconvoy.orchestrator.admin.audit.audit import audit
 from codeconvoy.orchestrator.admin.audit.report import Report
 from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
 from codeconvoy.orchestrator.admin.operations.forget import erase_log, erase_redis
-from codeconvoy.orchestrator.fleet.connection import Connection, connect, kafka_settings, roles_of
+from codeconvoy.orchestrator.fleet.addresses import Connection
+from codeconvoy.orchestrator.fleet.connection import connect, kafka_settings, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import plain

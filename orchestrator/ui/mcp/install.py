@@ -10,8 +10,8 @@ import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from codeconvoy.orchestrator.fleet.addresses import has_fleet
 from codeconvoy.orchestrator.fleet.settings import ENV_PREFIX, Settings, load_settings
-from codeconvoy.orchestrator.hosting.local.reservations import has_fleet
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
 from codeconvoy.workers.coding.programs.configured_accounts import OAUTH_TOKEN, OWN_OAUTH_TOKEN

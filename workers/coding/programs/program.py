@@ -12,7 +12,12 @@ import msgspec
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role
-from codeconvoy.workers.coding.programs.subscriptions import Subscription, uses_subscription, vendor_servers
+from codeconvoy.workers.coding.programs.subscriptions import (
+    ON_REQUEST,
+    Subscription,
+    uses_subscription,
+    vendor_servers,
+)
 from codeconvoy.workers.llm.clouds.cloud import Cloud, Platform, cloud_of
 from codeconvoy.workers.presets.presets import Preset, preset_of, presets
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
@@ -24,8 +29,6 @@ from codeconvoy.workers.sandbox.toolchains.programs import (
 )
 
 MEGABYTE = 1024**2
-ON_REQUEST = "on-request"
-"""The value of the option `internet` with which only the jobs that ask for it get it."""
 OWN_OPTIONS: Mapping[str, tuple[str, str]] = {
     "preset": (r"[a-z0-9-]+", "Name a preset"),
     "argv": (r".+", 'Give the program, such as argv = ["my-agent", "--yes"]'),

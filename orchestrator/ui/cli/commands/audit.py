@@ -12,15 +12,8 @@ from codeconvoy.orchestrator.admin.pruning.completion import complete_interrupte
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.arguments import given_job
-from codeconvoy.orchestrator.ui.cli.common import (
-    Output,
-    OutputOption,
-    print_json,
-    print_note,
-    stderr,
-    stdout,
-    with_fleet,
-)
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, print_note, stderr, stdout
+from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 

@@ -11,11 +11,12 @@ from typing import Annotated
 
 import typer
 
+from codeconvoy.orchestrator.fleet.addresses import has_fleet
 from codeconvoy.orchestrator.fleet.connection import find_redactor, roles_of
 from codeconvoy.orchestrator.fleet.logs import kafka_client, log_to_stderr
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local.data_directory import create_data
-from codeconvoy.orchestrator.hosting.local.reservations import has_fleet, reserve
+from codeconvoy.orchestrator.hosting.local.reservations import reserve
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
 from codeconvoy.orchestrator.hosting.processes.stop_signals import on_signals, terminating
 from codeconvoy.orchestrator.ui.board.listening import LOOPBACK, BoardOptions, announced, listening

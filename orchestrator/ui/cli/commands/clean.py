@@ -12,10 +12,17 @@ from codeconvoy.orchestrator.actions.applying.applied_branches import (
     read_branch_jobs,
 )
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
+from codeconvoy.orchestrator.fleet.addresses import has_fleet
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain
-from codeconvoy.orchestrator.hosting.local.data_directory import HISTORY, foreign_history, is_up, locked_data
+from codeconvoy.orchestrator.hosting.local.data_directory import (
+    HISTORY,
+    foreign_history,
+    has_history,
+    is_up,
+    locked_data,
+)
 from codeconvoy.orchestrator.hosting.local.disk_use import (
     CacheNeeds,
     cached_entries,
@@ -26,7 +33,7 @@ from codeconvoy.orchestrator.hosting.local.disk_use import (
     remove_logs,
 )
 from codeconvoy.orchestrator.hosting.local.local_fleet import only_here
-from codeconvoy.orchestrator.hosting.local.reservations import has_fleet, has_history, stop_lingering
+from codeconvoy.orchestrator.hosting.local.reservations import stop_lingering
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
@@ -34,8 +41,8 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_json,
     print_note,
     print_table,
-    with_fleet,
 )
+from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState

@@ -23,8 +23,8 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_table,
     stdout,
     when,
-    with_fleet,
 )
+from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.orchestrator.views.needs_person.conflict_sides import (
     LoadedConflict,
     Side,

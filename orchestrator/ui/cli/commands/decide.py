@@ -8,7 +8,8 @@ from codeconvoy.orchestrator.actions.by_hand.vote import approve_pilot, cast_vot
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.cli.arguments import TaskId
-from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, with_fleet
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout
+from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.views.lookup import UNDECIDED, find_job_or_task, find_task
 from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision

@@ -17,8 +17,8 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_table,
     stderr,
     stdout,
-    with_fleet,
 )
+from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.schemas.errors import BadInput
 
 SHOWN_BYTES = 2_000

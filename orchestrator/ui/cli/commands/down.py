@@ -8,7 +8,7 @@ from functools import partial
 
 import psutil
 
-from codeconvoy.orchestrator.fleet.connection import is_on_demand
+from codeconvoy.orchestrator.fleet.addresses import is_on_demand
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.hosting.local.data_directory import LOGS, fleet_process, is_up
@@ -17,10 +17,8 @@ from codeconvoy.orchestrator.hosting.local.reservations import (
     STOP_SECONDS,
     join,
 )
-from codeconvoy.orchestrator.ui.cli.common import (
-    print_note,
-    with_fleet,
-)
+from codeconvoy.orchestrator.ui.cli.common import print_note
+from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.orchestrator.ui.cli.interrupts import cancel_and_wait
 from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, open_job_lines
 from codeconvoy.schemas.errors import ConvoyError, Unavailable

@@ -21,13 +21,14 @@ from codeconvoy.orchestrator.admin.operations.forget import (
     erase_states,
     look,
 )
-from codeconvoy.orchestrator.fleet.connection import find_connection, kafka_settings
+from codeconvoy.orchestrator.fleet.addresses import find_connection
+from codeconvoy.orchestrator.fleet.connection import kafka_settings
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain
-from codeconvoy.orchestrator.hosting.local.data_directory import is_up, locked_data
+from codeconvoy.orchestrator.hosting.local.data_directory import has_history, is_up, locked_data
 from codeconvoy.orchestrator.hosting.local.disk_use import cached_entries, clean_cache, needs_of, remove_logs
-from codeconvoy.orchestrator.hosting.local.reservations import has_history, reserve, stop_lingering
+from codeconvoy.orchestrator.hosting.local.reservations import reserve, stop_lingering
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
@@ -36,9 +37,8 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_note,
     stderr,
     stdout,
-    stored_fleet,
-    with_fleet,
 )
+from codeconvoy.orchestrator.ui.cli.connecting import stored_fleet, with_fleet
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.sandbox.scratch import remove_tree

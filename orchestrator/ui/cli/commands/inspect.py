@@ -18,8 +18,8 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_json,
     stdout,
     text_json,
-    with_fleet,
 )
+from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.orchestrator.ui.cli.terminal.file_events import describe
 from codeconvoy.orchestrator.ui.cli.terminal.patches import escaped
 from codeconvoy.orchestrator.views.history.history import (

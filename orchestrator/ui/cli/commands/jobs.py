@@ -15,12 +15,10 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_json,
     print_note,
     print_table,
-    read_fleet,
     stderr,
     stdout,
-    terminal_control,
-    with_fleet,
 )
+from codeconvoy.orchestrator.ui.cli.connecting import read_fleet, terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length

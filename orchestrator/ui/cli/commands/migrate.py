@@ -14,8 +14,9 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.admin.migration.migrate import Migration
 from codeconvoy.orchestrator.admin.migration.old_records import OldCodec
 from codeconvoy.orchestrator.admin.migration.record_plan import MigrationSummary
-from codeconvoy.orchestrator.fleet.connection import connect, find_connection, kafka_settings, read_connection
-from codeconvoy.orchestrator.fleet.old_format import migrated_prefixes, remember_migration
+from codeconvoy.orchestrator.fleet.addresses import find_connection, read_connection
+from codeconvoy.orchestrator.fleet.connection import connect, kafka_settings
+from codeconvoy.orchestrator.fleet.migrated_prefixes import migrated_prefixes, remember_migration
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import PREFIX_PATTERN, Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain

@@ -5,16 +5,8 @@ from pathlib import Path
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.cli.arguments import JobOrTaskId
-from codeconvoy.orchestrator.ui.cli.common import (
-    Output,
-    OutputOption,
-    print_json,
-    print_note,
-    stderr,
-    stdout,
-    terminal_control,
-    with_fleet,
-)
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, print_note, stderr, stdout
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fleet
 
 
 def open_worktree(name: JobOrTaskId = None, output: OutputOption = Output.TEXT) -> None:

@@ -10,14 +10,8 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.cli.arguments import JobId
 from codeconvoy.orchestrator.ui.cli.command_text import readable
-from codeconvoy.orchestrator.ui.cli.common import (
-    Output,
-    OutputOption,
-    not_empty,
-    print_json,
-    stderr,
-    with_fleet,
-)
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, not_empty, print_json, stderr
+from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.orchestrator.views.lookup import find_job, find_task
 from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import BadInput

@@ -7,13 +7,8 @@ import typer
 
 from codeconvoy.orchestrator.client.fix_request import FixOptions, workspace_of_pull
 from codeconvoy.orchestrator.ui.cli.arguments import AllowCiOption, CiCheckOption, TrustOption, VerboseOption
-from codeconvoy.orchestrator.ui.cli.common import (
-    Output,
-    OutputOption,
-    not_empty,
-    stored_fleet,
-    with_fleet,
-)
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, not_empty
+from codeconvoy.orchestrator.ui.cli.connecting import stored_fleet, with_fleet
 from codeconvoy.orchestrator.ui.cli.fix_watching import FixWatch
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.schemas.errors import BadInput

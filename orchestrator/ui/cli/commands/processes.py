@@ -22,6 +22,7 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.admin.pruning.watch import watch_cache, watch_runs
 from codeconvoy.orchestrator.fleet.connection import connect, find_redactor
 from codeconvoy.orchestrator.fleet.fleet_version import publish_version
+from codeconvoy.orchestrator.fleet.garbage_collector import collect_rarely
 from codeconvoy.orchestrator.fleet.logs import log_to_stderr
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
@@ -169,6 +170,7 @@ def run_process(
         BadInput: a setting, a role, or the partition count of a topic.
         Unavailable: broker, Redis or the metrics port can't be used.
     """
+    collect_rarely()  # a worker has yet to load its agents
     settings = load_settings()
     traced = Traced() if settings.otel_endpoint else None
     log_to_stderr(settings.log_level, find_redactor(os.environ), traced)

@@ -15,19 +15,13 @@ from codeconvoy.orchestrator.admin.pruning.prune import check_deletable, prune
 from codeconvoy.orchestrator.admin.pruning.report import PruneReport, report_of
 from codeconvoy.orchestrator.admin.pruning.survey import FleetSurvey
 from codeconvoy.orchestrator.admin.pruning.watch import clean_own_cache
-from codeconvoy.orchestrator.fleet.connection import find_connection, kafka_settings
+from codeconvoy.orchestrator.fleet.addresses import find_connection
+from codeconvoy.orchestrator.fleet.connection import kafka_settings
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain
-from codeconvoy.orchestrator.ui.cli.common import (
-    Output,
-    OutputOption,
-    print_json,
-    print_note,
-    stderr,
-    stdout,
-    with_fleet,
-)
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, print_note, stderr, stdout
+from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.schemas.options.values import parse_duration
 
 LISTED = 20

@@ -9,7 +9,8 @@ from codeconvoy.orchestrator.client.group_results import publish_named, publish_
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.arguments import JobId
-from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, with_fleet
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout
+from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.orchestrator.ui.cli.group_names import find_group
 from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags
 from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups

@@ -7,15 +7,8 @@ from codeconvoy.orchestrator.admin.operations.rebuild import Rebuilt, length, re
 from codeconvoy.orchestrator.admin.pruning.completion import complete_interrupted
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.ui.cli.common import (
-    Output,
-    OutputOption,
-    print_json,
-    print_note,
-    stderr,
-    stdout,
-    with_fleet,
-)
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, print_note, stderr, stdout
+from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 
 NAMED = 3
 """The number of differing fields that are named; `-o json` has more."""

@@ -32,12 +32,10 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_content,
     print_json,
     print_note,
-    read_fleet,
     stdout,
-    stored_fleet,
     text_json,
-    with_fleet,
 )
+from codeconvoy.orchestrator.ui.cli.connecting import read_fleet, stored_fleet, with_fleet
 from codeconvoy.orchestrator.ui.cli.group_names import find_group
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured, diffstat, escaped
 from codeconvoy.orchestrator.views.results.job_result import JobDiff

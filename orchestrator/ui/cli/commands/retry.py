@@ -7,14 +7,8 @@ import typer
 from codeconvoy.orchestrator.actions.continuing.limits import refuse_for_group
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.cli.arguments import JobOrTaskId, VerboseOption
-from codeconvoy.orchestrator.ui.cli.common import (
-    Output,
-    OutputOption,
-    print_json,
-    print_note,
-    stdout,
-    terminal_control,
-)
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, print_note, stdout
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags
 from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups

@@ -24,8 +24,8 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_json,
     print_note,
     stdout,
-    terminal_control,
 )
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control
 from codeconvoy.orchestrator.ui.cli.goal_files import from_stdin
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags

@@ -20,10 +20,9 @@ from codeconvoy.orchestrator.ui.cli.common import (
     stderr,
     stdout,
     table_width,
-    terminal_control,
     text_json,
-    with_fleet,
 )
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_lines
 from codeconvoy.orchestrator.ui.cli.terminal.model_calls import turn_json, turn_lines
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured

@@ -13,15 +13,8 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.cli.applied import report_applied, terminal_options
 from codeconvoy.orchestrator.ui.cli.arguments import JobOrTaskId
-from codeconvoy.orchestrator.ui.cli.common import (
-    Output,
-    OutputOption,
-    is_attended,
-    print_json,
-    stdout,
-    terminal_control,
-    with_fleet,
-)
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, is_attended, print_json, stdout
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fleet
 
 
 def undo_job(

@@ -11,12 +11,18 @@ from typing import Annotated
 
 import typer
 
+from codeconvoy.orchestrator.fleet.build import build_name
+from codeconvoy.orchestrator.fleet.garbage_collector import loading_modules
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.hosting.local.service_choice import Force
+from codeconvoy.orchestrator.hosting.local.spares import fork_spares
+from codeconvoy.orchestrator.ui.cli import main, make_app
 from codeconvoy.orchestrator.ui.cli.arguments import SupervisedOption
 from codeconvoy.orchestrator.ui.cli.common import print_note
 
 MAX_WORKERS = 64
+_SPARES = 2
+"""A job needs one process for the folds, and one for the workers."""
 
 
 class BrokerChoice(StrEnum):
@@ -84,15 +90,20 @@ def up(
 
 def _run_in_background(settings: Settings, force: Force) -> None:
     """Run the fleet that another command has started. Standard input is a socket to that command."""
-    from codeconvoy.orchestrator.hosting.local.life_cycle import LocalFleet, running_services
-    from codeconvoy.orchestrator.hosting.local.reservations import noting_failure
-    from codeconvoy.orchestrator.ui.cli.boards import fleet_board
-    from codeconvoy.orchestrator.ui.cli.notifications import follow_detached
+    with loading_modules():
+        from codeconvoy.orchestrator.hosting.local.life_cycle import LocalFleet, running_services
+        from codeconvoy.orchestrator.hosting.local.reservations import noting_failure
+        from codeconvoy.orchestrator.ui.cli.boards import fleet_board
+        from codeconvoy.orchestrator.ui.cli.notifications import follow_detached
 
+        # The spares inherit the modules of their command, and the cached name of the build.
+        make_app(["host"])
+        build_name()
+    spares = fork_spares(_SPARES, main)
     with noting_failure(settings.data), running_services(settings, force, print_note) as connection:
         starter = socket.socket(fileno=os.dup(sys.stdin.fileno()))
         with open(os.devnull, "rb") as nothing:  # otherwise this copy would keep the socket open
             os.dup2(nothing.fileno(), sys.stdin.fileno())
-        fleet = LocalFleet(settings, connection)
+        fleet = LocalFleet(settings, connection, spares=spares)
         with fleet_board(settings, on_use=fleet.stay_for_visitor):
             asyncio.run(fleet.run_until_idle(starter, follow_detached))

@@ -11,15 +11,8 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.cli.arguments import AtOption, WorkspaceOption
-from codeconvoy.orchestrator.ui.cli.common import (
-    Output,
-    OutputOption,
-    first_line,
-    print_json,
-    stdout,
-    when,
-    with_fleet,
-)
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, first_line, print_json, stdout, when
+from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.orchestrator.ui.cli.terminal.file_events import about
 from codeconvoy.orchestrator.ui.cli.terminal.model_calls import turn_json, turn_lines
 from codeconvoy.orchestrator.views.history.branches import change_on_branch

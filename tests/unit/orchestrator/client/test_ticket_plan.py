@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.orchestrator.client.tickets.plan import plan_intake
-from codeconvoy.orchestrator.ui.cli.common import terminal_control
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import GroupSpec
 from tests.support.samples.git_repos import repository

@@ -8,8 +8,9 @@ from unittest.mock import AsyncMock, Mock
 import msgspec
 import pytest
 
+from codeconvoy.orchestrator.fleet.announcing import presence_of
 from codeconvoy.orchestrator.fleet.connection import redactor_of
-from codeconvoy.orchestrator.fleet.presence import Presence, presence_of
+from codeconvoy.orchestrator.fleet.presence import Presence
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local.job_fleet import server_lines
 from codeconvoy.schemas.errors import BadInput

@@ -9,7 +9,7 @@ import httpx2
 import pytest
 import trustme
 
-from codeconvoy.orchestrator.fleet.presence import presence_of
+from codeconvoy.orchestrator.fleet.announcing import presence_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.coding.programs import codex_accounts
 from codeconvoy.workers.coding.programs.program import model_of

@@ -8,15 +8,17 @@ from pathlib import Path
 import pytest
 import redis.asyncio as redis
 
-from codeconvoy.orchestrator.fleet.connection import (
+from codeconvoy.orchestrator.fleet.addresses import (
     FLEET_FILE,
     Connection,
-    check_partitions,
     connection_file,
-    credentials_of,
     find_connection,
-    kafka_settings,
     read_connection,
+)
+from codeconvoy.orchestrator.fleet.connection import (
+    check_partitions,
+    credentials_of,
+    kafka_settings,
     redactor_of,
     roles_of,
 )

@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.admin.operations.model_health import (
     diagnose_models,
     diagnose_servers,
 )
-from codeconvoy.orchestrator.fleet.connection import Connection
+from codeconvoy.orchestrator.fleet.addresses import Connection
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.roles import NextProvider, Role, RoleKind
 from codeconvoy.workers.llm.metrics import ModelMetrics

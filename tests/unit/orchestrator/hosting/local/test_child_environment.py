@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.orchestrator.fleet.connection import Connection
+from codeconvoy.orchestrator.fleet.addresses import Connection
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local.local_fleet import child_environment
 

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from codeconvoy import schemas
-from codeconvoy.orchestrator.fleet.presence import announce
+from codeconvoy.orchestrator.fleet.announcing import announce
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local import fingerprints
 from codeconvoy.orchestrator.hosting.local.fingerprints import (

@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local import fingerprints
 from codeconvoy.orchestrator.hosting.local.data_directory import COPY, locked_data
 from codeconvoy.orchestrator.hosting.local.left_copy import CopyWriter
-from codeconvoy.orchestrator.ui.cli import common
+from codeconvoy.orchestrator.ui.cli import connecting
 from codeconvoy.orchestrator.views.results.inbox import inbox_json, read_inbox
 from codeconvoy.orchestrator.views.tasks.drafts import read_draft_diff
 from codeconvoy.schemas.job.state import TaskStatus
@@ -61,22 +61,22 @@ def stopped(tmp_path, monkeypatch):
     monkeypatch.setenv("CONVOY_DATA", str(tmp_path / "data"))
     monkeypatch.setenv("CONVOY_CACHE", str(tmp_path / "cache"))
     monkeypatch.setenv("CONVOY_PARTITIONS", "2")
-    monkeypatch.setattr(common, "with_fleet", lambda *_, **__: STARTED)
+    monkeypatch.setattr(connecting, "with_fleet", lambda *_, **__: STARTED)
     return Stopped(tmp_path)
 
 
 def test_a_copy_answers_as_the_fleet_did_until_it_may_be_outdated(stopped, monkeypatch):
-    assert common.read_fleet(stopped.look) == STARTED
+    assert connecting.read_fleet(stopped.look) == STARTED
     stopped.leave_copy()
     with locked_data(stopped.data):
-        assert common.read_fleet(stopped.look) == STARTED
+        assert connecting.read_fleet(stopped.look) == STARTED
     with monkeypatch.context() as upgraded:
         upgraded.setattr(fingerprints, "_version", lambda: "another")
-        assert common.read_fleet(stopped.look) == STARTED
-    assert common.read_fleet(stopped.look) == stopped.seen
+        assert connecting.read_fleet(stopped.look) == STARTED
+    assert connecting.read_fleet(stopped.look) == stopped.seen
     assert CONTENT.encode() in stopped.seen[1]
     stopped.grow(stopped.topics.proposals)
-    assert common.read_fleet(stopped.look) == STARTED
+    assert connecting.read_fleet(stopped.look) == STARTED
 
 
 def test_a_damaged_copy_is_not_believed(stopped):
@@ -84,24 +84,24 @@ def test_a_damaged_copy_is_not_believed(stopped):
     whole = (stopped.data / COPY).read_bytes()
     for damaged in (whole[:-100], whole.replace(b"coupons", b"coupins")):
         (stopped.data / COPY).write_bytes(damaged)
-        assert common.read_fleet(stopped.look) == STARTED
+        assert connecting.read_fleet(stopped.look) == STARTED
 
 
 @pytest.mark.parametrize("limit", ["TAIL_BYTES", "TAIL_RECORDS"])
 def test_only_what_the_copy_lacks_starts_a_fleet(stopped, monkeypatch, limit):
     monkeypatch.setattr(projection_copy, limit, 1)
     stopped.leave_copy()
-    assert list(common.read_fleet(lambda fleet: fleet.jobs().summaries())) == [stopped.job.job_id]
-    assert common.read_fleet(stopped.look) == STARTED
-    assert common.read_fleet(lambda fleet: fleet.redis.get("key")) == STARTED
-    assert common.read_fleet(lambda fleet: fleet.prepare()) == STARTED
+    assert list(connecting.read_fleet(lambda fleet: fleet.jobs().summaries())) == [stopped.job.job_id]
+    assert connecting.read_fleet(stopped.look) == STARTED
+    assert connecting.read_fleet(lambda fleet: fleet.redis.get("key")) == STARTED
+    assert connecting.read_fleet(lambda fleet: fleet.prepare()) == STARTED
 
 
 def test_the_agent_of_an_open_task_is_known_not_to_run(stopped):
     stopped.leave_copy()
     [author] = (state for state in stopped.job.tasks.values() if state.unit)
     interrupted = replace(author, status=next(status for status in TaskStatus if status.is_open))
-    assert common.read_fleet(lambda fleet: read_draft_diff(fleet, interrupted, ())) is None
+    assert connecting.read_fleet(lambda fleet: read_draft_diff(fleet, interrupted, ())) is None
 
 
 def test_no_copy_is_left_if_the_projector_has_missed_a_record(stopped):

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from codeconvoy.orchestrator.fleet.connection import Connection, connection_file
+from codeconvoy.orchestrator.fleet.addresses import Connection, connection_file
 from codeconvoy.orchestrator.hosting.local.daemons import Daemon, cause_in
 from codeconvoy.orchestrator.hosting.local.outages import OutageNotes, read_outages, recording_outages
 from codeconvoy.orchestrator.hosting.local.service_keeper import KeeperTimes, ServiceKeeper

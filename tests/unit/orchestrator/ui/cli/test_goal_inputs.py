@@ -9,7 +9,8 @@ import pytest
 from codeconvoy.orchestrator.client.options import make_job
 from codeconvoy.orchestrator.job_file.attachment_checks import attachment_problems, attachment_warning
 from codeconvoy.orchestrator.ui.cli.piped_input import attach_stdin
-from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments
+from codeconvoy.orchestrator.ui.cli.run_arguments import spec_of_arguments
+from codeconvoy.orchestrator.ui.cli.run_options import RunOptions
 from codeconvoy.schemas.attachments import MAX_ATTACHMENT_BYTES
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role, RoleKind

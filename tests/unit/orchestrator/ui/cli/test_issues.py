@@ -4,8 +4,9 @@ import io
 
 import pytest
 
-from codeconvoy.orchestrator.ui.cli import run_options
-from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments
+from codeconvoy.orchestrator.ui.cli import run_arguments
+from codeconvoy.orchestrator.ui.cli.run_arguments import spec_of_arguments
+from codeconvoy.orchestrator.ui.cli.run_options import RunOptions
 from codeconvoy.schemas.errors import BadInput
 from tests.support.samples.git_repos import git, repository
 from tests.support.servers.github_stub import github_stub
@@ -16,7 +17,7 @@ pytestmark = pytest.mark.node
 def test_a_strangers_issue_is_used_as_it_was_shown(tmp_path, monkeypatch, capsys):
     repo = repository(tmp_path / "repo", {"a.txt": b""})
     monkeypatch.chdir(repo)
-    monkeypatch.setattr(run_options, "is_interactive", lambda: True)
+    monkeypatch.setattr(run_arguments, "is_interactive", lambda: True)
     with github_stub(tmp_path) as stub:
         git(repo, "remote", "add", "origin", f"{stub.url}/acme/shop.git")
         for name, value in {**stub.environment, "no_proxy": "127.0.0.1"}.items():

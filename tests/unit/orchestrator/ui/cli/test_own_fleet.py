@@ -3,7 +3,6 @@
 import asyncio
 import shutil
 import signal
-import sys
 from contextlib import nullcontext
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -13,7 +12,7 @@ import typer
 from redis.exceptions import ConnectionError as RedisConnectionError
 
 from codeconvoy.orchestrator.client import steering
-from codeconvoy.orchestrator.fleet.connection import ON_DEMAND_LOCK, Connection, connection_file
+from codeconvoy.orchestrator.fleet.addresses import ON_DEMAND_LOCK, Connection, connection_file
 from codeconvoy.orchestrator.fleet.file_locks import lock
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local import job_fleet, reservations
@@ -90,7 +89,7 @@ def test_a_fleet_that_does_not_start_is_reported_with_its_reason(
     program = settings.data / "python"
     program.write_text(f"#!/bin/sh\n{script}\n")
     program.chmod(0o755)
-    monkeypatch.setattr(sys, "executable", str(program))
+    monkeypatch.setattr(reservations, "PROGRAM", (str(program),))
     with pytest.raises(kind, match=message), fleet_for_job(settings, [], 0, print):
         pass
 

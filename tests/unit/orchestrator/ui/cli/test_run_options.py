@@ -7,7 +7,8 @@ from operator import attrgetter
 import pytest
 
 from codeconvoy.orchestrator.client.options import make_job
-from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments
+from codeconvoy.orchestrator.ui.cli.run_arguments import spec_of_arguments
+from codeconvoy.orchestrator.ui.cli.run_options import RunOptions
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.options.table import FILE_KEYS, OPTIONS
 from codeconvoy.workers.project_settings.defaults import JobDefaults, read_defaults, render_defaults

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from codeconvoy.orchestrator.ui.cli import group_names, status_results
 from codeconvoy.orchestrator.ui.cli.commands import jobs, status, tasks
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines, title_line
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
@@ -65,14 +66,14 @@ def test_an_active_agent_is_not_shown_as_paused(paused):
 
 
 def test_an_unknown_group_may_be_another_owners(monkeypatch):
-    monkeypatch.setattr(status, "named_group", lambda *_: nullcontext())
+    monkeypatch.setattr(group_names, "named_group", lambda *_: nullcontext())
     with pytest.raises(BadInput, match="OWNER/NAME"):
         status.status(name="types")
 
 
 def test_results_in_different_repositories_name_them(paused, capsys):
     own = replace(inbox_of(paused), is_current=False)
-    status._print_results([], [own, replace(own, repository="/blog", owner="ci", is_own=False)])
+    status_results._print_results([], [own, replace(own, repository="/blog", owner="ci", is_own=False)])
     printed = capsys.readouterr().out
     assert "The latest result is in /shop:" in printed
     assert "blog:main" in printed

@@ -1,0 +1,130 @@
+"""How a command finds its fleet: by the settings, or by the file DIR/fleet.json.
+
+`convoy up` records the addresses of its broker and Redis; any other command that is run in the same
+directory finds them there, unless CONVOY_KAFKA or CONVOY_REDIS is set.
+"""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import msgspec
+
+from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.schemas import decoding
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.operating_system import container_remedy
+
+FLEET_FILE = "fleet.json"
+ON_DEMAND_LOCK = "own-fleet.lock"
+"""A file in the fleet's directory. It is locked from before a fleet on demand starts until it has ended."""
+
+
+class Connection(msgspec.Struct, frozen=True, kw_only=True):
+    """The addresses of a fleet's broker and Redis, as fleet.json holds them."""
+
+    kafka: str
+    """Bootstrap servers."""
+    redis: str
+    """The URL of Redis."""
+    prefix: str
+    partitions: int
+    embedded: bool = False
+    """The broker is librdkafka's mock cluster."""
+
+
+@contextmanager
+def connection_file(data: Path, connection: Connection) -> Iterator[None]:
+    """Keep fleet.json while the fleet is up, for its owner only: a Redis URL may hold a password.
+
+    It appears whole, and locked: one that a killed fleet has left behind is not.
+    """
+    data.mkdir(parents=True, exist_ok=True)
+    partial = data / f".{FLEET_FILE}.{os.getpid()}"
+    partial.touch(mode=0o600)
+    with partial.open("wb") as file:
+        lock(file)
+        file.write(msgspec.json.format(msgspec.json.encode(connection), indent=2) + b"\n")
+        file.flush()
+        partial.replace(data / FLEET_FILE)
+        try:
+            yield
+        finally:
+            (data / FLEET_FILE).unlink(missing_ok=True)
+
+
+def is_on_demand(settings: Settings) -> bool:
+    return not settings.names_fleet and is_locked(settings.data / ON_DEMAND_LOCK)
+
+
+def read_connection(data: Path) -> Connection | None:
+    """Read fleet.json. Return None unless the fleet that has written it is up.
+
+    Raises:
+        BadInput: it can't be read.
+    """
+    path = data / FLEET_FILE
+    try:
+        if is_locked(path):
+            return decoding.from_json(path.read_bytes(), type=Connection)
+        return None
+    except FileNotFoundError:
+        return None
+    except (OSError, msgspec.DecodeError) as error:
+        raise BadInput(str(path), f"it can't be read: {error}", "Remove it") from error
+
+
+def find_connection(settings: Settings) -> Connection:
+    """Return the addresses of the broker and Redis: from the settings, or else from fleet.json.
+
+    A broker that is not the file's never goes with the file's Redis: the state in Redis names
+    offsets of its own broker's log.
+
+    Raises:
+        Unavailable: neither has their addresses.
+        BadInput: fleet.json can't be read.
+    """
+    explicit = settings.model_fields_set
+    announced = read_connection(settings.data)
+    if announced is not None and settings.kafka in ("", announced.kafka):
+        prefix = settings.prefix if "prefix" in explicit else announced.prefix
+        partitions = settings.partitions if "partitions" in explicit else announced.partitions
+        return Connection(
+            kafka=announced.kafka,
+            redis=settings.redis or announced.redis,
+            prefix=prefix,
+            partitions=partitions,
+            embedded=announced.embedded,
+        )
+    remedy = "go to the directory where you started your jobs, or run `convoy up` for a fleet in this one"
+    if elsewhere := container_remedy():
+        remedy = f"or use a local fleet. {elsewhere}"
+    if not settings.kafka:
+        raise Unavailable("Kafka", "no broker is set", f"Set CONVOY_KAFKA=HOST:PORT, {remedy}")
+    if not settings.redis:
+        raise Unavailable("Redis", "no Redis is set", f"Set CONVOY_REDIS=redis://HOST:PORT/0, {remedy}")
+    return Connection(
+        kafka=settings.kafka, redis=settings.redis, prefix=settings.prefix, partitions=settings.partitions
+    )
+
+
+def is_users_machine(settings: Settings) -> bool:
+    local = read_connection(settings.data)
+    is_local = not settings.kafka or (local is not None and local.kafka == settings.kafka)
+    return is_local or settings.own_machine
+
+
+def has_fleet(settings: Settings) -> bool:
+    try:
+        find_connection(settings)
+    except Unavailable:
+        return False
+    return True
+
+
+def has_standing_fleet(settings: Settings) -> bool:
+    """Whether there is a fleet that runs regardless of commands."""
+    # Checked twice, since a fleet on demand may start or end in between.
+    return not is_on_demand(settings) and has_fleet(settings) and not is_on_demand(settings)

@@ -1,0 +1,133 @@
+"""Connects a command to its fleet, or to the copy that a stopped fleet has left."""
+
+import asyncio
+import os
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, nullcontext, suppress
+from typing import TYPE_CHECKING, TypeVar
+
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.projection_copy import NotCopied
+from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.hosting.local.left_copy import open_left_copy
+from codeconvoy.orchestrator.hosting.local.outages import printing_outages
+from codeconvoy.orchestrator.hosting.local.reservations import reserve_stored
+from codeconvoy.orchestrator.ui.cli.common import is_attended, is_interactive, print_note, stderr
+from codeconvoy.schemas.errors import Unavailable
+
+if TYPE_CHECKING:
+    from codeconvoy.orchestrator.client.control import JobControl
+
+
+T = TypeVar("T")
+SILENT_SECONDS = 2.0
+
+
+def terminal_control(on_note: Callable[[str], None] = print_note) -> "JobControl":
+    from codeconvoy.orchestrator.client.control import JobControl  # `convoy jobs` must be quick
+
+    return JobControl(load_settings(), on_note, lingers=is_attended(), is_watched=is_interactive())
+
+
+@contextmanager
+def stored_fleet(*, writes: bool = False, may_linger: bool = True) -> Iterator[None]:
+    """Hold a `reserve_stored` on the fleet of this directory.
+
+    Args:
+        writes: the command needs jobs to advance and branches to be published.
+        may_linger: at a terminal, the fleet stays for the next command.
+    """
+    with reserve_stored(load_settings(), print_note, writes=writes, lingers=may_linger and is_attended()):
+        yield
+
+
+def with_fleet(
+    work: Callable[[Fleet], Awaitable[T]],
+    *,
+    prepares: bool = False,
+    writes: bool = False,
+    may_linger: bool = True,
+) -> T:
+    """Connect to the configured fleet, run `work`, and close the connection.
+
+    Args:
+        work: what to do.
+        prepares: the caller provides fleet and topics itself, as one that submits a job does.
+        writes: as for `stored_fleet`.
+        may_linger: as for `stored_fleet`.
+
+    Raises:
+        ConvoyError: whatever the work raises, BadInput if the topics' partition count differs from
+            the settings, and Unavailable if Redis failed meanwhile.
+    """
+    settings = load_settings()
+    results: list[T] = []  # asyncio.run would make a text of what it returns, twice: a second for 16 MB
+
+    async def run() -> None:
+        async with connect(settings, os.environ) as fleet:
+            if not prepares:
+                await _check_partitions(fleet)
+            with noting_archive_reads(fleet):
+                results.append(await work(fleet))
+
+    try:
+        with (
+            nullcontext() if prepares else stored_fleet(writes=writes, may_linger=may_linger),
+            printing_outages(settings, print_note),
+        ):
+            asyncio.run(run())
+    except RedisError as error:
+        raise redis_unavailable(error) from error
+    return results[0]
+
+
+def read_fleet(read: Callable[[Fleet], Awaitable[T]], *, may_linger: bool = True) -> T:
+    """Do what `with_fleet` does, but start nothing if the copy that a stopped fleet has left is enough.
+
+    Otherwise `read` runs a second time, so it must print nothing before its last read.
+    """
+    results: list[T] = []
+
+    async def run() -> None:
+        with suppress(NotCopied), open_left_copy(load_settings()) as fleet:
+            results.append(await read(fleet))
+
+    asyncio.run(run())
+    if results:
+        return results[0]
+    return with_fleet(read, may_linger=may_linger)
+
+
+@contextmanager
+def noting_archive_reads(fleet: Fleet) -> Iterator[None]:
+    """Print one note on the delay if the command is replaying archived states."""
+
+    async def note() -> None:
+        while True:
+            await asyncio.sleep(SILENT_SECONDS)
+            if fleet.is_reading_archive:
+                print_note("Reading old jobs from Kafka…")
+                return
+
+    noting = asyncio.create_task(note())
+    try:
+        yield
+    finally:
+        noting.cancel()
+
+
+async def _check_partitions(fleet: Fleet) -> None:
+    """Check that keys are read from the partition that they were written to.
+
+    If the broker is unavailable, a note is printed, since many commands need only Redis.
+    """
+    try:
+        await check_partitions(fleet.bus, fleet.topics)
+    except Unavailable as error:
+        cause = f"{error.service}: {error.reason}"
+        stderr().print(f"Note: CONVOY_PARTITIONS was not checked: {plain(fleet.redact(cause))}")

@@ -1,0 +1,94 @@
+"""Reads and prints the results for `convoy status`. A project that has had no job never loads this."""
+
+import sys
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from codeconvoy.orchestrator.fleet.client_records import current_owner
+from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
+from codeconvoy.orchestrator.ui.board.urls import short_result_url
+from codeconvoy.orchestrator.ui.cli.common import (
+    has_live_view,
+    print_row,
+    stdout,
+)
+from codeconvoy.orchestrator.ui.cli.connecting import read_fleet
+from codeconvoy.orchestrator.ui.cli.terminal.cells import printable
+from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines, other_lines
+from codeconvoy.orchestrator.views.jobs.as_json import job_json
+from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_views
+from codeconvoy.orchestrator.views.lookup import NAME_OTHER_JOB, NO_JOB_IN_CLONE
+from codeconvoy.orchestrator.views.owners import own_jobs
+from codeconvoy.orchestrator.views.results.inbox import (
+    BranchInbox,
+    by_job,
+    inbox_json,
+    main_inbox,
+    read_inboxes,
+)
+from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view, meant_clone
+
+ENDED_SHOWN = 5
+_OTHER_LINES = 3
+"""The number of terminal lines that are reserved for the board, the fleet and the shell's prompt."""
+
+
+def results_json(*, has_workers: bool) -> dict[str, object]:
+    views, inboxes = read_fleet(partial(_read_results, has_workers=has_workers), may_linger=False)
+    results = by_job(inboxes)
+    current = next((inbox for inbox in inboxes if inbox.is_current), None)
+    return {
+        "jobs": [job_json(view, now_ms(), results.get(view.job.job_id)) for view in views],
+        "result": current and inbox_json(current),
+        "other_results": [
+            inbox_json(inbox) for inbox in inboxes if inbox.is_pending and inbox is not current
+        ],
+    }
+
+
+def show_results(*, has_workers: bool) -> str:
+    """Print the results. Return the page of the board that shows the current branch's."""
+    views, inboxes = read_fleet(partial(_read_results, has_workers=has_workers), may_linger=False)
+    _print_results(views, inboxes)
+    if current := next((inbox for inbox in inboxes if inbox.is_current and inbox.is_pending), None):
+        return short_result_url(current.result_job.job_id)
+    return "/"
+
+
+def _print_results(views: Sequence[JobView], inboxes: Sequence[BranchInbox]) -> None:
+    console = stdout()
+    jobs = own_jobs([view.job for view in views if not view.job.ended], current_owner())
+    if (clone := meant_clone(Path.cwd())) is not None:
+        jobs = clone.select_jobs(jobs)
+    setups = [job for job in jobs if job.spec and job.spec.setup and not job.waits_for_group]
+    for job in setups:
+        print_row("setup", f"a job looks for settings: convoy watch {job.job_id[:SHORT_ID]}")
+    if (main := main_inbox(inboxes, clone)) is None:
+        no_jobs = "none of yours is recent; `convoy jobs` lists others" if inboxes else "none"
+        if inboxes and clone is not None:
+            no_jobs = f"{NO_JOB_IN_CLONE}. {NAME_OTHER_JOB}"
+        if not setups:
+            print_row("jobs", no_jobs)
+        return
+    others = list(other_lines(inboxes, main, now_ms(), console.width))
+    height = console.height - len(others) - _OTHER_LINES if console.is_terminal else sys.maxsize
+    if not main.is_current and main.is_local:
+        console.print(f"You have no job for this branch. The latest result is in {plain(main.repository)}:")
+    lines = inbox_lines(main, now_ms(), console.width, height, can_review=has_live_view())
+    for line in printable([*lines, *others], console):
+        console.print(line)
+
+
+async def _read_results(
+    fleet: Fleet, *, has_workers: bool
+) -> tuple[Sequence[JobView], Sequence[BranchInbox]]:
+    """Return views of the open and the latest jobs, and the results of recent jobs and of this branch."""
+    jobs = await jobs_in_view(fleet.jobs(), Path.cwd())
+    shown = [job for job in jobs if not job.ended] + [job for job in jobs if job.ended][:ENDED_SHOWN]
+    inboxes = [
+        replace(inbox, has_workers=has_workers) for inbox in await read_inboxes(fleet, jobs, Path.cwd())
+    ]
+    return await read_job_views(fleet, shown), inboxes

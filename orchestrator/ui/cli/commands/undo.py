@@ -23,9 +23,8 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_json,
     print_note,
     stdout,
-    terminal_control,
-    with_fleet,
 )
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fleet
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal

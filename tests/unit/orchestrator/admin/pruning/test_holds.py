@@ -1,0 +1,140 @@
+"""The reasons to keep a job, a goal or a group, and the subjects that stay with a job."""
+
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.admin.pruning import holds
+from codeconvoy.orchestrator.admin.pruning.plan import PruneHold
+from codeconvoy.orchestrator.views.jobs.goals import ResultState
+from codeconvoy.schemas.budget import Amounts, Ledger
+from codeconvoy.schemas.carried import CarriedChange
+from codeconvoy.schemas.group.record import GroupMember, JobGroup, ticket_digest
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus, restored
+from codeconvoy.schemas.job.state_parts.features import Membership, PullNotes
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import GroupSpec, Retry, TaskSpec
+from codeconvoy.schemas.pull_records import PullReport
+from codeconvoy.schemas.results import Imported, PullRequestLink
+from codeconvoy.schemas.tasks import EditWork, ImportWork
+from codeconvoy.schemas.ticket_records import TicketIssue
+from tests.support.worlds.job_world import JobWorld, spec
+
+GROUP = GroupSpec(name="types")
+OPEN = JobState(job_id="job", spec=spec(), imported=Imported(commit="c0ffee", files=()))
+ENDED = replace(OPEN, status=JobStatus.SUCCEEDED)
+TASK, IMPORT = JobWorld(spec()).one(ImportWork)
+CHOOSING = replace(IMPORT, chooses_workspace=True)
+PAID = {"ledger": Ledger(spent=Amounts(nano_usd=1))}
+ISSUE = {"ticket": "7", "issue": TicketIssue(name="#7", event=1)}
+
+
+def with_task(job, work, status=TaskStatus.DISPATCHED):
+    task = replace(TASK, task_id="task", workspace="earlier", work=work)
+    return restored(job, [TaskState(task=task, unit="unit", status=status)], [])
+
+
+@pytest.mark.parametrize(
+    ("job", "hold"),
+    [
+        (OPEN, PruneHold.OPEN_JOB),
+        (ENDED, None),
+        (JobState(job_id="never submitted"), None),
+        (replace(ENDED, pull=PullNotes(link=PullRequestLink(number=1))), PruneHold.OPEN_PULL_REQUEST),
+    ],
+)
+def test_open_work_holds_its_job(job, hold):
+    assert holds.hold_of_job(job) is hold
+
+
+@pytest.mark.parametrize(("report", "finished"), [(None, 5), (PullReport(at=3), 5), (PullReport(at=9), 9)])
+def test_a_job_ages_from_the_last_news_of_its_pull_request(report, finished):
+    assert holds.finished_at(replace(ENDED, updated_at=5, pull=PullNotes(report=report))) == finished
+
+
+@pytest.mark.parametrize(
+    ("state", "age", "workspace", "awaits_apply", "expected"),
+    [
+        (ResultState.STOPPED, holds.DRAFT_MS, "empty", False, [PruneHold.STOPPED_GOAL]),
+        (ResultState.STOPPED, holds.DRAFT_MS + 1, "empty", False, []),
+        (ResultState.STOPPED, holds.DRAFT_MS + 1, "gone", False, []),
+        (ResultState.STOPPED, holds.DRAFT_MS + 1, "changed", False, [PruneHold.STOPPED_GOAL]),
+        (ResultState.APPLIED, holds.DRAFT_MS + 1, "changed", False, []),
+        (ResultState.DROPPED, 0, "changed", True, [PruneHold.PENDING_RESULT]),
+        (ResultState.READY, 0, "remote", True, [PruneHold.UNREACHABLE_REMOTE]),
+    ],
+)
+def test_a_goal_stays_while_it_has_a_draft_or_pending_changes(state, age, workspace, awaits_apply, expected):
+    goal = SimpleNamespace(
+        state=state,
+        jobs=[ENDED, replace(ENDED, updated_at=5)],
+        workspace=workspace,
+        awaits_apply=awaits_apply,
+    )
+    ledgers = {"empty": SimpleNamespace(pending=[]), "changed": SimpleNamespace(pending=["a change"])}
+    pending = holds.pending_goals(SimpleNamespace(history=[goal], workspaces=ledgers), 5 + age)
+    assert [holds.hold_of_goal(goal, {"remote"}) for goal in pending] == expected
+
+
+@pytest.mark.parametrize(
+    ("fields", "hold"),
+    [
+        (PAID, None),
+        ({"group": replace(GROUP, usd=5)}, None),
+        (PAID | {"group": replace(GROUP, usd=5)}, PruneHold.GROUP_BUDGET),
+        ({"status": JobStatus.RUNNING}, PruneHold.UNFINISHED_GROUP),
+        ({"status": JobStatus.FAILED}, PruneHold.UNFINISHED_GROUP),
+        (ISSUE, PruneHold.UNFINISHED_GROUP),
+        (ISSUE | {"shown_state": "clean"}, None),
+    ],
+)
+def test_a_group_stays_while_it_is_unfinished_or_its_spending_counts(fields, hold):
+    member = GroupMember(job_id="job", target="/a", group=GROUP, status=JobStatus.SUCCEEDED)
+    assert holds.hold_of_group(JobGroup([replace(member, **fields)]), {}) is hold
+
+
+def test_a_job_goes_only_with_all_that_shares_its_goals_or_its_budget():
+    own = spec(owner="ann", retry=Retry(job="retried", account="first"))
+    carried = CarriedChange(workspace="origin", change=1, paths=(), job_id="", author=TaskSpec(role="agent"))
+    job = with_task(replace(ENDED, spec=own, membership=Membership(group=GROUP)), EditWork(carried=carried))
+    assert set(holds.partners_of(job)) == {
+        ("workspace", "w"),
+        ("workspace", "earlier"),
+        ("workspace", "origin"),
+        ("job", "first"),
+        ("job", "retried"),
+        ("target", ticket_digest(own)),
+        ("group", "types of ann"),
+    }
+    assert set(holds.needs_of(job)) == {("file", "task"), ("group", "types of ann")}
+
+
+def test_an_open_job_needs_its_workspaces_and_the_listings_of_its_repository():
+    assert set(holds.needs_of(with_task(OPEN, IMPORT))) == {
+        ("file", "task"),
+        ("workspace", "w"),
+        ("workspace", "earlier"),
+        holds.listing_subject("/another/worktree"),
+    }
+
+
+def test_a_job_without_a_submission_keeps_nothing():
+    job = JobState(job_id="job")
+    assert [*holds.partners_of(job), *holds.needs_of(job)] == []
+
+
+@pytest.mark.parametrize(
+    ("job", "may_choose"),
+    [
+        (OPEN, False),
+        (with_task(OPEN, CHOOSING), True),
+        (with_task(ENDED, CHOOSING), False),
+        (with_task(OPEN, CHOOSING, TaskStatus.DONE), False),
+        (with_task(OPEN, IMPORT), False),
+        (with_task(OPEN, EditWork()), False),
+        (replace(OPEN, membership=Membership(is_waiting=True, chooses_workspace=True)), True),
+    ],
+)
+def test_a_job_may_choose_its_workspace_until_its_import_has_ended(job, may_choose):
+    assert holds.may_choose_workspace(job) is may_choose

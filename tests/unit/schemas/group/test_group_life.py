@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.client.group_repeat import RepeatedCommand
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines
 from codeconvoy.orchestrator.upkeep.groups.advancing import advance_group
 from codeconvoy.orchestrator.views.groups.group import view_group
+from codeconvoy.schemas.budget import Amounts, Ledger
 from codeconvoy.schemas.commands import CancelCommand, action_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import as_wanted, check_difference, describe_difference, options_of
@@ -21,8 +22,11 @@ from codeconvoy.schemas.group_records import StartCause as Cause
 from codeconvoy.schemas.group_records import StatedCommand, WantedVersion
 from codeconvoy.schemas.group_records import TargetRequest as Request
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, TargetChanged
-from codeconvoy.schemas.job_spec import GivenSettings, GroupSpec, PullRequestSpec, Retry, TaskSpec
+from codeconvoy.schemas.job_spec import CiSpec, GivenSettings, GroupSpec, PullRequestSpec, Retry, TaskSpec
+from codeconvoy.schemas.pull_records import PullReport, PullStage, Upkeep
+from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.tasks import EditWork, ImportWork, PublishWork
 from codeconvoy.workers.runtime.projection import job_index
 from tests.support.samples.group_pulls import PULLS
@@ -48,6 +52,10 @@ COUNT = {**CLEAN, "cause": Cause.COUNT, "workspace": "count"}
 LEFT = {**COUNT, "status": JobStatus.PARTIAL, "problems": 1}
 RED_RETRY = {"has_finder": True, "is_resumption": True, "workspace": "retry", "status": JobStatus.FAILED}
 AGAIN = [{**MERGED, "cause": Cause.AFTER_MERGE, "workspace": name} for name in "xyz"]
+RUNS = {"status": JobStatus.RUNNING}
+PAID = {"ledger": Ledger(spent=Amounts(nano_usd=1))}
+NO_START = {"status": JobStatus.FAILED}
+SETUP = {"is_setup": True, "has_settings": True, "workspace": "setup"}
 
 
 def group_of(*jobs):
@@ -76,6 +84,21 @@ def group_of(*jobs):
         ([MERGED, RED_RETRY | RETRY], Cause.COUNT),
         ([FAILED | RETRY], Cause.RETRY),
         ([OPEN | {"request": Request.UPDATE}], Cause.UPDATE),
+        ([SETUP], Cause.AFRESH),
+        ([NO_START | PAID | RETRY | {"is_setup": True}], Cause.AFRESH),
+        ([SETUP, NO_START | RETRY], Cause.AFRESH),
+        ([SETUP, NO_START | PAID, NO_START | RETRY], Cause.RETRY),
+        ([NO_START | RETRY], Cause.RETRY),
+        ([NO_START | PAID | OPTION, NO_START], Cause.RETRY),
+        ([NO_START | PAID | GOAL], Cause.AFRESH),
+        ([FAILED | GOAL], Cause.RETRY),
+        ([READY | RETRY | {"wants_pull": True}], Cause.APPLY),
+        ([CLOSED, FOLLOWS | {"is_resumption": True, "workspace": "next"}], Cause.AFRESH),
+        ([MERGED | RETRY, LEFT], Cause.AFRESH),
+        ([FAILED | RETRY, MERGED, LEFT], Cause.AFTER_MERGE),
+        ([MERGED, FOLLOWS], Cause.COUNT),
+        ([FAILED | STOP, FAILED | RETRY | {"cause": Cause.RETRY}], Cause.RETRY),
+        ([READY, FAILED | RETRY, FAILED | FOLLOWS | {"is_upkeep": True}], Cause.RETRY),
     ],
 )
 def test_the_fleet_starts_the_job_that_a_target_lacks(jobs, cause):
@@ -111,11 +134,144 @@ def test_the_fleet_starts_the_job_that_a_target_lacks(jobs, cause):
         ([RULE | OPTION], "clean", "you", True),
         ([RULE | RETRY | {"given_rules": FOLLOWS["given_rules"]}], "clean", "you", True),
         ([MERGED | DROP | {"has_finder": False}], "merged", "nobody", True),
+        ([READY | RETRY], "ready", "you", True),
+        ([READY | {"is_applied": True}, FOLLOWS], "applied", "nobody", True),
+        ([READY | {"is_applied": True}, FOLLOWS | READY], "ready", "you", True),
+        ([READY | {"pull": MemberPull("not read yet")}], "published", "fleet", True),
+        ([READY | RULE | {"pull": MemberPull("unknown")}], "published", "fleet", False),
+        ([MERGED, FOLLOWS | FAILED | {"is_unpushed": True}], "failed", "you", False),
+        ([MERGED, RED_RETRY | PAID, NO_START | {"workspace": "retry"}], "failed", "you", False),
+        ([MERGED, COUNT], "merged", "nobody", True),
+        ([MERGED | GOAL | {"has_finder": False}], "merged", "nobody", True),
+        ([STOPPED | OPTION], "cancelled", "you", False),
+        ([NO_START | {"request": Request.UPDATE}], "failed", "you", False),
+        ([FAILED | DROP, READY], "ready", "you", True),
+        ([FAILED | DROP | {"cause": Cause.AFRESH}], "dropped", "nobody", True),
+        ([RUNS, FAILED | DROP], "working", "fleet", False),
+        ([RUNS | STOP], "working", "fleet", False),
+        ([RUNS | DROP | {"is_cancel_requested": True}], "working", "fleet", False),
+        ([RUNS, WAITS | {"is_upkeep": True}], "working", "fleet", False),
     ],
 )
 def test_a_target_rests(jobs, state, turn, is_success):
     step = plan_group(group_of(*jobs), PULLS)["/a"]
     assert (step.action, step.state, step.turn, step.is_success) == (None, state, turn, is_success)
+
+
+@pytest.mark.parametrize(
+    "jobs",
+    [
+        [FAILED],
+        [OPEN | OPTION | {"problem": "invalid"}],
+        [OPEN | OPTION | STOP],
+        [MERGED, COUNT | NO_START],
+        [MERGED, *AGAIN, LEFT],
+    ],
+)
+def test_a_target_that_cannot_go_on_needs_a_retry(jobs):
+    assert plan_group(group_of(*jobs), PULLS)["/a"].needs_retry
+
+
+@pytest.mark.parametrize("job", [DROP, STOP | {"cause": Cause.RETRY}])
+def test_an_unwanted_job_is_cancelled(job):
+    assert plan_group(group_of(RUNS | job), {})["/a"].action == CancelJob("0")
+
+
+@pytest.mark.parametrize(
+    ("job", "has_remark"), [(OPEN | DROP, True), (CLOSED | DROP, False), (READY | DROP, False)]
+)
+def test_a_dropped_target_points_out_its_open_pull_request(job, has_remark):
+    assert bool(plan_group(group_of(job), PULLS)["/a"].reason) is has_remark
+
+
+@pytest.mark.parametrize(
+    ("job", "cause"),
+    [
+        (OPEN, None),
+        (OPEN | DROP, Cause.APPLY),
+        (OPEN | STOP, Cause.APPLY),
+        (OPEN | {"problem": "invalid"}, Cause.APPLY),
+        (FAILED, Cause.RETRY),
+        (SETUP, Cause.AFRESH),
+        (MERGED, Cause.AFRESH),
+    ],
+)
+def test_the_retry_of_one_target_continues_where_it_has_stopped(job, cause):
+    assert plan_resumption(group_of(job).targets["/a"], PULLS) is cause
+
+
+@pytest.mark.parametrize(
+    ("stage", "ended", "turn", "is_success"),
+    [("fix", (), "fleet", False), ("fix", ("own",), "you", False), ("review", (), "reviewers", True)],
+)
+def test_a_red_pull_request_is_the_fleets_turn_during_its_upkeep_which_a_retry_renews(
+    stage, ended, turn, is_success
+):
+    first = PullJob(
+        job_id="0", workspace="w", status=JobStatus.SUCCEEDED, own_upkeep=Upkeep(id="own", ci=CiSpec())
+    )
+    fix = replace(first, own_upkeep=None, notes=PullNotes(ended_upkeeps=ended))
+    report = PullReport(
+        stage=PullStage(stage), is_green=is_success, revision=PullRecord([first, fix]).revision
+    )
+    pulls = {"review": PullRecord([replace(first, notes=PullNotes(report=report)), fix])}
+    step = plan_group(group_of(OPEN), pulls)["/a"]
+    assert (step.turn, step.is_success) == (turn, is_success)
+    assert plan_group(group_of(OPEN | RETRY), pulls)["/a"].action == (
+        StartJob(Cause.APPLY) if ended else None
+    )
+
+
+@pytest.mark.parametrize(
+    ("last", "wish", "holders"),
+    [(RUNS, Request.RETRY, []), (RUNS, Request.STOP, ["1"]), (RUNS | STOP, Request.RETRY, ["1"])],
+)
+def test_a_job_at_work_gets_only_a_stop_and_its_withdrawal(last, wish, holders):
+    assert list(request_all(group_of(FAILED, last), wish)) == holders
+
+
+@pytest.mark.parametrize(
+    ("job", "commit", "looks"),
+    [
+        (CLEAN, "", False),
+        (CLEAN, "newer", True),
+        (CLEAN | STOP, "newer", False),
+        (READY, "newer", False),
+        (READY | {"is_applied": True}, "", True),
+        (COUNT | NO_START, "", True),
+    ],
+)
+def test_a_repeated_command_counts_a_finished_base_unless_its_count_is_known(job, commit, looks):
+    group = group_of(job)
+    campaign = replace(SPEC, until="mypy")
+    wish = restate(group.targets["/a"], plan_group(group, {})["/a"], campaign, campaign, commit)
+    assert wish.request is (Request.LOOK if looks else Request.NONE)
+
+
+def test_new_options_get_the_next_version_and_keep_the_goal():
+    group = group_of(READY | GOAL)
+    wish = restate(group.targets["/a"], plan_group(group, {})["/a"], SPEC, STRICTER, "")
+    assert wish.wanted == WantedVersion(number=2, goal_since=1, wants_pull=True)
+
+
+@pytest.mark.parametrize(("later", "are_several"), [(READY, True), (FOLLOWS, False), (COUNT, False)])
+def test_a_job_that_continues_a_target_is_no_further_submission(later, are_several):
+    assert group_of(READY, later).targets["/a"].has_several_submissions is are_several
+
+
+def test_a_group_has_its_latest_command_and_all_rules_pull_requests_and_unusable_targets():
+    first = OPEN | {
+        "group": replace(GROUP, usd=5, rules=("First",)),
+        "unusable": {"/b": "gone", "/c": "gone"},
+    }
+    group = group_of(first, RULE | {"target": "/b", "stated_at": 7, "command": StatedCommand(number=1)})
+    assert group.spec == replace(GROUP, usd=5, rules=("First", "Be brief"))
+    assert (group.stated_at, group.command.number, group.pulls, group.unusable) == (
+        7,
+        1,
+        [OPEN["pull"]],
+        {"/c": "gone"},
+    )
 
 
 @pytest.mark.parametrize("count", [[], [COUNT | WAITS], [COUNT | {"status": JobStatus.RUNNING}]])

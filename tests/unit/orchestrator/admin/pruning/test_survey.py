@@ -227,6 +227,7 @@ def test_an_unfinished_group_keeps_its_jobs(survey, jobs):
     job = replace(ENDED, status=JobStatus.FAILED, membership=Membership(group=GroupSpec(name="types")))
     jobs.load.return_value = [job]
     jobs.group.return_value = JobGroup([member_of(job)])
+    jobs.pull_requests.return_value = {}
     assert kept(survey)["job"] is PruneHold.UNFINISHED_GROUP
 
 

@@ -1,0 +1,84 @@
+"""Which finished tickets leave the working set of their group, and what its history keeps of them."""
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.schemas.budget import Amounts, Ledger
+from codeconvoy.schemas.group.history import RECENT_TICKETS, is_finished, plan_handover, plan_history
+from codeconvoy.schemas.group.life import TargetStep, WhoseTurn
+from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup, MemberPull
+from codeconvoy.schemas.group_records import FinishMark, GroupHistory
+from codeconvoy.schemas.job.state_parts.features import PullNotes
+from codeconvoy.schemas.job_facts import JobStatus, TargetChanged
+from codeconvoy.schemas.job_spec import GroupSpec
+from codeconvoy.schemas.pull_records import PullReport
+from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
+from codeconvoy.schemas.ticket_records import TicketIssue
+
+MERGED = TargetStep("merged", WhoseTurn.NOBODY)
+ISSUE = TicketIssue(name="#7", event=1)
+
+
+def member(number, **fields):
+    key = str(number)
+    job = GroupMember(
+        job_id=key,
+        target=key,
+        ticket=key,
+        group=GroupSpec(name="backlog"),
+        submitted_at=number,
+        status=JobStatus.SUCCEEDED,
+        ledger=Ledger(spent=Amounts(nano_usd=1)),
+    )
+    return replace(job, **fields)
+
+
+@pytest.mark.parametrize(
+    ("fields", "step", "finished"),
+    [
+        ({}, MERGED, True),
+        ({}, TargetStep("closed", WhoseTurn.USER), True),
+        ({}, TargetStep("open", WhoseTurn.CI), False),
+        ({}, TargetStep("merged", WhoseTurn.USER, needs_retry=True), False),
+        ({"ticket": ""}, MERGED, False),
+        ({"status": JobStatus.RUNNING}, MERGED, False),
+        ({"issue": ISSUE}, MERGED, False),
+        ({"issue": ISSUE, "shown_state": "merged"}, MERGED, True),
+    ],
+)
+def test_a_ticket_is_finished_if_nothing_is_left_to_do_or_to_post(fields, step, finished):
+    assert (
+        is_finished(GroupTarget([member(0, issue=fields.get("issue")), member(1, **fields)]), step)
+        is finished
+    )
+
+
+def test_the_ticket_with_the_oldest_news_is_counted_and_then_marked():
+    members = [member(0, pull=MemberPull("url")), *map(member, range(1, RECENT_TICKETS + 1))]
+    pulls = {
+        "url": PullRecord([PullJob(job_id="0", workspace="w", notes=PullNotes(report=PullReport(at=99)))])
+    }
+    steps = {job.target: MERGED for job in members}
+    fact = plan_history(JobGroup(members), pulls, steps)["1"]
+    assert (fact.at, fact.history.counts, fact.history.spent.nano_usd) == (0, {"merged": 1}, 1)
+    group = JobGroup(members, fact.history)
+    mark = FinishMark(number=1, state="merged", revision="")
+    assert plan_history(group, pulls, steps) == {"1": TargetChanged(finished=mark)}
+    assert (group.ledger.total.nano_usd, group.earlier_tickets) == (len(members), {})
+
+
+def test_a_ticket_returns_with_a_new_revision():
+    mark = FinishMark(number=1, state="merged", revision="old")
+    jobs = [member(0), member(0, finished=mark, revision="old"), member(0, finished=mark, revision="new")]
+    assert [job.has_left for job in jobs] == [False, True, False]
+
+
+def test_a_handover_outdates_all_earlier_statements():
+    history = GroupHistory(group=GroupSpec(name="backlog", usd=5), stated_at=7)
+    fact = plan_handover(JobGroup([member(0)], history))
+    assert (fact.group.usd, fact.at, fact.history) == (5, 8, history)
+
+
+@pytest.mark.parametrize(("budgets", "usd"), [([None], 0), ([0, 5], 0), ([None, 5, 0, 8, 2], 8)])
+def test_the_budget_of_a_ticket_only_rises(budgets, usd):
+    assert GroupTarget([member(0, budget_usd=budget) for budget in budgets]).budget_usd == usd

@@ -85,6 +85,8 @@ def group_of(*jobs):
         ([FAILED | RETRY], Cause.RETRY),
         ([OPEN | {"request": Request.UPDATE}], Cause.UPDATE),
         ([SETUP], Cause.AFRESH),
+        ([SETUP, RETRY | {"status": JobStatus.CANCELLED}], Cause.RETRY),
+        ([RETRY | {"told": ("Be brief", "Be kind"), "given_rules": FOLLOWS["given_rules"]}], Cause.AFRESH),
         ([NO_START | PAID | RETRY | {"is_setup": True}], Cause.AFRESH),
         ([SETUP, NO_START | RETRY], Cause.AFRESH),
         ([SETUP, NO_START | PAID, NO_START | RETRY], Cause.RETRY),
@@ -135,6 +137,15 @@ def test_the_fleet_starts_the_job_that_a_target_lacks(jobs, cause):
         ([RULE | RETRY | {"given_rules": FOLLOWS["given_rules"]}], "clean", "you", True),
         ([MERGED | DROP | {"has_finder": False}], "merged", "nobody", True),
         ([READY | RETRY], "ready", "you", True),
+        ([GOAL | {"has_changes": True, "is_applied": True}], "applied", "nobody", True),
+        ([MERGED, RED_RETRY | {"is_resumption": False}], "failed", "you", False),
+        ([FAILED, FAILED | DROP], "dropped", "nobody", True),
+        (
+            [CLOSED | {"commit": "c0ffee"}, FOLLOWS | NO_START | {"workspace": "never opened"}],
+            "closed",
+            "you",
+            False,
+        ),
         ([READY | {"is_applied": True}, FOLLOWS], "applied", "nobody", True),
         ([READY | {"is_applied": True}, FOLLOWS | READY], "ready", "you", True),
         ([READY | {"pull": MemberPull("not read yet")}], "published", "fleet", True),
@@ -370,6 +381,17 @@ def test_a_closed_target_has_the_problems_of_its_base_and_a_way_on():
 def test_two_equal_paid_failures_pause_the_others(second, limit):
     group = group_of(FAILED, FAILED | second | {"target": "/b"}, WAITS | {"target": "/c"})
     assert plan_group(group, {})["/c"].limit is limit
+
+
+def test_a_third_failure_of_another_kind_does_not_end_the_pause():
+    others = (FAILED | {"target": "/b"}, FAILED | {"target": "/c", "failure": "other"})
+    assert plan_group(group_of(FAILED, *others, WAITS | {"target": "/d"}), {})["/d"].limit is Limit.FAILURES
+
+
+def test_a_target_stays_closed_while_the_fleet_looks_whether_it_was_reopened():
+    [job] = PULLS["closed"].jobs
+    asked = replace(job, notes=job.notes.updated(upkeeps=(Upkeep(id="again"),)))
+    assert plan_group(group_of(CLOSED), {"closed": PullRecord([asked])})["/a"].state == "closed"
 
 
 def test_equal_failures_share_a_line():

@@ -177,3 +177,9 @@ def test_a_failure_is_the_problem_of_the_push_or_else_the_reason_without_address
     assert failure("refused") != failure("CI refused")
     for status in (JobStatus.RUNNING, JobStatus.SUCCEEDED, JobStatus.CANCELLED):
         assert failure_of(ended_job(spec(), status=status)) == ""
+
+
+def test_the_same_key_is_another_ticket_in_another_group_or_for_another_owner():
+    ticket = spec(ticket="7", group=GROUP)
+    others = (replace(ticket, group=GroupSpec(name="other")), replace(ticket, owner="ann"))
+    assert ticket_digest(ticket) not in map(ticket_digest, others)

@@ -126,6 +126,7 @@ def test_only_false_starts_delay_and_finally_stop_the_next_job(jobs, now, head_a
         ),
         (retested("failed", is_behind=True, unmerged_base="tip"), StartUpdate(("head", "tip"), 0)),
         (pull(UNPUSHED), StartUpdate(("head",), 0)),
+        (pull(is_only_behind=True, **CONFLICT), StartUpdate(("head", "tip"), 0)),
     ],
 )
 def test_a_job_is_started_with_the_rest_of_the_budget_if_nothing_cheaper_helps(situation, action):
@@ -187,6 +188,8 @@ def test_the_fleet_ends_only_its_own_draft_of_finished_and_green_work(situation,
         (pull(WEAKENS), "forge"),
         (pull(WEAKENS, review=ReviewState.AWAITED), "approve"),
         (retested("failed"), "test_a"),
+        (pull(upkeep=replace(UPKEEP, ci=CiSpec(deadline_seconds=60)), checks=(RUNNING,)), "tests"),
+        (pull({"feedback": (replace(SENT, missing_log="expired"),)}, head="newer", **STAYS_RED), "expired"),
         (retested("passed", refusal="no right", requires_retest=True), "no right"),
     ],
 )

@@ -25,7 +25,7 @@ from codeconvoy.workers.llm.safeguards.budget import (
     Budgets,
 )
 from codeconvoy.workers.llm.safeguards.budget_scopes import DAY_MS, day_name
-from codeconvoy.workers.llm.safeguards.budget_state import Need
+from codeconvoy.workers.llm.safeguards.budget_state import Need, begin_reading
 from codeconvoy.workers.llm.safeguards.shared_state import LocalAtomicMap
 from tests.support.fakes.budget_log import Log
 from tests.support.models.scripted_provider import USAGE, clock, request, virtually
@@ -36,6 +36,8 @@ ACCOUNT = replace(FREE, account="first", account_usd=100)
 GROUP = replace(FREE, group="types", group_usd=100)
 DAY = replace(FREE, ceilings=Ceilings(fleet_day_usd=100))
 TODAY = day_name(3)
+PRICE = OwnPrice(Decimal(1), Decimal(1), Decimal(1))
+NO_CHARGE = OwnPrice(Decimal(0), Decimal(0), Decimal(0))
 
 
 def usd(amount):
@@ -244,22 +246,36 @@ def call(worker, price, asked):
 
     role = Role("r", RoleKind.EDIT, "", "openai", model="m")
     model = SimpleNamespace(name="model", call=answer)
-    provider = BudgetedProvider(model, role, OwnPrice(*[Decimal(price)] * 3), worker.budgets)
+    provider = BudgetedProvider(model, role, price, worker.budgets)
     return virtually(lambda: provider.call(asked))
 
 
 def test_a_ceiling_pauses_only_calls_that_cost_money():
+    assert call(Worker(DAY, {TODAY: 101}), NO_CHARGE, replace(request(), origin=DAY)).stop is Stop.FINISHED
     worker = Worker(DAY)
     worker.hold(100)
-    assert call(worker, 0, replace(request(), origin=DAY)).stop is Stop.FINISHED
     with pytest.raises(CeilingReached):
-        call(worker, 1, replace(request(), origin=FREE))
+        call(worker, PRICE, replace(request(), origin=FREE))
 
 
 def test_a_whole_reply_under_a_lowered_limit_is_that_of_the_original_prompt():
     replies = []
     origin = replace(FREE, budget=Budget(tokens=9_000))
     asked = replace(request(), max_output_tokens=16_000, origin=origin, on_reply=replies.append)
-    reply = call(Worker(origin), 1, asked)
+    reply = call(Worker(origin), PRICE, asked)
     assert int(reply.text) < 9_000
     assert (replies, reply.usage.prompt_sha256) == ([reply], fingerprint("model", asked))
+
+
+def test_a_ceiling_also_stops_a_model_without_a_known_price():
+    with pytest.raises(CeilingReached):
+        call(Worker(DAY, {TODAY: 100}), None, replace(request(), origin=FREE))
+
+
+def test_a_call_waits_while_another_process_reads_its_ledger():
+    worker = Worker(JOB)
+    virtually(
+        lambda: worker.states.change("job", partial(begin_reading, epoch="other", seconds=READING_SECONDS))
+    )
+    with pytest.raises(Unavailable):
+        worker.hold(1)

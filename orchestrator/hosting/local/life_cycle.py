@@ -252,9 +252,6 @@ class LocalFleet:
             return FleetGrant(frozenset(), None, differences(self._fingerprint, request.fingerprint) & shared)
         began = time.monotonic()
         async with self._changing:
-            # Spares start at once, and would keep the broker busy with retries while it creates the topics.
-            while self._spares and self._fleet is None and not self.stopping.is_set():
-                await asyncio.sleep(_POLL_SECONDS)
             was_idle = not (self._requests or self._has_own_work)
             if was_idle and self._identity is not None and request.identity not in (None, self._identity):
                 self.stopping.set()

@@ -63,6 +63,8 @@ class CarriedChange(msgspec.Struct, frozen=True, kw_only=True):
     """A person's version of the change, which replaces its edits in the resolved files."""
     report: AgentReport | None = None
     """The author's report on its goal."""
+    is_first: bool = False
+    """It has to pass the check without the other goals."""
 
     @property
     def numbers(self) -> tuple[int, ...]:

@@ -12,6 +12,8 @@ class Choice(StrEnum):
     DROP = "drop"
     RESTORE = "restore"
     """They are wanted again, although they were reverted."""
+    FIRST = "first"
+    """The next update carries them before the others, so that they can be applied alone."""
     AS_LANDED = "as_landed"
     """The workspace's files count again, since an earlier choice was carried out or withdrawn."""
 
@@ -21,9 +23,12 @@ class Choices(msgspec.Struct, frozen=True, kw_only=True):
 
     dropped: tuple[int, ...] = ()
     restored: tuple[int, ...] = ()
+    first: tuple[int, ...] = ()
 
     def after(self, choice: Choice, changes: Collection[int]) -> "Choices":
         """Return the choices with a further one, which replaces any earlier one for the same changes."""
+        if choice is Choice.FIRST:
+            return msgspec.structs.replace(self, first=tuple(changes))
         dropped = set(self.dropped).difference(changes)
         restored = set(self.restored).difference(changes)
         if choice is Choice.DROP:

@@ -144,7 +144,7 @@ class ChangesApplied(_Record, frozen=True, kw_only=True, tag_field="-type", tag=
 
 
 class ChangesChosen(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ChangesChosen"):
-    """The user drops changes of the workspace, or takes a drop back."""
+    """The user drops changes of the workspace, takes a drop back, or wants them first."""
 
     choice: Choice
     changes: tuple[int, ...]

@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.actions.groups.one_target import drop_target, find_
 from codeconvoy.orchestrator.actions.project.job_of_goals import choose_ref
 from codeconvoy.orchestrator.actions.project.remote_job import describe_divergence
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
-from codeconvoy.orchestrator.actions.publishing.choices import take_back_drop
+from codeconvoy.orchestrator.actions.publishing.choices import put_first, take_back_drop
 from codeconvoy.orchestrator.actions.publishing.undo import Undone, undo
 from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps, record_of, running_fixes
 from codeconvoy.orchestrator.actions.send_request import send_command
@@ -321,6 +321,12 @@ class Steering:
         if job.ends_as is not None and not job.ended:
             job = await self.wait_for_end(job.job_id)
         return await undo(self.fleet, job, tuple(paths), state, insists=insists)
+
+    async def put_first(self, wanted: str) -> None:
+        """Let the next update carry a goal before the others."""
+        job, state = await find_job_or_task(self.fleet.jobs(), wanted)
+        if state is not None:
+            await put_first(self.fleet, job, state)
 
     async def keep(self, wanted: str) -> None:
         """Withdraw the drop of a goal that other work needs."""

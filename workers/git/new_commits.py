@@ -20,6 +20,17 @@ _NAMED_FILES = 5
 _NAMED_COMMITS = 3
 _SUBJECT_CHARS = 72
 
+_WITHOUT = (
+    "Adapt yours so that it works without that, and don't bring it back, even if its lines appear on your "
+    "side of a conflict. Other work may have been adapted too. The files in your copy now lack:"
+)
+DROPPED = f"The user has dropped other work that yours was built on. {_WITHOUT}"
+POSTPONED = f"The user wants your work now, and other work that it was built on only later. {_WITHOUT}"
+PUT_BEFORE = (
+    "The user has put other work before yours, and it may have been adapted for that. Adapt yours so that it "
+    "builds on that work, and leave that as it is. The files in your copy now have:"
+)
+
 
 def describe_new_commits(
     repo: pygit2.Repository, ref: str, tip: str, known: Sequence[str], paths: Collection[str]
@@ -38,13 +49,9 @@ def describe_new_commits(
     return "\n".join((f"{request} Your copy now has these commits:", *entries, *more))
 
 
-def describe_dropped(changes: Sequence[Change]) -> str:
-    """Tell an author of the other goals' changes that the user has dropped."""
-    lines = [
-        "The user has dropped other work that yours was built on. Adapt yours so that it works without that, "
-        "and don't bring the dropped work back, even if its lines appear on your side of a conflict. "
-        "Your copy now has the remaining files, without:"
-    ]
+def describe_changes(request: str, changes: Sequence[Change]) -> str:
+    """List the changes of other goals for an author, below one of the requests above."""
+    lines = [request]
     for change in changes[:_SHOWN]:
         files = first_names(sorted(file.path for file in change.files), _NAMED_FILES)
         lines.append(f"* {one_line(f'{change.summary} ({files})', _MESSAGE_CHARS)}")

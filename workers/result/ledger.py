@@ -92,6 +92,13 @@ class ResultLedger:
         """The last change that a published reset has taken out of the branch."""
         return taken_out(self.changes[: self.published])
 
+    @cached_property
+    def postponed(self) -> Sequence[Change]:
+        """The pending changes that precede those which the user wants first."""
+        first = {one.number for one in self.pending}.intersection(self.view.choices.first)
+        last = max(first, default=0)
+        return [one for one in self.pending if one.number < last and one.number not in first]
+
     def last_dropped(self, changes: Sequence[Change]) -> list[Change]:
         """Return those of a goal's changes that went with the user's latest drop."""
         if asked := [change for change in changes if change in self.unsettled]:

@@ -89,6 +89,8 @@ def why_surplus(ledger: ResultLedger, *, is_update: bool) -> str:
     base = ledger.view.base
     if ledger.unsettled:
         return f"a goal of {base.branch} was dropped or restored"
+    if is_update and ledger.postponed:
+        return f"a goal of {base.branch} is to be applied before earlier ones"
     if ledger.seen.has_copies:
         return f"a part of {base.branch} was applied to {base.ref}"
     if is_update and ledger.undone and ledger.pending:

@@ -19,12 +19,14 @@ import pygit2
 from codeconvoy.orchestrator.actions.applying.deleted_branch import deleted_branch_advice
 from codeconvoy.orchestrator.actions.applying.merge_check import (
     ApplyCheck,
+    GoalRefused,
     MergeRefused,
     ResultRefused,
     read_settings,
 )
 from codeconvoy.orchestrator.actions.applying.needed_files import FileSearch, commit_first
 from codeconvoy.orchestrator.actions.applying.plan import ApplyPlan, describe_commits, plan_apply
+from codeconvoy.orchestrator.actions.applying.settled import check_settled
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget, TrialMerge
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -254,11 +256,11 @@ class PendingApply:
         what = self._undoing if self._only_undoes else self._name_goals(plan.contributing)
         if plan.must_pick and not plan.undoes and self.has_own_edits:
             return self._result(ApplyOutcome.ALREADY_APPLIED, f"{self.branch} already has {what}")
-        if plan.must_pick and not plan.is_alone:
+        if plan.must_pick and not plan.goal_id:
             return self._pick(plan.own, what, options)
         if needed := plan.edited_included.intersection(self._uncommitted):
             raise commit_first(self.target.root, f"the work on {what} edits", needed)
-        if plan.is_alone:
+        if plan.goal_id:
             return self._apply_goal(what, options)
         merge = self.target.work_out(plan.commit, plan.base)
         verdict = self._approve(merge, what, options, can_update=plan.can_update)
@@ -390,9 +392,11 @@ class PendingApply:
             merge = target.work_out(commit, plan.base or base)
         merge = self._rebase_if_needed(merge, plan.own, options)
         if merge is None:
-            remedy = "Nothing was changed. Apply or drop the goals before it first, or run `convoy apply`"
-            raise BadInput("TASK", f"{what} builds on lines of other pending work", remedy)
-        verdict = self._approve(merge, f"{what} alone", options, can_update=False)
+            raise GoalRefused(plan.goal_id, f"{what} builds on lines of other pending work")
+        try:
+            verdict = self._judge(merge, f"{what} alone", options)
+        except MergeRefused as refused:
+            raise GoalRefused(plan.goal_id, refused.reason) from refused
         if not self.squash and target.rebase(merge, plan.own):
             return self._finish(ApplyOutcome.MERGED, what, len(plan.own), (), *verdict)
         conflicts = target.squash(merge, _squash_message(self._title, plan.own), plan.own)
@@ -448,8 +452,6 @@ class PendingApply:
             view = self.changes.workspace
             advice = deleted_branch_advice(view, refused.job_id) if view and not self.plan.must_pick else ""
             cause = RefusalCause.BROKEN
-            if self.plan.is_alone:
-                advice = "If it needs another goal, apply or drop that first. Otherwise run `convoy update`"
             if self.divergence.command and not self.plan.must_pick:
                 cause = RefusalCause.OUTDATED
                 advice = f"To {self._sync_advice}"
@@ -566,7 +568,11 @@ async def prepare_changes(
         raise BadInput("result", f"its work was {changes.not_carried}", "Apply it after that")
     if view is None or not changes.own:
         raise BadInput("job", f"{short} has changed nothing", f"See how it has ended: convoy watch {short}")
-    _check_settled(ResultLedger(view, changes.changes), short)
+    ledger = ResultLedger(view, changes.changes)
+    check_settled(ledger, short)
+    if any(is_undo(change) for change in ledger.changes[ledger.published :]) and ledger.view.published:
+        reason = f"the branch of {short} still has work that was undone"
+        raise BadInput("job", reason, f"Publish the undo first: convoy publish {short}")
     diff = await diff_of(fleet, changes, with_binary=False)
     related = [*changes.jobs, *related_jobs(changes.latest, await family_of(fleet.jobs(), changes.latest))]
     ids = {name for member in related for name in (member.job_id, *member.tasks)}
@@ -605,19 +611,6 @@ async def prepare_changes(
     if pending.divergence.workspaces and (inbox := await read_inbox_of(fleet, changes.latest, directory)):
         return replace(pending, divergence=inbox.divergence)
     return pending
-
-
-def _check_settled(ledger: ResultLedger, job_id: str) -> None:
-    """Refuse a result whose branch does not show the user's latest choice of goals."""
-    update = f"convoy update {job_id}"
-    if dropped := [change.summary for change in ledger.unsettled if not ledger.kept_paths(change)]:
-        reason = f"it still has {quoted_titles(dropped)}, which you have dropped"
-        raise BadInput("result", reason, f"Wait until the drop is checked. If that has ended, run `{update}`")
-    if restored := [change.summary for change in ledger.unsettled]:
-        raise BadInput("result", f"it still lacks {quoted_titles(restored)}", f"Run `{update}` first")
-    if any(is_undo(change) for change in ledger.changes[ledger.published :]) and ledger.view.published:
-        reason = f"the branch of {job_id} still has work that was undone"
-        raise BadInput("job", reason, f"Publish the undo first: convoy publish {job_id}")
 
 
 async def find_applied_work(fleet: Fleet, job: JobState, directory: Path | None) -> PendingApply | None:

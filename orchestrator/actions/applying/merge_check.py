@@ -63,6 +63,18 @@ class MergeRefused(ResultRefused):
         """A sentence on how to merge the result despite the refusal."""
 
 
+class GoalRefused(BadInput):
+    """A goal conflicts or fails the check without the others. Its agent can repair that."""
+
+    def __init__(self, goal_id: str, reason: str) -> None:
+        self.goal_id = goal_id[:SHORT_ID]
+        remedy = (
+            "Nothing was changed. If it needs another goal, apply that first. Or have the agents adapt "
+            f"their work, which calls their model: convoy apply {self.goal_id} --adapt"
+        )
+        super().__init__("result", reason, remedy)
+
+
 class _Broken(Exception):
     """A merge breaks a check. The remedy depends on whose check it is."""
 

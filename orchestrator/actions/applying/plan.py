@@ -57,8 +57,8 @@ class ApplyPlan:
     """The files of `--include-uncommitted`. The branch gets only the agents' edits of them."""
     settled: Sequence[pygit2.Commit] = ()
     """The commits that `base` stands for: the branch has copies of them, or must not get them."""
-    is_alone: bool = False
-    """`own` holds the commits of one goal, and the branch gets nothing else."""
+    goal_id: str = ""
+    """The goal that is applied alone, if any. `own` then holds its commits."""
 
     @property
     def contributing(self) -> list[pygit2.Commit]:

@@ -180,7 +180,7 @@ async def _prepare_alone(
         remedy = "Drop the other goals with `convoy undo GOAL`, and then run `convoy apply`"
         raise BadInput("job", reason, remedy)
     plan = replace(pending.plan, new=commits, own=commits, undoes=(), other_jobs=(), extras=())
-    plan = replace(plan, must_pick=True, is_alone=True)
+    plan = replace(plan, must_pick=True, goal_id=goal.goal_id)
     return replace(pending, plan=plan, notes=(), title=goal.title)
 
 

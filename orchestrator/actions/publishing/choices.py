@@ -1,4 +1,4 @@
-"""Records on the log which changes the user drops or restores, before any work is done for that."""
+"""Records on the log which changes the user drops, restores or wants first, before any work."""
 
 from collections.abc import Iterable
 
@@ -61,3 +61,17 @@ async def take_back_drop(fleet: Fleet, job: JobState, state: TaskState) -> bool:
         raise BadInput("TASK", f"{short} was the last goal of {ledger.view.base.branch}", remedy)
     await record_choice(fleet, name, Choice.RESTORE if is_reverted else Choice.AS_LANDED, dropped)
     return True
+
+
+async def put_first(fleet: Fleet, job: JobState, state: TaskState) -> None:
+    """Let the next update carry a goal before the others.
+
+    Raises:
+        BadInput: its branch only grows, so that an update would give the goal no commit of its own.
+    """
+    changes = await read_goal_changes(fleet, job, state)
+    view = changes.workspace
+    if view is None or view.has_pull_request or not is_replaceable(changes.latest, changes.attempts):
+        reason = "the goals of a pull request, a named branch or a named workspace keep their order"
+        raise BadInput("TASK", reason, "Apply or drop the goals before it first")
+    await record_choice(fleet, view.name, Choice.FIRST, changes.own)

@@ -4,10 +4,12 @@ import uuid
 from dataclasses import dataclass
 from typing import Self
 
+from codeconvoy.orchestrator.actions.applying.settled import check_settled
 from codeconvoy.orchestrator.actions.publishing.own_rounds import run_task
 from codeconvoy.orchestrator.actions.pull_requests.wishes import await_report
 from codeconvoy.orchestrator.fleet.client_records import write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.job_file.pull_request_checks import presentation_problems
 from codeconvoy.orchestrator.views.titles import describe_link
 from codeconvoy.schemas.answers import AnswerKind
@@ -18,6 +20,7 @@ from codeconvoy.schemas.job_facts import PullLinked
 from codeconvoy.schemas.job_spec import TASK_SECONDS, PullRequestSpec
 from codeconvoy.schemas.pull_request.presentation import without_published
 from codeconvoy.schemas.tasks import CheckWork, PublishWork
+from codeconvoy.workers.result.ledger import ResultLedger
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +62,8 @@ async def publish_work_of(
         raise BadInput("job", f"{job.job_id} has changed nothing", "`convoy jobs` lists the others")
     if pull_request and (problem := next(presentation_problems(pull_request), None)):
         raise problem
+    if pull_request and (view := await fleet.workspaces().view(job.spec.workspace)):
+        check_settled(ResultLedger(view, await fleet.workspaces().changes(view.name)), job.job_id[:SHORT_ID])
     group = job.spec.group.name if job.spec.group else ""
     outcome = await publish(fleet, job.spec.workspace, job.change, pull_request, group=group)
     if pull_request:  # its record and its group know only what is on the logs of their jobs

@@ -6,12 +6,18 @@ from typing import NoReturn
 import typer
 
 from codeconvoy.orchestrator.actions.applying.apply import Applied, ApplyOptions, ApplyOutcome
-from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused, check_here
+from codeconvoy.orchestrator.actions.applying.merge_check import (
+    ApplyCheck,
+    GoalRefused,
+    MergeRefused,
+    check_here,
+)
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli import report
 from codeconvoy.orchestrator.ui.cli.command_text import printed_log
 from codeconvoy.orchestrator.ui.cli.common import Output, print_json, print_note, stdout
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fleet
 
 
 def terminal_options(*, can_ask: bool) -> ApplyOptions:
@@ -28,6 +34,21 @@ def offer_update(refused: MergeRefused) -> NoReturn:
 
         run_update(refused.job_id, None, Output.TEXT)
     raise typer.Exit(status)
+
+
+def offer_to_adapt(refused: GoalRefused, output: Output, *, has_consent: bool) -> NoReturn:
+    """Have a goal carried before the others. It is not applied, since the user has not read its new form."""
+    from codeconvoy.orchestrator.ui.cli.run_update import run_update  # slow to import
+
+    goal_id = refused.goal_id
+    if not has_consent:
+        status = report(refused)
+        if not typer.confirm("Have the agents adapt their work now?", err=True):
+            raise typer.Exit(status)
+    with_fleet(lambda fleet: terminal_control().steering(fleet).put_first(goal_id), writes=True)
+    run_update(goal_id, None, output)
+    print_note(f"The goal is not applied yet. Read `convoy diff {goal_id}`, then run: convoy apply {goal_id}")
+    raise typer.Exit(1)
 
 
 def report_applied(applied: Applied, output: Output) -> None:

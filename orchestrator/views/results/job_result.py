@@ -30,6 +30,7 @@ from codeconvoy.workers.merge.object_store import CONTEXT_LINES, object_store
 from codeconvoy.workers.result.file_versions import Version, own_steps, reverted
 from codeconvoy.workers.result.goals import latest_tasks
 from codeconvoy.workers.result.identity import read_followed
+from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView
 from codeconvoy.workers.runtime.projection.task_records import task_ids
@@ -100,12 +101,21 @@ class JobChanges:
         if not job.ended:
             return [f"Job {short} is still {job.status}, so more may follow"]
         notes = [self._describe_unfinished(unfinished) for unfinished in self.unfinished_jobs()]
+        if self.awaits_choice:
+            notes.append(
+                f"A goal was dropped or restored, and this does not show that yet: convoy update {short}"
+            )
         if lacking := self.not_carried:
             notes.insert(0, f"Work was {lacking}")
         published = self.workspace.published.change if self.workspace and self.workspace.published else 0
         if withheld := sum(1 for change in self.own if change.number > published):
             notes.append(f"The result branch lacks {counted(withheld, 'change')}: convoy publish {short}")
         return notes
+
+    @property
+    def awaits_choice(self) -> bool:
+        """Whether the files still have a dropped goal, or lack a restored one."""
+        return self.workspace is not None and bool(ResultLedger(self.workspace, self.changes).unsettled)
 
     @property
     def not_carried(self) -> str:

@@ -45,6 +45,8 @@ def _first_wave(pending: Sequence[CarriedChange]) -> Iterator[CarriedChange]:
     for change in pending[:MAX_WAVE]:
         if change.goal_key in goals or not paths.isdisjoint(change.paths):
             return
+        if change.is_first != pending[0].is_first:
+            return
         paths.update(change.paths)
         goals.add(change.goal_key)
         yield change

@@ -8,20 +8,29 @@ import pytest
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.reasons import BranchMoved, FailsAtGate, as_feedback
 from codeconvoy.workers.coding.wording.messages import again_message
-from codeconvoy.workers.git.new_commits import describe_dropped, describe_new_commits, describe_pushed_commits
+from codeconvoy.workers.git.new_commits import (
+    DROPPED,
+    POSTPONED,
+    PUT_BEFORE,
+    describe_changes,
+    describe_new_commits,
+    describe_pushed_commits,
+)
 from tests.support.samples.git_repos import commit, git, repository
 
+CHOICES = {"dropped_goal": DROPPED, "postponed_goal": POSTPONED, "goal_put_before": PUT_BEFORE}
 REASONS = {
     "conflict": "it conflicts in cart.py",
     "failed_check": FailsAtGate("test_total fails", None, "NameError: name 'total' is not defined"),
 }
 
 
-def test_dropped_work_is_named_with_its_files(message):
+@pytest.mark.parametrize("name", CHOICES)
+def test_the_work_that_the_user_has_moved_is_named_with_its_files(message, name):
     files = [SimpleNamespace(path=path) for path in ("cart.py", "migrations/0002_fee.py")]
-    cause = describe_dropped([SimpleNamespace(summary="Add a fee", files=files)])
+    cause = describe_changes(CHOICES[name], [SimpleNamespace(summary="Add a fee", files=files)])
     task = SimpleNamespace(feedback=(as_feedback(BranchMoved(cause, REASONS["conflict"])),), terms=Terms())
-    message("carried/dropped_goal", again_message(task))
+    message(f"carried/{name}", again_message(task))
 
 
 @pytest.mark.parametrize("name", REASONS)

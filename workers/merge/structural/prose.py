@@ -30,7 +30,7 @@ _UNIT = re.compile(
     | \A---\r?\n (?s:.*?) \n---                             # nor is front matter
     | >>>[^\r\n]* (?:\r?\n[ \t]*\S[^\r\n]*)*                # or a doctest
     | (?P<hashes>\#{1,6})[ ][^\r\n]*
-    | (?<![^\n \t])\w[^\r\n]{0,200}+\r?\n[ \t]* (?P<underline>[=~^-])(?P=underline){2,}(?![^\r\n])
+    | (?<![^\n \t])[\w(\[`][^\r\n]{0,200}+\r?\n[ \t]* (?P<underline>[=~^-])(?P=underline){2,}(?![^\r\n])
     | (?:[-*+|/\#]|\d+\.)[^\r\n]*                           # a bullet, a row or a comment
     | \S[^\r\n]*? (?:(?<=[a-z)`][.!?])(?=[ ]+[A-Z])|(?![^\r\n]))
     """,

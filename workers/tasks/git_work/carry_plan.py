@@ -18,7 +18,10 @@ from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.workers.checks.runs.causes import find_cause
 from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.git.new_commits import (
-    describe_dropped,
+    DROPPED,
+    POSTPONED,
+    PUT_BEFORE,
+    describe_changes,
     describe_new_commits,
     describe_pushed_commits,
     name_new_commits,
@@ -34,6 +37,7 @@ from codeconvoy.workers.result.carrying import (
     without,
 )
 from codeconvoy.workers.result.goals import GoalRecord, authors_of_changes, goal_records
+from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.merges import is_displacement
 from codeconvoy.workers.result.passes import awaits_verdict
 from codeconvoy.workers.result.resets import is_rewind, last_reset
@@ -106,6 +110,7 @@ async def add_carry_plan(
     joined = net_changes(left, planner.authors)
     lacking = [part for net in joined for part in split_by_job(net, planner.authors)]
     carried = await asyncio.to_thread(lambda: [planner.carry(change) for change in lacking])
+    carried.sort(key=lambda change: not change.is_first)
     if is_mended and not carried:  # there is no gate, or the gate has passed what then failed
         carried = await asyncio.to_thread(planner.mend, kept.pending, work.check_failure)
     waiting = _describe_waiting(task, jobs, changes, carried)
@@ -181,10 +186,10 @@ class _Planner:
         cause = describe_new_commits(
             self.source.repo, self.ref, self.source.commit, [kept.ledger.view.base.commit, *known], kept.paths
         )
-        ledger = kept.ledger
-        if dropped := [one for one in ledger.unsettled if not ledger.kept_paths(one)]:
-            has_moved = self.source.commit not in (ledger.view.base.commit, *known)
-            cause = f"{describe_dropped(dropped)}\n\n{cause}" if has_moved else describe_dropped(dropped)
+        is_first = change.number in kept.ledger.view.choices.first
+        if choice := _describe_choice(kept.ledger, is_first=is_first):
+            has_moved = self.source.commit not in (kept.ledger.view.base.commit, *known)
+            cause = f"{choice}\n\n{cause}" if has_moved else choice
         if resolution := resolution_of(kept, self.lacking):
             cause += "\n\nYour change includes a person's resolution of an earlier conflict. Keep it."
         goal = change.message or change.summary
@@ -200,6 +205,7 @@ class _Planner:
             author=TaskSpec(role=self._last_role(kept), goal=goal),
             cause=cause,
             resolution=resolution,
+            is_first=is_first,
             earlier=tuple(revised.number for revised in kept.earlier),
             revisions=tuple(revision.number for revision in kept.revisions),
             commits=name_new_commits(
@@ -247,6 +253,21 @@ class _Planner:
             state.task.carried.author if state.task.carried else _spec_of(state.task) for state in states
         )
         return next((spec.role for spec in specs if not spec.path), "")
+
+
+def _describe_choice(ledger: ResultLedger, *, is_first: bool) -> str:
+    """Tell an author how the user's choice of goals has changed its files; empty if it has not."""
+    if dropped := [one for one in ledger.unsettled if not ledger.kept_paths(one)]:
+        return describe_changes(DROPPED, dropped)
+    if ledger.unsettled:
+        return describe_changes(PUT_BEFORE, ledger.unsettled)
+    if not ledger.postponed:
+        return ""
+    if is_first:
+        return describe_changes(POSTPONED, ledger.postponed)
+    return describe_changes(
+        PUT_BEFORE, [one for one in ledger.pending if one.number in ledger.view.choices.first]
+    )
 
 
 def _find_suspect(changes: Sequence[KeptChange], output: str) -> KeptChange:

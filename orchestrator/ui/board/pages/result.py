@@ -212,6 +212,8 @@ def _verdict(result: ShownResult) -> ShownVerdict | None:
         return ShownVerdict.CONFLICT
     if result.inbox.refusal and not result.is_earlier:
         return ShownVerdict.REFUSED
+    if any(part.awaits_choice for part in result.parts):  # the last verdict is on other files
+        return None
     verdicts = [verdict_of(part) for part in result.parts if _published(part).own]
     return min(verdicts, key=list(ShownVerdict).index, default=None)
 

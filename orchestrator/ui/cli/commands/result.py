@@ -16,14 +16,19 @@ from codeconvoy.orchestrator.actions.applying.apply import (
     PendingApply,
 )
 from codeconvoy.orchestrator.actions.applying.diff import read_diff
-from codeconvoy.orchestrator.actions.applying.merge_check import MergeRefused
+from codeconvoy.orchestrator.actions.applying.merge_check import GoalRefused, MergeRefused
 from codeconvoy.orchestrator.actions.applying.plan import describe_commits
 from codeconvoy.orchestrator.actions.applying.record_applied import after_apply
 from codeconvoy.orchestrator.actions.applying.record_refusal import after_refusal
 from codeconvoy.orchestrator.actions.applying.selection import apply_together, prepare_wanted
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
-from codeconvoy.orchestrator.ui.cli.applied import offer_update, report_applied, terminal_options
+from codeconvoy.orchestrator.ui.cli.applied import (
+    offer_to_adapt,
+    offer_update,
+    report_applied,
+    terminal_options,
+)
 from codeconvoy.orchestrator.ui.cli.arguments import JobOrTaskId
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
@@ -163,6 +168,12 @@ def apply_job(
     no_check: Annotated[
         bool, typer.Option("--no-check", help="Merge without running the check, and leave any conflicts.")
     ] = False,
+    adapt: Annotated[
+        bool,
+        typer.Option(
+            "--adapt", help="If a goal does not fit alone, have the agents adapt it. Then apply it again."
+        ),
+    ] = False,
 ) -> None:
     """Merge the result of the current branch, of one job or of one goal into that branch.
 
@@ -183,7 +194,7 @@ def apply_job(
     ```
     """
     can_ask = output is Output.TEXT and is_attended()
-    options = ApplyOptions(check=None) if no_check else terminal_options(can_ask=can_ask)
+    options = ApplyOptions(check=None) if no_check else terminal_options(can_ask=can_ask or adapt)
     try:
         with stored_fleet():  # the merge is recorded afterwards
             parts = with_fleet(lambda fleet: prepare_wanted(fleet, job, Path.cwd(), squash=squash))
@@ -193,6 +204,10 @@ def apply_job(
         if not can_ask:
             raise
         offer_update(refused)
+    except GoalRefused as refused:
+        if not (adapt or can_ask):
+            raise
+        offer_to_adapt(refused, output, has_consent=adapt)
     report_applied(replace(applied, notes=applied.notes + notes), output)
 
 

@@ -7,12 +7,15 @@ from itertools import combinations
 
 import pytest
 
+from codeconvoy.orchestrator.actions.applying.merge_check import GoalRefused
 from codeconvoy.orchestrator.actions.publishing import undo as undoing
 from codeconvoy.orchestrator.actions.publishing.choices import GoalNeeded
+from codeconvoy.orchestrator.actions.publishing.publish import publish_work_of
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 from tests.support.extended import rotated
 from tests.support.fakes.host_sandbox import run_checks_on_host
@@ -53,7 +56,7 @@ def agent(task, request, files):
     """`migrate X` names the migration before it, and `sign X` edits the same line as the others."""
     verb, _, name = request.rpartition(" ")
     if verb == "migrate":
-        earlier = [path for path in files if path.endswith(".sql") and path < name]
+        earlier = [path for path in files if path.endswith(".sql") and path != f"{name}.sql"]
         return {f"{name}.sql": max(earlier, default="names")}
     if verb == "sign":
         return {"names": files["names"].replace("\n", f" {name}\n")}
@@ -98,9 +101,12 @@ def follow_advice(jobs):
     jobs.apply(leaves_conflicts=False)
 
 
+def steer(jobs):
+    return Steering(jobs.fleet, Settings(cache=jobs.fleet.cache), lambda note: None)
+
+
 def take_back(jobs, goal_id):
-    steering = Steering(jobs.fleet, Settings(cache=jobs.fleet.cache), lambda note: None)
-    if successor := jobs.wait(steering.retry(goal_id)).successor:
+    if successor := jobs.wait(steer(jobs).retry(goal_id)).successor:
         assert jobs.finish(successor).status == "succeeded"
 
 
@@ -208,10 +214,9 @@ def test_goals_are_chosen_while_another_agent_works(jobs):
 
 def test_two_goals_are_dropped_at_once(jobs):
     csv, json, _ = run_in_turn(jobs, "csv", "json", "math")
-    steering = Steering(jobs.fleet, Settings(cache=jobs.fleet.cache), lambda note: None)
 
     async def drop_both():
-        await asyncio.gather(steering.undo(csv), steering.undo(json))
+        await asyncio.gather(steer(jobs).undo(csv), steer(jobs).undo(json))
 
     jobs.wait(drop_both())
     jobs.apply()
@@ -248,6 +253,21 @@ def test_only_the_agent_whose_goal_needs_a_dropped_one_adapts_it(jobs, verb, edi
     assert jobs.audit().clean
 
 
+@pytest.mark.parametrize(("verb", "turns"), [("migrate", 1), ("sign", 2)])
+def test_a_goal_that_needs_an_earlier_one_is_adapted_and_applied_before_it(jobs, verb, turns):
+    _, second = run_in_turn(jobs, f"{verb} a", f"{verb} b")
+    with pytest.raises(GoalRefused):
+        jobs.apply(second)
+    jobs.wait(steer(jobs).put_first(second))
+    assert jobs.update(status(jobs).job).status == "succeeded"
+    assert f"* {verb} a" in jobs.rounds[2].feedback[-1]
+    jobs.apply(second)
+    assert states(jobs) == ["ready", "applied"]
+    jobs.apply()
+    assert history(jobs) == [f"{verb} b", f"{verb} a"]
+    assert len(jobs.rounds) == 2 + turns
+
+
 def test_a_drop_ends_when_the_goals_that_need_it_go_too(jobs):
     first, second, third, _ = run_in_turn(jobs, "sign a", "sign b", "sign c", "csv")
     for needed in (first, second):
@@ -272,6 +292,8 @@ def test_a_drop_counts_from_its_start_even_if_its_command_dies(jobs, monkeypatch
     for wanted in (None, csv, first_job):
         with pytest.raises(BadInput, match="dropped"):
             jobs.apply(wanted)
+    with pytest.raises(BadInput, match="dropped"):
+        jobs.wait(publish_work_of(jobs.fleet, status(jobs).job, PullRequestSpec()))
     follow_advice(jobs)
     assert texts_of(jobs.repo, "HEAD") == with_features(["json"])
     assert len(jobs.rounds) == 2

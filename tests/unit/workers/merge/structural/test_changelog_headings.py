@@ -23,3 +23,12 @@ def test_a_removed_heading_stays_only_above_new_entries(other, merged, is_swappe
     assert (
         merge_structure("CHANGELOG.md", Sides(changelog("### Added\n- Fees\n\n"), *sides)).content == merged
     )
+
+
+@pytest.mark.parametrize("title", ["(Unreleased)", "[Unreleased]", "`Unreleased`_"])
+def test_an_underlined_title_may_begin_with_a_bracket(title):
+    def text(entries):
+        return f"{title}\n~~~~~\n\n{entries}1.0\n~~~~~\n\n* Tags\n".encode()
+
+    sides = Sides(text("* Fees\n\n"), text(""), text("* Taxes\n* Fees\n\n"))
+    assert merge_structure("CHANGELOG.rst", sides).content == text("* Taxes\n\n")

@@ -70,11 +70,14 @@ class ResultLedger:
                 if other.number < change.number:
                     applied |= {new for old, new in moves_of(other).items() if old in applied}
             return _paths_of(change) & applied
-        if not self.is_applied(change):
-            if change.number in self.view.choices.dropped:
-                return frozenset()
-            if change.number in self.view.choices.restored:
-                return self._left_by(change, self.reverts_of(change)[:-1])
+        choices = self.view.choices
+        # With git, the user can merge a branch that does not show their choice yet.
+        if change.number in choices.dropped and (
+            change.number <= self.replaced or not self.is_applied(change)
+        ):
+            return frozenset()
+        if change.number in choices.restored and not self.is_applied(change):
+            return self._left_by(change, self.reverts_of(change)[:-1])
         return self._left_by(change, self.reverts_of(change))
 
     def _left_by(self, change: Change, reverts: Sequence[Change]) -> frozenset[str]:
@@ -87,7 +90,7 @@ class ResultLedger:
         chosen = (change for change in self.changes[self.replaced :] if change.number in numbers)
         return [one for one in chosen if self.kept_paths(one) != self._left_by(one, self.reverts_of(one))]
 
-    @property
+    @cached_property
     def replaced(self) -> int:
         """The last change that a published reset has taken out of the branch."""
         return taken_out(self.changes[: self.published])

@@ -1,0 +1,75 @@
+"""What a round, a job and an account have cost."""
+
+import pytest
+
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.budget import NANO, Amounts, Ledger
+from codeconvoy.schemas.events import Usage
+from codeconvoy.schemas.job.cost import account_ledger, job_cost, on_account_of, round_cost
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import CostsForgotten
+from codeconvoy.schemas.job_spec import AcceptSpec, Budget, PullRequestSpec, Retry
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.tasks import AddTestsWork, EditWork, ReleaseWork
+from tests.support.worlds.begun_jobs import answer_round, at_work, fold_alone, task_state
+from tests.support.worlds.job_world import spec
+
+
+def job_that_spent(usd, job_id="job", forgotten=(), **fields):
+    ledger = Ledger(spent=Amounts(nano_usd=usd * NANO))
+    job = JobState(job_id=job_id, spec=spec(**fields), ledger=ledger)
+    return fold_alone(job, CostsForgotten(usd_by_job=dict(forgotten)))[0]
+
+
+def usage(usd):
+    return Usage(
+        provider="p", model="m", tokens_in=0, tokens_cached=0, tokens_out=0, cost_usd=usd, prompt_sha256=""
+    )
+
+
+@pytest.mark.parametrize(("cap", "reported", "cost"), [(9, 5, 2), (0, 5, 5), (0, 1, 2)])
+def test_reported_costs_count_only_if_the_ledger_may_lack_calls(cap, reported, cost):
+    assert job_cost(job_that_spent(2, budget=Budget(usd=cap)), reported) == cost
+
+
+@pytest.mark.parametrize(("erased", "earlier", "total"), [(0, 0, 3), (8, 4, 11), (4, 16, 19)])
+def test_an_account_counts_each_job_once_even_if_it_was_erased(erased, earlier, total):
+    first = job_that_spent(1, "first", retry=Retry(spent_usd=earlier))
+    second = job_that_spent(2, "second", {"erased": erased, "first": 99}, retry=Retry(spent_usd=earlier + 1))
+    assert account_ledger([first, second]).total.usd == total
+    assert account_ledger([]).total.usd == 0
+
+
+@pytest.mark.parametrize(("earlier", "account"), [("", "job"), ("first", "first")])
+def test_a_successor_inherits_the_account_and_all_that_was_spent(earlier, account):
+    job = job_that_spent(2, retry=Retry(account=earlier, spent_usd=3))
+    successor = on_account_of(job, spec(retry=Retry(job="job", account_usd=7)))
+    assert successor.retry == Retry(job="job", account=account, spent_usd=5)
+
+
+@pytest.mark.parametrize(("pull", "usd"), [(None, 0), (PullRequestSpec(), 0.75)])
+def test_a_job_with_a_pull_request_adds_up_failed_and_landed_rounds(pull, usd):
+    world, task = at_work(pull_request=pull)
+    answer_round(world, task, AnswerKind.VOID, usage=usage(0.5))
+    answer_round(world, world.one(EditWork)[0], result=Worked(), usage=usage(0.25))
+    assert world.state.usd == usd
+
+
+def test_the_authors_cost_is_not_counted_again_with_its_testers_proposal():
+    world, task = at_work(pull_request=PullRequestSpec(), accept=AcceptSpec(tester="tester"))
+    answer_round(world, task, AnswerKind.HELD, usage=usage(2))
+    tester, _ = world.one(AddTestsWork)
+    assert round_cost(task_state(world, tester), usage(1), 2) == 0
+    answer_round(world, tester, AnswerKind.VOID, usage=usage(4))
+    assert world.state.usd == 6
+    answer_round(world, world.one(AddTestsWork)[0], AnswerKind.HELD, usage=usage(3))
+    assert world.state.usd == 7
+
+
+def test_the_release_of_an_approved_proposal_repeats_neither_its_cost_nor_its_failed_turns():
+    world, task = at_work(pull_request=PullRequestSpec(), accept=AcceptSpec(reviewers=("critic",)))
+    proposal = {"usage": usage(2), "result": Worked(failed_turns=3)}
+    answer_round(world, task, AnswerKind.HELD, **proposal)
+    world.votes()
+    answer_round(world, world.one(ReleaseWork)[0], **proposal)
+    assert (world.state.usd, world.state.tally.failed_turns) == (2, 3)

@@ -6,8 +6,8 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import NANO, Amounts, Ledger
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job.cost import account_ledger, job_cost, on_account_of, round_cost
-from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_facts import CostsForgotten
+from codeconvoy.schemas.job.state import JobState, TaskStatus
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, CostsForgotten
 from codeconvoy.schemas.job_spec import AcceptSpec, Budget, PullRequestSpec, Retry
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, ReleaseWork
@@ -73,3 +73,19 @@ def test_the_release_of_an_approved_proposal_repeats_neither_its_cost_nor_its_fa
     world.votes()
     answer_round(world, world.one(ReleaseWork)[0], **proposal)
     assert (world.state.usd, world.state.tally.failed_turns) == (2, 3)
+
+
+@pytest.mark.parametrize(
+    ("is_over_budget", "status"), [(False, TaskStatus.CANCELLED), (True, TaskStatus.FAILED)]
+)
+def test_a_round_that_ends_at_its_tasks_limit_is_a_stop_unless_the_jobs_budget_is_used_up(
+    is_over_budget, status
+):
+    world, task = at_work(budget=Budget(task_usd=1))
+    spent = Amounts(nano_usd=NANO)
+    world.say(
+        CallBegun(call_id="c", task_id=task.task_id, round=1, worst=spent),
+        CallEnded(call_id="c", spent=spent),
+    )
+    world.void(task, is_over_budget=is_over_budget)
+    assert task_state(world, task).status is status

@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.campaign_records import ACCEPTED_FILE, Demand, Finder, Quota
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Strategy
@@ -13,7 +14,15 @@ from codeconvoy.schemas.job.state import NO_TURN
 from codeconvoy.schemas.job.user_rules import check_rules
 from codeconvoy.schemas.job.work_kinds import kind_of, lane_of, queue_of
 from codeconvoy.schemas.job_facts import JobAdmitted, MergeBegun, MessageSent
-from codeconvoy.schemas.job_spec import AcceptSpec, GroupSpec, Pipeline, PullRequestSpec, Retry, TaskSpec
+from codeconvoy.schemas.job_spec import (
+    AcceptSpec,
+    GroupSpec,
+    Pipeline,
+    PullRequestSpec,
+    RetriedTask,
+    Retry,
+    TaskSpec,
+)
 from codeconvoy.schemas.messages import MAX_RULES_BYTES, new_rule
 from codeconvoy.schemas.project_setup import SetupRequest
 from codeconvoy.schemas.proposals import MergeTry, Unmerged, Void
@@ -196,3 +205,23 @@ def test_a_variant_of_some_work_has_rules_of_its_own(work, rules):
 def test_the_work_decides_the_lane_and_whether_pools_share_the_queue(work, path, lane, pool):
     task = task_for(work, path)
     assert (lane_of(task), queue_of(task, "gpu")) == (lane, queue_name("role", pool))
+
+
+def test_a_retried_task_keeps_its_files_and_a_persons_rejection():
+    earlier = RetriedTask(index=0, changed=("a",), rejected_by="ann", rejection="too slow")
+    state = task_state(*at_work(retry=Retry(job="earlier", tasks=(earlier,))))
+    veto = Ballot(voter="ann", approved=False, comments="too slow", is_arbiter=True)
+    assert (state.changed, state.discussion.votes) == (("a",), (veto,))
+
+
+def test_only_an_author_is_held_and_gets_the_rules_as_messages():
+    world, task = at_work(retry=Retry(rules=("Be brief",)), accept=AcceptSpec(reviewers=("critic",)))
+    importer = world.queue[0]
+    assert (importer.goal, importer.terms.hold, task.terms.hold) == (world.state.spec.goal, False, True)
+    assert [(message.number, message.text) for message in task.messages] == [(1, "Be brief")]
+
+
+def test_only_agents_get_the_jobs_attachments():
+    attachments = (Attachment(name="design.png", sha256="0" * 64, size=1),)
+    world, _ = at_work(attachments=attachments)
+    assert [task.attachments for task in world.queue] == [(), attachments]

@@ -6,10 +6,10 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.job.state import Tally, TaskStatus
-from codeconvoy.schemas.job_facts import MessageSent, Queued
+from codeconvoy.schemas.job_facts import MessageSent, Queued, StopRequested
 from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, StrategyOverride
-from codeconvoy.schemas.reasons import FailsInCheckout, InSeveralRounds, StaleReads
-from codeconvoy.schemas.results import Overlap, Worked
+from codeconvoy.schemas.reasons import Conflicts, FailsInCheckout, InSeveralRounds, StaleReads
+from codeconvoy.schemas.results import Asked, Overlap, Planned, Worked
 from codeconvoy.schemas.tasks import EarlierProposal, EditWork, MergeWork, ReviewWork
 from tests.support.worlds.begun_jobs import answer_round, at_work, begun, task_state
 from tests.support.worlds.job_world import NO_TESTS, cast, spec
@@ -238,3 +238,52 @@ def test_the_stronger_role_starts_with_all_rounds_and_no_past(is_rejected):
     assert (state.task.terms.was_questioned, state.troubles) == (False, ())
     fail_twice()
     assert task_state(world, task).status is TaskStatus.FAILED
+
+
+def test_a_job_has_its_whole_time_again_after_a_persons_resolution():
+    world, task = with_person()
+    deadline = world.state.deadline
+    world.now += 500
+    world.answer(task, result=Worked(), changed=["a"])
+    assert world.state.deadline == deadline + 500
+
+
+def test_a_stopped_task_asks_no_question_and_is_not_blamed_for_a_wrong_result():
+    for result in (Asked(question="Which?"), Planned(tasks=())):
+        world, task = at_work(2)
+        cast(world, StopRequested(task_id=task.task_id, by="ann"))
+        world.answer(task, result=result)
+        state = task_state(world, task)
+        assert (state.status, state.reason) == (TaskStatus.CANCELLED, state.control.stop_reason)
+
+
+@pytest.mark.parametrize(
+    ("answer", "why"),
+    [
+        ({"kind": AnswerKind.VOID}, "no"),
+        ({"kind": AnswerKind.REFUSED}, "no"),
+        ({"kind": AnswerKind.SENT_BACK}, Conflicts("no", "")),
+    ],
+)
+def test_a_single_failure_keeps_the_reason_of_its_answer(answer, why):
+    world, task = at_work(max_rounds=1)
+    world.answer(task, reason="no", **answer)
+    assert task_state(world, task).why == why
+
+
+def test_a_round_that_no_worker_answers_fails_and_is_no_sign_of_a_moving_queue():
+    world, task = at_work(max_rounds=1)
+    world.pass_deadline()
+    world.pass_deadline()
+    world.answer_voids()
+    state = task_state(world, task)
+    assert (state.status, len(state.troubles), world.state.answered) == (TaskStatus.FAILED, 1, {"git": 1})
+
+
+def test_each_overtaken_rework_earns_one_round():
+    world, _ = at_work(max_rounds=3)
+    for _ in range(2):
+        world.send_back(world.one(EditWork)[0])
+    world.void(world.one(EditWork)[0], is_retryable=True)
+    assert [task.terms.is_last_round for task in world.queue[1:]] == [False, False, False, True]
+    assert world.state.answered["coder"] == 3

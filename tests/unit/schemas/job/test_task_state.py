@@ -7,7 +7,7 @@ from codeconvoy.schemas.job.state import JobState, TaskStatus, restored
 from codeconvoy.schemas.job.timing.waits import next_wait
 from codeconvoy.schemas.job_facts import MessageSent, StopRequested, TaskDropped
 from codeconvoy.schemas.results import Asked
-from tests.support.worlds.begun_jobs import at_work, task_state
+from tests.support.worlds.begun_jobs import at_work, goal_spec, task_state
 from tests.support.worlds.job_world import cast
 
 
@@ -48,3 +48,9 @@ def test_a_job_is_assembled_from_its_stored_tasks_and_units():
     whole = restored(head, job.tasks.values(), job.units.values())
     assert (whole.tasks, whole.units, next_wait(whole)) == (job.tasks, job.units, next_wait(job))
     assert (whole.owner, empty.owner) == ("ann", "")
+
+
+def test_a_task_that_waits_for_a_free_agent_does_not_wait_for_its_needs():
+    first, second, third = goal_spec(3).tasks
+    world, _ = at_work(parallel=1, tasks=(replace(first, id="base"), second, replace(third, needs=("base",))))
+    assert [state.task.goal for state in world.state.tasks.values() if state.waits_for_needs] == [third.goal]

@@ -197,3 +197,10 @@ def test_nothing_is_published_until_all_kept_goals_are_carried(path):
     assert world.doing() == ["CarryWork"]
     world.writes(world.one(CarryWork), path)
     assert world.doing() == ["EditWork", "PublishWork"]
+
+
+def test_a_change_that_waits_for_an_earlier_one_is_tried_again_in_a_new_round():
+    world = carrying(FIRST, kept_change("second", 2, "b"))
+    world.answer(world.waiting()[1], AnswerKind.SENT_BACK, check_output="undefined")
+    world.writes(world.one(CarryWork), "a")
+    assert [(task.role, task.round, task.after) for task in world.waiting()] == [("git", 2, 1)]

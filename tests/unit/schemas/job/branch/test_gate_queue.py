@@ -11,8 +11,9 @@ from codeconvoy.schemas.job.state_parts.features import WaitState
 from codeconvoy.schemas.job_spec import Retry
 from codeconvoy.schemas.reasons import FailsAtGate
 from codeconvoy.schemas.results import Worked
-from codeconvoy.schemas.tasks import GateWork, ImportWork
+from codeconvoy.schemas.tasks import EditWork, GateWork, ImportWork, PublishWork
 from tests.support.worlds.begun_jobs import at_work, goal_spec, task_state
+from tests.support.worlds.campaign_world import CampaignWorld, problems_in
 from tests.support.worlds.job_world import JobWorld
 
 WEB = Retry(other_checks=(DirectoryCheck(directory="web", check="npm test"),))
@@ -111,3 +112,26 @@ def test_the_kind_of_a_failure_decides_the_terms_of_the_next_round(flags, has_fa
     assert (again.terms.has_failed_check, again.terms.is_last_round) == (has_failed_check, is_last_round)
     assert again.terms.quota.knows_revealed is ("has_revealed" in flags)
     assert output in again.feedback[-1]
+
+
+def test_an_early_publication_is_an_interim_one_and_stops_at_a_cancellation():
+    world, _ = at_work(3, has_gate=True)
+    world.writes(world.one(EditWork), "a")
+    assert world.one(PublishWork)[1].is_interim
+    world.publishes()
+    world.cancel()
+    world.writes(world.one(EditWork), "b")
+    assert world.doing() == ["EditWork"]
+
+
+def test_a_campaign_publishes_while_its_finder_runs():
+    world = CampaignWorld(problems_in(1, 1))
+    world.serve()
+    world.fixes(world.agents[0])
+    assert world.doing() == ["FindWork", "PublishWork"]
+
+
+def test_a_changelog_among_other_conflicts_gets_its_remedy():
+    world, task = at_work(has_gate=True)
+    world.answer(task, AnswerKind.SENT_BACK, unmerged=("a.py", "CHANGELOG.md"))
+    assert "merge=union" in task_state(world, task).reason

@@ -7,7 +7,7 @@ from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.schemas.results import Effect
-from codeconvoy.schemas.tasks import CarryWork, CheckWork
+from codeconvoy.schemas.tasks import CarryWork, CheckWork, EditWork
 from tests.support.worlds.begun_jobs import (
     NEXT_WORKSPACE,
     UPDATE,
@@ -75,3 +75,10 @@ def test_no_author_is_paid_for_a_red_ref_and_the_jobs_own_goals_start():
     world.answer(task, AnswerKind.SENT_BACK, check_output="...", check_cause="expired", is_head_red=True)
     assert (task_state(world, task).status, task_state(world, task).reason) == (TaskStatus.FAILED, "expired")
     assert [task.role for task in world.waiting()] == ["coder"]
+
+
+def test_a_red_head_ends_the_job_if_it_stops_one_of_its_own_goals():
+    world = begun(goal_spec(2), is_control=True)
+    task, _ = world.one(EditWork)
+    world.answer(task, AnswerKind.SENT_BACK, check_output="...", is_head_red=True)
+    assert (world.state.ends_as, task_state(world, task).status) == (JobStatus.FAILED, TaskStatus.CANCELLED)

@@ -14,7 +14,7 @@ from codeconvoy.schemas.job.life_cycle.beginning import planned_tasks, unplannab
 from codeconvoy.schemas.job.life_cycle.preflight import needs_confirmation
 from codeconvoy.schemas.job.life_cycle.project_setup import setup_key
 from codeconvoy.schemas.job.reviews.test_paths import test_path_for
-from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, TasksWaiting, UpkeepAsked
+from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, TaskDelayed, TasksWaiting, UpkeepAsked
 from codeconvoy.schemas.job_settings import UNKNOWN_ROLE, GoalSettings, JobLimits, JobSettings
 from codeconvoy.schemas.job_spec import (
     Budget,
@@ -40,6 +40,7 @@ from tests.support.worlds.begun_jobs import (
     NEXT_WORKSPACE,
     answer_check,
     answer_import,
+    at_work,
     begun,
     goal_spec,
     task_state,
@@ -126,6 +127,7 @@ def test_a_job_names_what_it_waits_for_until_it_is_admitted(group, named):
         ({"pull_request": PULL, "plan_only": True}, "pull_request", None),
         ({"given": GivenSettings()}, "reads_settings", False),
         ({"given": GivenSettings(is_complete=True)}, "reads_settings", True),
+        ({"plan_only": True}, "follows_ref", False),
         ({}, "replaces_closed", False),
         ({"retry": Retry(resumes_target=True)}, "replaces_closed", True),
     ],
@@ -288,3 +290,10 @@ def test_a_job_may_have_the_most_tasks_and_no_more():
     most = goal_spec().tasks * MAX_TASKS_PER_JOB
     assert unplannable(most) is None
     assert unplannable((*most, most[0])).field == "files"
+
+
+def test_the_runs_of_prepare_are_numbered_from_one():
+    world, task = at_work()
+    for reason in ("no cache", "new lock file"):
+        world.say(TaskDelayed(task_id=task.task_id, round=1, agent_id="a", reason=reason, is_preparing=True))
+    assert [run.number for run in world.state.prepare_runs] == [1, 2]

@@ -5,8 +5,18 @@ import pytest
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.job.branch.reverts import files_taken_back
 from codeconvoy.schemas.job.step import Propose
-from codeconvoy.schemas.job_facts import CancelRequested, CloseAnswered, JobAdmitted, JobFinished, JobStatus
-from codeconvoy.schemas.job_spec import GroupSpec
+from codeconvoy.schemas.job_facts import (
+    ApplyRefused,
+    CancelRequested,
+    CloseAnswered,
+    CommandSubmitted,
+    JobAdmitted,
+    JobFinished,
+    JobStatus,
+    RefusalCause,
+    Submission,
+)
+from codeconvoy.schemas.job_spec import GroupSpec, TaskSpec
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import CarryWork, EditWork, PublishWork, RevertWork
 from tests.support.worlds.begun_jobs import (
@@ -14,6 +24,7 @@ from tests.support.worlds.begun_jobs import (
     answer_import,
     at_work,
     begun,
+    fold_alone,
     goal_spec,
     kept_change,
 )
@@ -114,3 +125,21 @@ def test_an_end_from_the_log_counts_once_and_keeps_its_time():
         3_000,
         len(world.log),
     )
+
+
+def test_an_ended_job_keeps_the_refusal_to_apply_it_and_only_answers_a_command():
+    world, task = at_work()
+    world.answer(task, result=Worked())
+    world.ends(JobStatus.SUCCEEDED)
+    refusal = ApplyRefused(head="tip", workspace="w", change=1, cause=RefusalCause.BROKEN, reason="red")
+    world.say(refusal)
+    command = CommandSubmitted(submission=Submission(offset=1), action=CancelRequested(requested_by="ann"))
+    job, (answer,) = fold_alone(world.state, command)
+    assert (job, job.apply_refusal, answer.submission) == (world.state, refusal, command.submission)
+
+
+def test_the_cause_of_a_failure_is_named_however_many_tasks_were_skipped_for_it():
+    dependants = (TaskSpec(role="coder", goal=goal, needs=("base",)) for goal in "ab")
+    world, task = at_work(tasks=(TaskSpec(role="coder", id="base"), *dependants))
+    world.void(task, "no compiler")
+    world.ends(JobStatus.FAILED, "base: coder: no compiler")

@@ -47,3 +47,13 @@ def test_a_full_curve_keeps_its_start_and_the_last_count_of_each_hundredth():
     assert with_point(points[:-1], points[-1]) == points
     last = CountPoint(points[-1].at, 0)
     assert with_point(points, last) == (points[0], *points[1:-1:2], last)
+
+
+def test_a_count_after_a_long_wait_thins_all_earlier_ones_to_one():
+    points = tuple(CountPoint(450 + n, n) for n in range(MAX_POINTS))
+    last = CountPoint(100_000, 0)
+    assert with_point(points, last) == (points[0], points[-1], last)
+
+
+def test_tasks_are_idle_from_the_last_advance_on():
+    assert Campaign(seen_ended=7, ended_at_fall=5).idle_tasks == 2

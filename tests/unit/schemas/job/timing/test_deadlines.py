@@ -8,8 +8,9 @@ from codeconvoy.schemas.job.state_parts.features import NEVER
 from codeconvoy.schemas.job.step import Propose
 from codeconvoy.schemas.job.timing.waits import GRACE_SECONDS, due_facts, next_look, timed_facts
 from codeconvoy.schemas.job_facts import DeadlinePassed, JobFinished, JobStatus, TaskDispatched, TasksWaiting
-from codeconvoy.schemas.results import Worked
-from codeconvoy.schemas.tasks import PublishWork
+from codeconvoy.schemas.job_spec import HumanSpec
+from codeconvoy.schemas.results import Asked, Worked
+from codeconvoy.schemas.tasks import EditWork, PublishWork
 from tests.support.samples.submitted import submitted
 from tests.support.worlds.begun_jobs import at_work, fold_alone, goal_spec, task_state
 from tests.support.worlds.job_world import spec
@@ -126,3 +127,23 @@ def test_nothing_is_due_before_a_submission_or_after_the_end():
     world.say(JobFinished(status=JobStatus.FAILED, reason="given up"))
     for job in (JobState(job_id="job"), world.state):
         assert (next_look(job), timed_facts(job, NEVER), list(due_facts(job, NEVER))) == (None, [], [])
+
+
+def test_a_late_report_of_a_delay_is_ignored():
+    world = closing()
+    world.delay(world.queue[-1], "no model")
+    assert task_state(world, world.queue[-1]).troubles == ()
+
+
+def test_an_answer_from_before_a_round_began_does_not_extend_it():
+    world, task = at_work()
+    world.send_back(task)
+    world.pass_deadline()
+    assert world.queue[-1].is_last_call
+
+
+def test_an_agent_goes_on_if_its_question_is_not_answered_in_time():
+    world, task = at_work(human=HumanSpec(deadline_seconds=5, wait_for_answers=True))
+    world.answer(task, result=Asked(question="Which?"))
+    world.pass_deadline()
+    assert (task_state(world, task).task, world.proposed) == (world.one(EditWork)[0], [])

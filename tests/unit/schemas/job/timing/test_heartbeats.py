@@ -2,9 +2,11 @@
 
 import pytest
 
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.timing.pauses import LATE_SECONDS, beat_of, find_pause
 from codeconvoy.schemas.job.timing.waits import next_look, timed_facts
 from codeconvoy.schemas.job_facts import DeadlinePassed, FleetPaused, Heartbeat, WorkPaused
+from tests.support.samples.submitted import submitted
 from tests.support.worlds.begun_jobs import at_work, fold_alone
 from tests.support.worlds.job_world import JobWorld, spec
 
@@ -54,3 +56,9 @@ def test_a_workers_pause_counts_from_the_next_heartbeat():
     world.say(WorkPaused(reason="usage limit", seconds=9))
     assert world.state.deadline - deadline == beat_of(world.state) + 9_000
     assert [world.state.pause_reason(world.now + ms) for ms in (8_999, 9_000)] == ["usage limit", ""]
+
+
+def test_a_pause_sets_no_missing_deadline():
+    before, _ = fold_alone(JobState(job_id="job"), submitted(spec()))
+    after, _ = fold_alone(before, FleetPaused(since=1_000, until=9_000))
+    assert (after.deadline, after.tasks) == (before.deadline, before.tasks)

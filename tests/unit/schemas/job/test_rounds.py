@@ -287,3 +287,8 @@ def test_each_overtaken_rework_earns_one_round():
     world.void(world.one(EditWork)[0], is_retryable=True)
     assert [task.terms.is_last_round for task in world.queue[1:]] == [False, False, False, True]
     assert world.state.answered["coder"] == 3
+
+
+def test_a_conflict_counts_even_if_no_merge_was_tried():
+    world, _ = with_person()
+    assert world.state.tally.conflicts == 1

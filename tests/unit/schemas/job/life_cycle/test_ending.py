@@ -143,3 +143,10 @@ def test_the_cause_of_a_failure_is_named_however_many_tasks_were_skipped_for_it(
     world, task = at_work(tasks=(TaskSpec(role="coder", id="base"), *dependants))
     world.void(task, "no compiler")
     world.ends(JobStatus.FAILED, "base: coder: no compiler")
+
+
+def test_a_closed_job_does_not_count_as_running_again():
+    world, task = at_work()
+    world.answer(task, result=Worked())
+    world.closes()
+    assert world.state.status is JobStatus.ENDING

@@ -10,7 +10,7 @@ from codeconvoy.schemas.job.fold import fold
 from codeconvoy.schemas.job.life_cycle.submission_replies import MAX_WAITING
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import AnswerSubmission, StartFollowUp
-from codeconvoy.schemas.job_facts import JobStatus, Submission
+from codeconvoy.schemas.job_facts import CancelRequested, JobStatus, Submission
 from codeconvoy.schemas.job_settings import CheckSettings, JobSettings
 from codeconvoy.schemas.job_spec import GivenSettings, GroupSpec, Retry, TaskSpec
 from codeconvoy.schemas.tasks import ImportWork
@@ -127,3 +127,10 @@ def test_a_refused_path_is_named_by_its_place_in_the_job_file(index, field):
     tasks = TaskSpec(role="r", path="a"), TaskSpec(role="r", path="b", also=("c",), reads=("a", "d"))
     world = refused(spec(tasks=tasks), replace(REFUSAL, field=f"paths[{index}]"))
     assert world.state.refusal.field == field
+
+
+def test_the_submission_that_created_a_job_is_answered_as_soon_as_that_is_cancelled():
+    world = JobWorld()
+    world.say(submitted(goal_spec(), SECOND))
+    _, (*_, answer) = fold_alone(world.state, CancelRequested(requested_by="ann"))
+    assert (answer.submission, answer.refusal.field) == (SECOND, "job")

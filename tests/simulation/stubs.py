@@ -34,7 +34,7 @@ from codeconvoy.workers.agents.validators import writable
 from codeconvoy.workers.git.contents import is_in_git
 from codeconvoy.workers.merge.regions import PartialMerge
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, Workspaces
-from codeconvoy.workers.tasks.git_work.revert import revert
+from codeconvoy.workers.tasks.git_work.moving.revert import revert
 from codeconvoy.workers.tasks.git_work.workspace_access import PEOPLE, WorkspaceAccess, files_after
 
 Repository = Mapping[str, Mapping[str, bytes]]

@@ -36,7 +36,7 @@ from codeconvoy.workers.merge.object_store import object_store
 from codeconvoy.workers.runtime.projection.task_records import latest_draft, task_ids
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.snapshots.draft_rebase import with_known_files
-from codeconvoy.workers.tasks.git_work.carry_change import merge_change
+from codeconvoy.workers.tasks.git_work.moving.change import merge_change
 from codeconvoy.workers.tasks.run_while import defer_deadline, retry_while_unavailable
 from codeconvoy.workers.tasks.task_handler import STORE_SECONDS
 

@@ -32,7 +32,6 @@ from codeconvoy.workers.result.lifetime import why_not_pending, why_outdated, wh
 from codeconvoy.workers.result.passes import inherits_pass
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.runtime.projection.workspace_index import place_of
-from codeconvoy.workers.tasks.git_work.carry_plan import read_jobs
 from codeconvoy.workers.tasks.git_work.enter_workspace import (
     Entered,
     RefConflict,
@@ -41,6 +40,7 @@ from codeconvoy.workers.tasks.git_work.enter_workspace import (
 )
 from codeconvoy.workers.tasks.git_work.joining import why_not_joined
 from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge
+from codeconvoy.workers.tasks.git_work.moving.plan import read_jobs
 from codeconvoy.workers.tasks.git_work.ownership import (
     owned_by,
     owner_of,

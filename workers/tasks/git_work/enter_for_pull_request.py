@@ -23,7 +23,7 @@ from codeconvoy.workers.tasks.git_work.choose_workspace import (
 )
 from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace, take_out_removed_work
 from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge
-from codeconvoy.workers.tasks.git_work.open_reset import has_open_reset
+from codeconvoy.workers.tasks.git_work.moving.open_reset import has_open_reset
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess

@@ -32,9 +32,9 @@ from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.observing import ResultBranch, returning_paths
 from codeconvoy.workers.result.resets import is_rewind, taken_out
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
-from codeconvoy.workers.tasks.git_work.carry_reset import reset_to_base, rewind_for_push
 from codeconvoy.workers.tasks.git_work.list_tree import list_tree
-from codeconvoy.workers.tasks.git_work.open_reset import read_open_reset, wait_for_other_carrier
+from codeconvoy.workers.tasks.git_work.moving.open_reset import read_open_reset, wait_for_other_carrier
+from codeconvoy.workers.tasks.git_work.moving.reset import reset_to_base, rewind_for_push
 from codeconvoy.workers.tasks.git_work.read_ledger import record_ledger
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import STILL_MERGING, WorkspaceAccess

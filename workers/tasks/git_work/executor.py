@@ -29,12 +29,12 @@ from codeconvoy.workers.git.listings import sharing_listings
 from codeconvoy.workers.runtime.projection.job_index import by_host, by_repository
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.snapshots.snapshots import Snapshots
-from codeconvoy.workers.tasks.git_work.carry_change import carry_change
 from codeconvoy.workers.tasks.git_work.early_commits import EarlyCommits
 from codeconvoy.workers.tasks.git_work.import_files import import_files
+from codeconvoy.workers.tasks.git_work.moving.change import carry_change
+from codeconvoy.workers.tasks.git_work.moving.revert import revert
 from codeconvoy.workers.tasks.git_work.publish_changes import publish_changes
 from codeconvoy.workers.tasks.git_work.publish_pull_request import Describe, publish_pull_request
-from codeconvoy.workers.tasks.git_work.revert import revert
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.outage_limit import may_wait
 from codeconvoy.workers.tasks.task_handler import Executor

@@ -40,14 +40,14 @@ from codeconvoy.workers.git.source import Source, open_source, ref_name
 from codeconvoy.workers.git.trees import Files, files_of, is_utf8
 from codeconvoy.workers.result.identity import RepositoryIdentity, redirect
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, WorkspaceView
-from codeconvoy.workers.tasks.git_work.carry_plan import add_carry_plan
 from codeconvoy.workers.tasks.git_work.choose_workspace import choose_workspace
 from codeconvoy.workers.tasks.git_work.enter_for_pull_request import enter_for_pull_request, open_target
 from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace
 from codeconvoy.workers.tasks.git_work.included_start import branch_to_follow, with_included
 from codeconvoy.workers.tasks.git_work.left_out_goals import describe_left_out
 from codeconvoy.workers.tasks.git_work.merged_early import has_changed_meanwhile
-from codeconvoy.workers.tasks.git_work.open_reset import has_open_reset, wait_for_other_carrier
+from codeconvoy.workers.tasks.git_work.moving.open_reset import has_open_reset, wait_for_other_carrier
+from codeconvoy.workers.tasks.git_work.moving.plan import add_carry_plan
 from codeconvoy.workers.tasks.git_work.ownership import add_shared_check
 from codeconvoy.workers.tasks.git_work.pull_request_remote import link_of, open_remote
 from codeconvoy.workers.tasks.git_work.read_settings import SettledImport, read_settings

@@ -14,7 +14,7 @@ from codeconvoy.workers.result.edited_copies import describe_presumed
 from codeconvoy.workers.result.goals import authors_of_changes
 from codeconvoy.workers.result.identity import last_workspaces, read_followed, repository_name
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
-from codeconvoy.workers.tasks.git_work.carry_plan import read_jobs
+from codeconvoy.workers.tasks.git_work.moving.plan import read_jobs
 from codeconvoy.workers.tasks.git_work.read_ledger import read_ledger
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 

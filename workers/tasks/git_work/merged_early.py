@@ -13,9 +13,9 @@ from codeconvoy.workers.git.listings import forget_listings
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
-from codeconvoy.workers.tasks.git_work.carry_plan import read_own_job
-from codeconvoy.workers.tasks.git_work.carry_reset import tip_before_push
-from codeconvoy.workers.tasks.git_work.open_reset import has_open_reset, wait_for_other_carrier
+from codeconvoy.workers.tasks.git_work.moving.open_reset import has_open_reset, wait_for_other_carrier
+from codeconvoy.workers.tasks.git_work.moving.plan import read_own_job
+from codeconvoy.workers.tasks.git_work.moving.reset import tip_before_push
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote, link_of, open_remote
 from codeconvoy.workers.tasks.git_work.read_ledger import predecessors, read_ledger
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess

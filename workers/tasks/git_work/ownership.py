@@ -20,7 +20,7 @@ from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.project_settings.choice import directory_check
 from codeconvoy.workers.result.lifetime import why_unfit
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
-from codeconvoy.workers.tasks.git_work.carry_plan import read_jobs
+from codeconvoy.workers.tasks.git_work.moving.plan import read_jobs
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 
 _RECENT_JOBS = 10

@@ -25,7 +25,7 @@ from codeconvoy.workers.git.trees import entry_at
 from codeconvoy.workers.result.included_work import fork_point
 from codeconvoy.workers.result.resets import is_reset, last_reset
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
-from codeconvoy.workers.tasks.git_work.open_reset import OpenReset, has_open_reset, read_open_reset
+from codeconvoy.workers.tasks.git_work.moving.open_reset import OpenReset, has_open_reset, read_open_reset
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.git_work.write_changes import how_to_get, write_changes

@@ -17,7 +17,7 @@ from codeconvoy.workers.git.source import Source, ref_tip
 from codeconvoy.workers.project_settings.choice import SettingsChoice, choose_settings
 from codeconvoy.workers.project_settings.files import SettingsFiles
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
-from codeconvoy.workers.tasks.git_work.carry_plan import read_own_job
+from codeconvoy.workers.tasks.git_work.moving.plan import read_own_job
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 

@@ -18,7 +18,7 @@ from codeconvoy.workers.project_settings.files import SettingsFiles, file_in
 from codeconvoy.workers.result.directories import jobs_in, present_jobs
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.snapshots.folder_sizes import read_folder_sizes
-from codeconvoy.workers.tasks.git_work.carry_plan import read_jobs
+from codeconvoy.workers.tasks.git_work.moving.plan import read_jobs
 from codeconvoy.workers.tasks.git_work.read_ledger import predecessors, read_pending_jobs
 from codeconvoy.workers.tasks.git_work.read_settings import SettledImport, read_own_spec, read_users_files
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess

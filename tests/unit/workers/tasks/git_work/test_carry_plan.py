@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import ImportWork
-from codeconvoy.workers.tasks.git_work.carry_plan import add_carry_plan
+from codeconvoy.workers.tasks.git_work.moving.plan import add_carry_plan
 from tests.support.worlds.job_world import JobWorld, spec
 
 

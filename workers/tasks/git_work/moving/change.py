@@ -17,7 +17,7 @@ from codeconvoy.workers.runtime.projection.protocol import Workspaces
 from codeconvoy.workers.snapshots.draft_rebase import edits_between, merge_edits
 from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange
-from codeconvoy.workers.tasks.git_work.carry_resolution import as_resolved
+from codeconvoy.workers.tasks.git_work.moving.resolution import as_resolved
 
 _NAMED_FILES = 5
 

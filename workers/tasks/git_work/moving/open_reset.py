@@ -10,7 +10,7 @@ from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.result.carrying import originals_of
 from codeconvoy.workers.result.resets import Originals, is_rewind, last_reset, reset_id
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
-from codeconvoy.workers.tasks.git_work.carry_plan import read_jobs
+from codeconvoy.workers.tasks.git_work.moving.plan import read_jobs
 from codeconvoy.workers.tasks.git_work.read_ledger import read_kept_changes
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 

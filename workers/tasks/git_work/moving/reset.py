@@ -19,7 +19,7 @@ from codeconvoy.workers.git.trees import changed_files
 from codeconvoy.workers.git.trial_merges import merge_commits
 from codeconvoy.workers.result.resets import is_rewind, last_reset, reset_id
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
-from codeconvoy.workers.tasks.git_work.open_reset import unpublished_changes
+from codeconvoy.workers.tasks.git_work.moving.open_reset import unpublished_changes
 from codeconvoy.workers.tasks.git_work.result_branch import check_not_reset
 from codeconvoy.workers.tasks.git_work.workspace_access import (
     PEOPLE,

@@ -12,7 +12,7 @@ from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.schemas.results import Asked
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.git.trees import entry_at
-from codeconvoy.workers.tasks.git_work import carry_plan
+from codeconvoy.workers.tasks.git_work.moving import plan
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 from tests.support.agents.shop_agent import CHECK, FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
@@ -199,7 +199,7 @@ def test_an_unpushed_commit_that_conflicts_is_not_written_over(jobs, server):
 
 
 def test_an_update_carries_more_changes_than_one_import_can_list(jobs, server, monkeypatch):
-    monkeypatch.setattr(carry_plan, "MAX_PLAN_BYTES", 1)
+    monkeypatch.setattr(plan, "MAX_PLAN_BYTES", 1)
     first = jobs.run("sign bob", "write b", **PR)
     base = push(server, "main", SIGNED)
     succeeded(jobs.update(first))

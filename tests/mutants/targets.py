@@ -63,5 +63,7 @@ def find_changed_lines(base: str) -> dict[str, set[int]]:
 def _run_git(*arguments: str) -> str:
     done = subprocess.run(["git", *arguments], capture_output=True, text=True, errors="replace", timeout=60)
     if done.returncode:
-        raise pytest.UsageError(f"git found no changes: {done.stderr.strip()}. Name a commit with BASE=")
+        raise pytest.UsageError(
+            f"git can't list the changes: {done.stderr.strip()}. Name a commit with BASE="
+        )
     return done.stdout

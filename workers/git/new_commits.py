@@ -20,15 +20,16 @@ _NAMED_FILES = 5
 _NAMED_COMMITS = 3
 _SUBJECT_CHARS = 72
 
+_ADAPTED = "Other agents may have adapted their files or renamed them, so look at your copy again."
 _WITHOUT = (
-    "Adapt yours so that it works without that, and don't bring it back, even if its lines appear on your "
-    "side of a conflict. Other work may have been adapted too. The files in your copy now lack:"
+    "Make your goal work without it. If its lines appear on your side of a conflict, delete them: keep only "
+    f"your own. {_ADAPTED} Your files no longer have these changes:"
 )
-DROPPED = f"The user has dropped other work that yours was built on. {_WITHOUT}"
-POSTPONED = f"The user wants your work now, and other work that it was built on only later. {_WITHOUT}"
+DROPPED = f"Your work was built on other work, which the user has dropped. {_WITHOUT}"
+POSTPONED = f"Your work was built on other work, which the user has postponed. {_WITHOUT}"
 PUT_BEFORE = (
-    "The user has put other work before yours, and it may have been adapted for that. Adapt yours so that it "
-    "builds on that work, and leave that as it is. The files in your copy now have:"
+    "The user has put other work before yours. Make your goal build on that work, and leave it as it is. "
+    f"{_ADAPTED} Your files now have these changes:"
 )
 
 
@@ -52,9 +53,7 @@ def describe_new_commits(
 def describe_changes(request: str, changes: Sequence[Change]) -> str:
     """List the changes of other goals for an author, below one of the requests above."""
     lines = [request]
-    for change in changes[:_SHOWN]:
-        files = first_names(sorted(file.path for file in change.files), _NAMED_FILES)
-        lines.append(f"* {one_line(f'{change.summary} ({files})', _MESSAGE_CHARS)}")
+    lines += [f"* {one_line(change.summary, _MESSAGE_CHARS)}" for change in changes[:_SHOWN]]
     if further := changes[_SHOWN:]:
         lines.append(f"… and {len(further)} more")
     return "\n".join(lines)
@@ -69,8 +68,9 @@ def describe_pushed_commits(repo: pygit2.Repository, tip: str, known: Sequence[s
         if of_commit(commit) is None
     ]
     request = (
-        "The edits that you adapt here are a person's, who has added them to the branch with the agents' "
-        "work. Keep their wording and their intent, and change only what the new commits require."
+        "This time, the edits that are called yours are not your own. A person has pushed the commits below, "
+        "and your task is to make them fit the commits above. Keep that person's wording and intent, and "
+        "change only what has to change."
     )
     return "\n".join((request, *entries[:_SHOWN]))
 

@@ -391,12 +391,13 @@ class PendingApply:
             base, _ = split_at_gap(repo, plan.commit, target.head, ())
             merge = target.work_out(commit, plan.base or base)
         merge = self._rebase_if_needed(merge, plan.own, options)
+        earlier = self._name_goals(plan.skipped) if plan.skipped else ""
         if merge is None:
-            raise GoalRefused(plan.goal_id, f"{what} builds on lines of other pending work")
+            raise GoalRefused(plan.goal_id, f"{what} builds on lines of other pending work", earlier)
         try:
             verdict = self._judge(merge, f"{what} alone", options)
         except MergeRefused as refused:
-            raise GoalRefused(plan.goal_id, refused.reason) from refused
+            raise GoalRefused(plan.goal_id, refused.reason, earlier) from refused
         if not self.squash and target.rebase(merge, plan.own):
             return self._finish(ApplyOutcome.MERGED, what, len(plan.own), (), *verdict)
         conflicts = target.squash(merge, _squash_message(self._title, plan.own), plan.own)

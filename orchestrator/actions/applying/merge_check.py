@@ -66,12 +66,11 @@ class MergeRefused(ResultRefused):
 class GoalRefused(BadInput):
     """A goal conflicts or fails the check without the others. Its agent can repair that."""
 
-    def __init__(self, goal_id: str, reason: str) -> None:
+    def __init__(self, goal_id: str, reason: str, earlier: str) -> None:
         self.goal_id = goal_id[:SHORT_ID]
-        remedy = (
-            "Nothing was changed. If it needs another goal, apply that first. Or have the agents adapt "
-            f"their work, which calls their model: convoy apply {self.goal_id} --adapt"
-        )
+        order = f"It was made on top of {earlier}, which you can apply first. " if earlier else ""
+        adapt = f"To have the agents adapt it, which calls their model: convoy apply {self.goal_id} --adapt"
+        remedy = f"Nothing was changed. {order}{adapt}"
         super().__init__("result", reason, remedy)
 
 

@@ -59,6 +59,8 @@ class ApplyPlan:
     """The commits that `base` stands for: the branch has copies of them, or must not get them."""
     goal_id: str = ""
     """The goal that is applied alone, if any. `own` then holds its commits."""
+    skipped: Sequence[pygit2.Commit] = ()
+    """The pending commits that precede that goal's, and stay out."""
 
     @property
     def contributing(self) -> list[pygit2.Commit]:

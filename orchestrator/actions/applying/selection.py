@@ -179,8 +179,10 @@ async def _prepare_alone(
         reason = f"“{goal.title}” has no commits that hold exactly its work"
         remedy = "Drop the other goals with `convoy undo GOAL`, and then run `convoy apply`"
         raise BadInput("job", reason, remedy)
+    kept = pending.plan.kept
+    skipped = [commit for commit in kept[: kept.index(commits[-1])] if commit not in commits]
     plan = replace(pending.plan, new=commits, own=commits, undoes=(), other_jobs=(), extras=())
-    plan = replace(plan, must_pick=True, goal_id=goal.goal_id)
+    plan = replace(plan, must_pick=True, goal_id=goal.goal_id, skipped=skipped)
     return replace(pending, plan=plan, notes=(), title=goal.title)
 
 

@@ -52,9 +52,11 @@ async def take_back_drop(fleet: Fleet, job: JobState, state: TaskState) -> bool:
     if not (dropped := ledger.last_dropped(changes.own)):
         return False
     short = state.task.goal_id[:SHORT_ID]
-    remedy = f'Ask its agent for it: convoy tell {short} "Make your change again"'
-    if inbox.newest_workspace(name) != name or any(map(ledger.is_applied, dropped)):
-        raise BadInput("TASK", f"{short} was dropped from a result that was applied or updated since", remedy)
+    remedy = f'Ask its agent for it: convoy tell {short} "…"'
+    if not inbox.is_carried_from(name) or any(map(ledger.is_applied, dropped)):
+        raise BadInput(
+            "TASK", f"{short} was dropped from a result that was applied or replaced since", remedy
+        )
     is_reverted = not any(change in ledger.unsettled for change in dropped)
     may_move = is_replaceable(changes.latest, changes.attempts) and not ledger.view.has_pull_request
     if is_reverted and not (may_move or ledger.pending):  # a reset that changes no file does not land

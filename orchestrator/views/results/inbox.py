@@ -298,6 +298,28 @@ class BranchInbox:
                 name = ledger.view.name
         return name
 
+    def can_restore(self, goal: InboxGoal) -> bool:
+        """Return whether a goal has dropped changes that `convoy retry` makes pending again."""
+        ledger = self.workspaces.get(goal.workspace)
+        if ledger is None or goal.state is not ResultState.DROPPED:
+            return False
+        authors = authors_of_changes(goal.jobs)
+        task_ids = {task_id for task_id, author in authors.items() if author.task.goal_id == goal.goal_id}
+        dropped = ledger.last_dropped([change for change in ledger.changes if change.task_id in task_ids])
+        return (
+            bool(dropped)
+            and not any(map(ledger.is_applied, dropped))
+            and self.is_carried_from(goal.workspace)
+        )
+
+    def is_carried_from(self, name: str) -> bool:
+        """Return whether an update would find a change that becomes pending in this workspace."""
+        view = self.workspaces[self.newest_workspace(name)].view
+        oldest = view.base.carries_from
+        while view.name not in (name, oldest):
+            view = self.workspaces[view.base.follows].view
+        return view.name == name and not self.workspaces[name].seen.is_deleted
+
     @cached_property
     def applied_workspaces(self) -> set[str]:
         """The workspaces whose work is all on the user's branch."""

@@ -26,9 +26,8 @@ REASONS = {
 
 
 @pytest.mark.parametrize("name", CHOICES)
-def test_the_work_that_the_user_has_moved_is_named_with_its_files(message, name):
-    files = [SimpleNamespace(path=path) for path in ("cart.py", "migrations/0002_fee.py")]
-    cause = describe_changes(CHOICES[name], [SimpleNamespace(summary="Add a fee", files=files)])
+def test_the_work_that_the_user_has_moved_is_named(message, name):
+    cause = describe_changes(CHOICES[name], [SimpleNamespace(summary="Add a fee")])
     task = SimpleNamespace(feedback=(as_feedback(BranchMoved(cause, REASONS["conflict"])),), terms=Terms())
     message(f"carried/{name}", again_message(task))
 

@@ -31,6 +31,7 @@ from codeconvoy.workers.result.included_work import has_outdated_base
 from codeconvoy.workers.result.lifetime import why_not_pending, why_outdated, why_surplus, why_unfit
 from codeconvoy.workers.result.passes import inherits_pass
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+from codeconvoy.workers.runtime.projection.undoes import is_undo
 from codeconvoy.workers.runtime.projection.workspace_index import place_of
 from codeconvoy.workers.tasks.git_work.enter_workspace import (
     Entered,
@@ -60,6 +61,8 @@ from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.git_work.workspace_series import WorkspaceSeries, oldest_first, opened_after
 
+_RESTORABLE = 10
+"""The number of later workspaces in which a drop can still be taken back. Each import reads all of them."""
 _TRIES = 20
 """The most attempts to open a workspace. A job with other settings may open the same one first."""
 
@@ -242,6 +245,9 @@ async def _leave(access: WorkspaceAccess, task: Task, name: str, source: Source)
     pending = {kept.workspace for kept in (await read_kept_changes(access, view, source, jobs)).pending}
     unsettled = pending | {job.spec.workspace for job in jobs if job.spec and job.imported and not job.ended}
     line = (view, *await predecessors(access, view))
+    for one in line[:_RESTORABLE] if pending else ():
+        if one.choices.dropped or any(map(is_undo, await access.workspaces.changes(one.name))):
+            unsettled.add(one.name)
     oldest = next((one.name for one in reversed(line) if one.name in unsettled), "")
     if not pending:
         return oldest

@@ -89,15 +89,6 @@ class ShownResult:
         names = (part.workspace.name if part.workspace else "" for part in self.parts)
         return dict(zip(names, self.targets, strict=False)).get(goal.workspace)
 
-    def can_restore(self, goal: InboxGoal) -> bool:
-        ledger = self.inbox.workspaces.get(goal.workspace)
-        if ledger is None or self.is_earlier or self.is_applied or goal.state is not ResultState.DROPPED:
-            return False
-        changes = [
-            one for task in goal.view.authors for one in ledger.by_task.get(task.state.task.task_id, ())
-        ]
-        return bool(ledger.last_dropped(changes))
-
     def offer(self, step: NextStep | None) -> Literal["update", "apply", "nothing"]:
         """Choose the button. The step may be about something more urgent, so conflicts count too."""
         plan = self.target.plan if self.target else None

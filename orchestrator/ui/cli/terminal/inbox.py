@@ -25,6 +25,7 @@ from codeconvoy.schemas.pull_request.record import PullRecord
 REVIEW_COMMAND = "convoy status --review"
 OTHERS_SHOWN = 5
 _LEAST_GOAL_LINES = 6
+_RESTORE_ROWS = 3
 
 
 def title_line(inbox: BranchInbox, width: int) -> Text:
@@ -93,6 +94,12 @@ def _dropped_rows(inbox: BranchInbox) -> Iterator[tuple[str, str]]:
     )
     if titles := [goal.title for goal in dropped if goal.job.spec and not goal.job.spec.until]:
         yield "dropped", one_line(quoted_titles(titles))
+    dropped_last = [goal for goal in inbox.history if goal.state is ResultState.DROPPED][-_RESTORE_ROWS:]
+    for goal in filter(inbox.can_restore, dropped_last) if inbox.to_apply else ():
+        yield (
+            "restore",
+            f"convoy retry {goal.goal_id[:SHORT_ID]}, for {one_line(quoted_titles([goal.title]))}",
+        )
 
 
 def _job_rows(view: JobView, now: int) -> Iterator[tuple[str, str]]:

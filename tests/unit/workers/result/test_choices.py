@@ -2,10 +2,13 @@
 
 import asyncio
 import random
+from contextlib import nullcontext
 from functools import reduce
 from itertools import combinations
+from unittest.mock import Mock
 
 import pytest
+import typer
 
 from codeconvoy.orchestrator.actions.applying.merge_check import GoalRefused
 from codeconvoy.orchestrator.actions.publishing import undo as undoing
@@ -13,6 +16,8 @@ from codeconvoy.orchestrator.actions.publishing.choices import GoalNeeded
 from codeconvoy.orchestrator.actions.publishing.publish import publish_work_of
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.ui.cli.commands import undo as undo_command
+from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_spec import PullRequestSpec
@@ -256,7 +261,7 @@ def test_only_the_agent_whose_goal_needs_a_dropped_one_adapts_it(jobs, verb, edi
 @pytest.mark.parametrize(("verb", "turns"), [("migrate", 1), ("sign", 2)])
 def test_a_goal_that_needs_an_earlier_one_is_adapted_and_applied_before_it(jobs, verb, turns):
     _, second = run_in_turn(jobs, f"{verb} a", f"{verb} b")
-    with pytest.raises(GoalRefused):
+    with pytest.raises(GoalRefused, match=f"“{verb} a”"):
         jobs.apply(second)
     jobs.wait(steer(jobs).put_first(second))
     assert jobs.update(status(jobs).job).status == "succeeded"
@@ -265,6 +270,33 @@ def test_a_goal_that_needs_an_earlier_one_is_adapted_and_applied_before_it(jobs,
     assert states(jobs) == ["ready", "applied"]
     jobs.apply()
     assert history(jobs) == [f"{verb} b", f"{verb} a"]
+    assert len(jobs.rounds) == 2 + turns
+
+
+@pytest.mark.parametrize(
+    ("answer", "error", "expected", "turns"),
+    [
+        ("Adapt", None, ["dropped", "ready"], 1),
+        ("d", None, ["dropped", "dropped"], 0),
+        ("k", typer.Exit, ["ready", "ready"], 0),
+        (typer.Abort, typer.Exit, ["ready", "ready"], 0),
+        ("a script", GoalNeeded, ["ready", "ready"], 0),
+        ("a script with consent", None, ["dropped", "ready"], 1),
+    ],
+)
+def test_the_command_asks_what_becomes_of_a_needed_goal(jobs, monkeypatch, answer, error, expected, turns):
+    first, second = run_in_turn(jobs, "sign a", "sign b", check="")
+    monkeypatch.chdir(jobs.repo)
+    monkeypatch.setattr(typer, "prompt", Mock(side_effect=["what?", answer, second]))
+    monkeypatch.setattr(undo_command, "is_attended", lambda: "script" not in str(answer))
+    monkeypatch.setattr(undo_command, "with_fleet", lambda work, **_: jobs.wait(work(jobs.fleet)))
+    monkeypatch.setattr(undo_command, "terminal_control", lambda: Mock(steering=lambda _: steer(jobs)))
+    run_update = "codeconvoy.orchestrator.ui.cli.run_update.run_update"
+    monkeypatch.setattr(run_update, lambda *_: jobs.update(status(jobs).job))
+    with pytest.raises(error) if error else nullcontext():
+        undo_command.undo_job(first, adapt="consent" in str(answer))
+    assert states(jobs) == expected
+    assert status(jobs).next_step.kind != "update"
     assert len(jobs.rounds) == 2 + turns
 
 
@@ -333,14 +365,34 @@ def test_a_standing_drop_is_taken_back_without_a_job(jobs):
     assert history(jobs) == ["sign a", "sign b"]
 
 
-@pytest.mark.parametrize("is_applied", [True, False])
-def test_after_its_result_has_gone_only_its_agent_brings_a_dropped_goal_back(jobs, is_applied):
+def test_several_drops_are_taken_back_after_updates(jobs):
+    csv, json, _ = run_in_turn(jobs, "csv", "json", "math")
+    jobs.undo(csv)
+    jobs.update(status(jobs).job)
+    jobs.undo(json)
+    for goal_id in (json, csv):
+        lines = inbox_lines(status(jobs), 0, 80, 24, can_review=False)
+        assert any(f"convoy retry {goal_id[:8]}" in line.plain for line in lines)
+        take_back(jobs, goal_id)
+    jobs.apply()
+    assert history(jobs) == ["json", "math", "csv"]
+    assert len(jobs.rounds) == 3
+
+
+def test_a_drop_is_taken_back_after_other_work_was_adapted_to_it(jobs):
+    first, _ = run_in_turn(jobs, "sign a", "sign b")
+    with pytest.raises(GoalNeeded):
+        jobs.undo(first, insists=True)
+    jobs.update(status(jobs).job)
+    take_back(jobs, first)
+    jobs.apply()
+    assert texts_of(jobs.repo, "HEAD")["names"] == "names: b a\n"
+
+
+def test_after_its_result_is_applied_only_its_agent_brings_a_dropped_goal_back(jobs):
     csv, _ = run_in_turn(jobs, "csv", "json")
     jobs.undo(csv)
-    if is_applied:
-        jobs.apply()
-    else:
-        jobs.update(status(jobs).job)
+    jobs.apply()
     with pytest.raises(BadInput, match="convoy tell"):
         take_back(jobs, csv)
     jobs.tell(csv, "csv")

@@ -7,6 +7,7 @@ import pytest
 
 from codeconvoy.orchestrator.admin.pruning import remotes
 from codeconvoy.schemas.applied import AppliedChanges
+from codeconvoy.schemas.choices import NO_CHOICES
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.observing import GitObservation
@@ -32,6 +33,7 @@ def refresh(observer, repository=URL, published=2, applied=0, has_pull_request=F
     """Return what is seen of two changes that are merged in the operator's clone."""
     view = Mock(
         base=Mock(repository=repository),
+        choices=NO_CHOICES,
         published=Mock(change=published),
         applied=AppliedChanges(through=applied),
         has_pull_request=has_pull_request,

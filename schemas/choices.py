@@ -6,7 +6,7 @@ from enum import StrEnum
 import msgspec
 
 
-class Choice(StrEnum):
+class GoalChoice(StrEnum):
     """What the user wants of some changes."""
 
     DROP = "drop"
@@ -25,15 +25,15 @@ class Choices(msgspec.Struct, frozen=True, kw_only=True):
     restored: tuple[int, ...] = ()
     first: tuple[int, ...] = ()
 
-    def after(self, choice: Choice, changes: Collection[int]) -> "Choices":
+    def after(self, choice: GoalChoice, changes: Collection[int]) -> "Choices":
         """Return the choices with a further one, which replaces any earlier one for the same changes."""
-        if choice is Choice.FIRST:
+        if choice is GoalChoice.FIRST:
             return msgspec.structs.replace(self, first=tuple(changes))
         dropped = set(self.dropped).difference(changes)
         restored = set(self.restored).difference(changes)
-        if choice is Choice.DROP:
+        if choice is GoalChoice.DROP:
             dropped.update(changes)
-        elif choice is Choice.RESTORE:
+        elif choice is GoalChoice.RESTORE:
             restored.update(changes)
         return Choices(dropped=tuple(sorted(dropped)), restored=tuple(sorted(restored)))
 

@@ -13,7 +13,7 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.applied import AppliedChanges
 from codeconvoy.schemas.branch_identity import BranchIdentity
 from codeconvoy.schemas.campaign_records import Quota
-from codeconvoy.schemas.choices import Choice
+from codeconvoy.schemas.choices import GoalChoice
 from codeconvoy.schemas.events import Consistency, Entry, Strategy, Usage
 from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.gate_records import CheckFailed, GateRecord, GateSettings, Stamp
@@ -146,7 +146,7 @@ class ChangesApplied(_Record, frozen=True, kw_only=True, tag_field="-type", tag=
 class ChangesChosen(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ChangesChosen"):
     """The user drops changes of the workspace, takes a drop back, or wants them first."""
 
-    choice: Choice
+    choice: GoalChoice
     changes: tuple[int, ...]
 
 

@@ -25,6 +25,8 @@ from tests.support.servers.github_stub import github_stub
 from tests.support.servers.stopped_mirror import download_from, refusing_mirror
 from tests.support.worlds.hosted_fleet import HostedFleet
 
+pytestmark = pytest.mark.journey
+
 AGENT = """
 message=$(cat)
 case $message in

@@ -18,6 +18,8 @@ from tests.support.servers.private_git_server import serve_privately
 from tests.support.worlds.hosted_fleet import HostedFleet
 from tests.support.worlds.laptop import Laptop, fleet_login, goal
 
+pytestmark = pytest.mark.journey
+
 
 @pytest.fixture(scope="module")
 def fleet(redis_server, tmp_path_factory):

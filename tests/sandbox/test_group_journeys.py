@@ -11,7 +11,7 @@ from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.github_stub import github_stub
 from tests.support.worlds.hosted_fleet import HostedFleet
 
-pytestmark = pytest.mark.node
+pytestmark = [pytest.mark.journey, pytest.mark.node]
 
 EDIT = "grep -o 'NEW[A-Z]*' | xargs -r touch; git ls-files | xargs sed -i s/legacy/modern/"
 """An agent that also creates each file NEW… that its messages name."""

@@ -20,6 +20,8 @@ from codeconvoy.workers.relocation import Relocation, relocatable
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.preparing import Project
 
+pytestmark = pytest.mark.journey
+
 STAGED = "git diff --cached --name-only --diff-filter=d -z | xargs -0r"
 FORMAT = f"{STAGED} sed -i 's/ *$//' --"
 NO_DEBUG = "! git diff --cached | grep '^+.*DEBUG'"

@@ -26,6 +26,8 @@ from tests.support.servers.github_stub import github_stub
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.goal_jobs import ROLE, goal_ids, goal_jobs
 
+pytestmark = pytest.mark.journey
+
 REPORTING = """{ echo '<testsuite><testcase name="base"/>'; for file in *.call; do
 echo "<testcase name='$file'>"; [ ! -e "$file" ] || cmp -s "$file" api || echo '<failure/>'
 echo '</testcase>'

@@ -10,6 +10,8 @@ from tests.support.processes.fleets import CORE
 from tests.support.samples.git_repos import git, repository
 from tests.support.worlds.hosted_fleet import HostedFleet
 
+pytestmark = pytest.mark.journey
+
 ROLES = r"""
 [roles.paid]
 kind = "edit"

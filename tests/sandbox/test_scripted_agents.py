@@ -23,6 +23,8 @@ from tests.support.processes.fleets import CORE, until
 from tests.support.samples.git_repos import git
 from tests.support.worlds.hosted_fleet import HostedFleet
 
+pytestmark = pytest.mark.journey
+
 ROLES = r"""
 [roles.impatient]
 kind = "edit"

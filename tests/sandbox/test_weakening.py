@@ -31,6 +31,8 @@ from tests.support.samples.weakening_cases import GO, PYTEST, VITEST
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.git_world import GitWorld
 
+pytestmark = pytest.mark.journey
+
 LIMIT_SECONDS = 600
 PASSED = Checked(passed=True, executed=True, exit_code=0, seconds=1)
 

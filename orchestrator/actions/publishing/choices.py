@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import read_goal_changes
-from codeconvoy.schemas.choices import Choice
+from codeconvoy.schemas.choices import GoalChoice
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.proposals import ChangesChosen
@@ -28,7 +28,7 @@ class GoalNeeded(BadInput):
         super().__init__("TASK", f"its changes stay: {cause}", remedy)
 
 
-async def record_choice(fleet: Fleet, workspace: str, choice: Choice, changes: Iterable[Change]) -> None:
+async def record_choice(fleet: Fleet, workspace: str, choice: GoalChoice, changes: Iterable[Change]) -> None:
     if numbers := tuple(change.number for change in changes):
         await write_workspace_fact(fleet, workspace, ChangesChosen(choice=choice, changes=numbers))
 
@@ -61,7 +61,7 @@ async def take_back_drop(fleet: Fleet, job: JobState, state: TaskState) -> bool:
     may_move = is_replaceable(changes.latest, changes.attempts) and not ledger.view.has_pull_request
     if is_reverted and not (may_move or ledger.pending):  # a reset that changes no file does not land
         raise BadInput("TASK", f"{short} was the last goal of {ledger.view.base.branch}", remedy)
-    await record_choice(fleet, name, Choice.RESTORE if is_reverted else Choice.AS_LANDED, dropped)
+    await record_choice(fleet, name, GoalChoice.RESTORE if is_reverted else GoalChoice.AS_LANDED, dropped)
     return True
 
 
@@ -76,4 +76,4 @@ async def put_first(fleet: Fleet, job: JobState, state: TaskState) -> None:
     if view is None or view.has_pull_request or not is_replaceable(changes.latest, changes.attempts):
         reason = "the goals of a pull request, a named branch or a named workspace keep their order"
         raise BadInput("TASK", reason, "Apply or drop the goals before it first")
-    await record_choice(fleet, view.name, Choice.FIRST, changes.own)
+    await record_choice(fleet, view.name, GoalChoice.FIRST, changes.own)

@@ -27,7 +27,7 @@ from codeconvoy.orchestrator.views.results.left_work import is_fruitless_follow_
 from codeconvoy.orchestrator.views.results.undone import UNDONE
 from codeconvoy.orchestrator.views.titles import goal_title, quoted_titles
 from codeconvoy.schemas.answers import Answer, AnswerKind
-from codeconvoy.schemas.choices import Choice
+from codeconvoy.schemas.choices import GoalChoice
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -227,13 +227,13 @@ async def _revert(
     view = await fleet.workspaces().view(workspace)
     own = [change for change in changes if work.covers(change.job_id, change.task_id) and not change.commit]
     pending = [one for one in own if view and not paths and one.number not in view.applied]
-    await record_choice(fleet, workspace, Choice.DROP, pending)
+    await record_choice(fleet, workspace, GoalChoice.DROP, pending)
     task_id, answer = await _land_revert(fleet, job, work, titles)
     refusal = _find_refusal(answer, "TASK" if tasks else "job", goal_id if pending == own else "")
     if refusal is None:  # no revert reaches what a reset has taken out, so its drop has to stand
         pending = [change for change in pending if change.number > taken_out(changes)]
     if not (insists and isinstance(refusal, GoalNeeded)):
-        await record_choice(fleet, workspace, Choice.AS_LANDED, pending)
+        await record_choice(fleet, workspace, GoalChoice.AS_LANDED, pending)
     if refusal is not None:
         raise refusal
     proposed = await _proposed(log, workspace, task_id, begin)

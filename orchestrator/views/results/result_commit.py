@@ -39,6 +39,8 @@ def result_commit(job_changes: JobChanges, source: Source) -> ResultCommit:
     if tip is not None and _holds_work(job_changes, source, view.base.commit, tip):
         notes = (f"{branch} was rewritten, and is taken as it is now",) if is_rewritten else ()
         later = (change for change in job_changes.changes[last:] if not change.commit)
+        if job_changes.applied is not None:  # only the tip shows how a goal that was applied alone fits in
+            later = (change for change in later if change.number not in view.applied)
         if not any(change.number in on_branch for change in later):
             return ResultCommit(tip, notes)
         if earlier := [number for number in on_branch if job_changes.own[0].number <= number <= last]:

@@ -2,12 +2,16 @@
 
 import pytest
 
-from codeconvoy.schemas.choices import Choice, Choices
+from codeconvoy.schemas.choices import Choices, GoalChoice
 
 
 @pytest.mark.parametrize(
     ("choice", "dropped", "restored"),
-    [(Choice.DROP, (1, 2, 3), (4,)), (Choice.RESTORE, (1,), (2, 3, 4)), (Choice.AS_LANDED, (1,), (4,))],
+    [
+        (GoalChoice.DROP, (1, 2, 3), (4,)),
+        (GoalChoice.RESTORE, (1,), (2, 3, 4)),
+        (GoalChoice.AS_LANDED, (1,), (4,)),
+    ],
 )
 def test_a_choice_replaces_the_earlier_ones_for_its_changes(choice, dropped, restored):
     after = Choices(dropped=(1, 2), restored=(3, 4)).after(choice, [3, 2])

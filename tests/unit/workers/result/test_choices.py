@@ -117,7 +117,7 @@ def take_back(jobs, goal_id):
 
 @pytest.mark.seeded
 @pytest.mark.parametrize("way", ["drop the others", "apply each"])
-@pytest.mark.parametrize("subset", rotated(SUBSETS, 2))
+@pytest.mark.parametrize("subset", rotated(SUBSETS, 2, once_failed=["time"]))
 def test_any_goals_are_kept_without_a_model_and_with_one_check_for_each_choice(jobs, subset, way):
     kept = subset.split()
     goals = dict(zip(NAMES, run_in_turn(jobs, *NAMES), strict=True))

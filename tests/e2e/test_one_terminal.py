@@ -125,7 +125,7 @@ def test_a_user_answers_takes_over_hands_back_drops_a_goal_and_applies_what_was_
     shell.returns("published on")
     shell.run("convoy status")
     screen = shell.returns("main · 2 of 2 ready", f"dropped   “{BANNER}”", "next      convoy apply")
-    assert screen.count(BANNER) == 1
+    assert [line.split()[0] for line in screen.splitlines() if BANNER in line] == ["dropped", "restore"]
     shell.run("convoy diff")
     shown = shell.returns("diff --git")
     assert git(shop.repo, "rev-parse", "main").strip() == start

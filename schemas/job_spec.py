@@ -299,6 +299,8 @@ class CiSpec(_Spec, frozen=True, kw_only=True):
     """The most jobs that the fleet starts for conflicts, red checks and comments."""
     trust: tuple[str, ...] = ()
     """Logins whose comments start work, besides the users with write access."""
+    merge: bool = False
+    """The fleet merges the pull request once a person has accepted it, and it has passed on its base."""
 
 
 class PullRequestSpec(_Spec, frozen=True, kw_only=True):

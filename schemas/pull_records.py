@@ -5,6 +5,7 @@ from enum import StrEnum
 import msgspec
 
 from codeconvoy.schemas.job_spec import CiSpec
+from codeconvoy.schemas.queue_records import Acceptance, ForgeQueue, MergeAttempt, QueuedHead, QueueEntry
 
 DEFAULT_UPKEEP_USD = 10.0
 """The budget of a lasting upkeep whose job has none."""
@@ -94,13 +95,25 @@ class Retest(_PullRecord, frozen=True, kw_only=True):
     """Its head is new, or has failed the previous retest."""
     outcome: RetestOutcome = RetestOutcome.PENDING
     cause: str = ""
+    ahead: tuple[QueuedHead, ...] = ()
+    """The pull requests that are merged into the base first."""
+    subject: str = ""
+    """A digest of the merged tree and its checks. The verdict belongs to that, so it outlasts a squash."""
 
-    def is_for(self, head: str, base: str) -> bool:
-        return (self.head, self.base) == (head, base)
+    def is_for(self, head: str, base: str, ahead: tuple[QueuedHead, ...] = ()) -> bool:
+        return (self.head, self.base, self.ahead) == (head, base, ahead)
+
+    def continues(self, other: "Retest") -> bool:
+        """Return whether this is the same run as the other one, under the commits that now give its tree."""
+        return bool(self.subject) and (self.subject, self.asked_at) == (other.subject, other.asked_at)
 
     def awaits(self, other: "Retest") -> bool:
         """Return whether this retest lacks a verdict, and that of the other one would do."""
-        return self.outcome is RetestOutcome.PENDING and self.is_for(other.head, other.base)
+        if self.outcome is not RetestOutcome.PENDING:
+            return False
+        if self.subject and other.subject:
+            return self.subject == other.subject
+        return self.is_for(other.head, other.base, other.ahead)
 
 
 class CommitStatus(_PullRecord, frozen=True, kw_only=True):
@@ -174,6 +187,17 @@ class PullObservation(_PullRecord, frozen=True, kw_only=True):
     """The forge requires the status of the retest. That is neither in `required` nor in `checks`."""
     is_behind: bool = False
     """The head is known to lack commits of its base."""
+    acceptances: tuple[Acceptance, ...] = ()
+    """The approvals that are not dismissed, and the bare `/convoy merge` comments, of any head."""
+    rejecters: tuple[str, ...] = ()
+    """The writers whose request for changes is open, even if they were asked for another review."""
+    lacks_approvals: bool = False
+    """The forge requires further approvals."""
+    same_work: tuple[str, ...] = ()
+    """The earlier heads from which only merges of the base, without a model, have led to this one."""
+    forge_queue: ForgeQueue | None = None
+    is_ci_held: bool = False
+    """The forge starts no CI, because of the conflict."""
 
     @property
     def has_conflict(self) -> bool:
@@ -244,6 +268,18 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     """The status that the fleet has last sent to the forge."""
     status_refusal: str = ""
     """The reason why the forge has refused it."""
+    read_head: str = ""
+    """The head at the last look that read reviews and comments."""
+    acceptances: tuple[Acceptance, ...] = ()
+    """Those of that look, each with a head."""
+    last_accepted: tuple[Acceptance, ...] = ()
+    """Those of the latest accepted head. They stay if the forge dismisses them."""
+    first_accepted_at: int = 0
+    asked_at: int = 0
+    """The time when the latest `/convoy merge` or `convoy pr merge` was first seen."""
+    merge_attempt: MergeAttempt | None = None
+    entry: QueueEntry | None = None
+    """None if the fleet does not look after it."""
 
 
 class PullReport(_PullRecord, frozen=True, kw_only=True):
@@ -272,3 +308,9 @@ class PullReport(_PullRecord, frozen=True, kw_only=True):
     """The names of the red checks that are not required."""
     remarks: tuple[str, ...] = ()
     """What the person who merges should know, although it is not the reason for the stage."""
+    place: int = 0
+    """Its place among the accepted ones of its base, from 1; 0: none. All after the tenth have 11."""
+    is_queued: bool = False
+    """It is accepted, and waits for nothing but the queue."""
+    mergeable_base: str = ""
+    """The commit of the base into which `convoy pr merge` may merge the observed head now."""

@@ -23,6 +23,7 @@ from codeconvoy.schemas.job_facts import MergeBegun, Submission
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage
 from codeconvoy.schemas.pull_records import PullReport, Retest, Upkeep
+from codeconvoy.schemas.queue_records import MergeWish
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.schemas.ticket_records import IssueProgress
 from codeconvoy.schemas.votes import Approval, Ballot, HeldProposal
@@ -207,6 +208,7 @@ class PullNotes(Part, frozen=True, kw_only=True):
     is_over: bool = False
     """The pull request has ended, and nothing was asked for since."""
     retest: Retest | None = None
+    merge_wish: MergeWish | None = None
 
 
 class WorkPause(Part, frozen=True, kw_only=True):

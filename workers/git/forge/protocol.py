@@ -1,4 +1,4 @@
-"""The interface of a forge. Only a user's command merges or closes a pull request, never the fleet."""
+"""The interface of a forge. No call uses a token's right to bypass the forge's rules."""
 
 import re
 from collections.abc import Sequence
@@ -8,6 +8,7 @@ from typing import NamedTuple, Protocol
 
 from codeconvoy.schemas.pull_records import CiOutcome, CommitStatus, PullRequestState, ReviewState
 from codeconvoy.schemas.pull_request.polling import MIN_SECONDS
+from codeconvoy.schemas.queue_records import Acceptance, ForgeQueue
 
 MERGE_PAUSES = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0)
 """The seconds between looks while a forge tests a merge, as it does after each commit of the base."""
@@ -131,6 +132,12 @@ class Reviews(NamedTuple):
     """Somebody has approved it, even if the merge needs more."""
     objectors: tuple[str, ...] = ()
     """The reviewers who have requested changes, and have not been asked for another review."""
+    approvals: tuple[Acceptance, ...] = ()
+    """The approval of each person, unless it was dismissed or withdrawn. Write access is not checked."""
+    rejecters: tuple[str, ...] = ()
+    """The reviewers whose request for changes is open, even if they were asked for another review."""
+    lacks_approvals: bool = True
+    """The forge requires further approvals, or the reviews can't be read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,6 +186,7 @@ class Forge(Protocol):
     """The repository's page."""
     look_seconds: float = MIN_SECONDS
     """The least time between two looks at its pull requests, as its rate limit demands."""
+    runs_ci_despite_conflict: bool = True
 
     async def check_access(self, base: str) -> None:
         """Check that the token may write pull requests into a branch."""
@@ -272,12 +280,19 @@ class Forge(Protocol):
         """Return whether a head that lacks commits of its base must get them; None if that is unknown now."""
         ...
 
+    async def merge_queue(self, pull: PullRequest) -> ForgeQueue | None:
+        """Return the state of the forge's own merge queue; None if the base has none."""
+        return None
+
     async def merge_obstacle(self, pull: PullRequest) -> str:
         """Return why the forge's rules forbid the merge, even if the user could bypass them; else empty."""
         ...
 
     async def merge(self, pull: PullRequest) -> None:
-        """Merge exactly `pull.commit`, by the default method if allowed. Ask `merge_obstacle` first."""
+        """Merge exactly `pull.commit`, by the default method if allowed. Ask `merge_obstacle` first.
+
+        If the base has a `merge_queue`, add it there instead.
+        """
         ...
 
     async def close(self, pull: PullRequest) -> None: ...

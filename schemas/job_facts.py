@@ -26,6 +26,7 @@ from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, TaskSpec
 from codeconvoy.schemas.messages import ReviewComment
 from codeconvoy.schemas.proposals import MergeTry
 from codeconvoy.schemas.pull_records import PullReport, Retest, Upkeep
+from codeconvoy.schemas.queue_records import MergeWish
 from codeconvoy.schemas.results import PullRequestLink, Result
 from codeconvoy.schemas.ticket_records import IssueProgress
 
@@ -562,6 +563,12 @@ class RetestEnded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
     retest: Retest
 
 
+class MergeAsked(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.MergeAsked"):
+    """`convoy pr merge` puts the job's pull request into the queue, renews that, or takes it back."""
+
+    wish: MergeWish
+
+
 RetestFact = RetestAsked | RetestEnded
 PullFact = PullLinked | UpkeepAsked | UpkeepEnded | PullReported
 FactPayload = (
@@ -594,6 +601,7 @@ FactPayload = (
     | RoleUnavailable
     | ApplyRefused
     | RetestFact
+    | MergeAsked
 )
 
 

@@ -100,6 +100,11 @@ class Retest(_PullRecord, frozen=True, kw_only=True):
     subject: str = ""
     """A digest of the merged tree and its checks. The verdict belongs to that, so it outlasts a squash."""
 
+    @property
+    def heads(self) -> list[str]:
+        """The commits that are merged into the base, in their order."""
+        return [*(one.head for one in self.ahead), self.head]
+
     def is_for(self, head: str, base: str, ahead: tuple[QueuedHead, ...] = ()) -> bool:
         return (self.head, self.base, self.ahead) == (head, base, ahead)
 
@@ -151,9 +156,9 @@ class PullObservation(_PullRecord, frozen=True, kw_only=True):
     head: str = ""
     is_draft: bool = False
     unmerged_base: str = ""
-    """The tip of the base branch, if the head is known to lack it."""
+    """The tip of the base branch, if the head lacks it, and has failed a check."""
     needs_base: bool = False
-    """The head conflicts with that tip, or the forge requires that it be merged in."""
+    """The head conflicts with its base, or the forge requires that it be merged in."""
     review: ReviewState = ReviewState.AWAITED
     checks: tuple[SeenCheck, ...] = ()
     """The checks of `head`."""
@@ -198,6 +203,12 @@ class PullObservation(_PullRecord, frozen=True, kw_only=True):
     forge_queue: ForgeQueue | None = None
     is_ci_held: bool = False
     """The forge starts no CI, because of the conflict."""
+    uncounted: tuple[str, ...] = ()
+    """A line for each approval or `/convoy merge` that accepts nothing."""
+
+    @property
+    def acceptance_keys(self) -> set[str]:
+        return {one.key for one in self.acceptances}
 
     @property
     def has_conflict(self) -> bool:
@@ -272,6 +283,8 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     """The head at the last look that read reviews and comments."""
     acceptances: tuple[Acceptance, ...] = ()
     """Those of that look, each with a head."""
+    former_acceptances: dict[str, str] = {}
+    """The heads of those that have been missing from a look, by key."""
     last_accepted: tuple[Acceptance, ...] = ()
     """Those of the latest accepted head. They stay if the forge dismisses them."""
     first_accepted_at: int = 0

@@ -67,6 +67,7 @@ from codeconvoy.schemas.job_facts import (
     JobFinished,
     JobRestored,
     JobSubmitted,
+    MergeAsked,
     MergeBegun,
     PullFact,
     PullReported,
@@ -109,6 +110,7 @@ _WithoutPasses = (
     | RefMoved
     | CostsForgotten
     | PullFact
+    | MergeAsked
     | RetestFact
     | RoleUnavailable
     | ApplyRefused

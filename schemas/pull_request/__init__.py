@@ -4,5 +4,6 @@
                                              ├─▶ `life` ─▶ the next job, or what it waits for ─▶ every screen
     what a git worker has observed ──────────┘
 
-`ci_verdict` judges the checks of one commit, and `polling` decides when to look again.
+`ci_verdict` judges the checks of one commit, and `polling` decides when to look again. The pull requests of
+one base take turns: `entries` derives what each needs, `queue` orders them, and `merging` has the last steps.
 """

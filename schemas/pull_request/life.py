@@ -4,40 +4,46 @@ The next stage depends on the record and on the latest observation, and not on t
 that has missed any number of changes catches up with one look.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
-from functools import cached_property
-from typing import NamedTuple
+from collections.abc import Callable, Iterable
+from dataclasses import replace
 
 import msgspec
 
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_spec import CiSpec
 from codeconvoy.schemas.pull_records import (
     CiOutcome,
-    CommitStatus,
-    OpenRequest,
     PullMemory,
     PullObservation,
     PullRequestState,
     PullStage,
-    Retest,
     RetestOutcome,
     ReviewState,
-    SeenCheck,
     Upkeep,
 )
-from codeconvoy.schemas.pull_request.ci_verdict import CiVerdict, request_for
+from codeconvoy.schemas.pull_request.base_status import choose_status
+from codeconvoy.schemas.pull_request.ci_verdict import request_for
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.pull_request.retest import (
     APPROVED_PRIORITY,
     ASK_AGAIN_MS,
+    MERGE_PRIORITY,
     STATUS_NAME,
     UNAPPROVED_PRIORITY,
     describe_retest,
-    has_verdict,
-    status_for,
+)
+from codeconvoy.schemas.pull_request.situation import PullSituation
+from codeconvoy.schemas.pull_request.steps import (
+    AskRetest,
+    EndDraft,
+    PullAction,
+    PullStep,
+    RepeatChecks,
+    RequestReview,
+    SendReply,
+    ShowStatus,
+    StartFix,
+    StartUpdate,
 )
 
 RESTART_MS = 600_000
@@ -48,157 +54,6 @@ MAX_FALSE_STARTS = 6
 MAX_PLAIN_MERGES = 30
 """They cost no round, but a base that moves faster than CI would cause them without end."""
 _NAMED = 5
-
-
-class SendReply(NamedTuple):
-    """Answer the feedback that an agent has finished with."""
-
-    key: str
-
-
-class RequestReview(NamedTuple):
-    """Ask a reviewer to look again, since a job has dealt with the changes that they requested."""
-
-    login: str
-    job_id: str
-
-
-class RepeatChecks(NamedTuple):
-    """Ask the forge to run failed checks again."""
-
-    checks: Sequence[SeenCheck]
-
-
-class StartFix(NamedTuple):
-    """Give feedback to its authors. `usd` is the job's budget, or 0 for none."""
-
-    requests: Sequence[OpenRequest]
-    usd: float
-
-
-class StartUpdate(NamedTuple):
-    """Merge the base into the pull request, and push it."""
-
-    cause: tuple[str, ...]
-    usd: float
-
-
-class EndDraft(NamedTuple):
-    """Mark the pull request as ready for review."""
-
-    head: str
-
-
-class AskRetest(NamedTuple):
-    """Have a runner check the trial merge with the base."""
-
-    retest: Retest
-    priority: int
-
-
-class ShowStatus(NamedTuple):
-    """Show the verdict of the retest on the forge."""
-
-    status: CommitStatus
-
-
-PullAction = (
-    AskRetest | ShowStatus | SendReply | RequestReview | RepeatChecks | StartFix | StartUpdate | EndDraft
-)
-
-
-@dataclass(frozen=True, slots=True)
-class PullStep:
-    """The stage of a pull request, and the one thing to do before deciding again."""
-
-    stage: PullStage
-    detail: str = ""
-    action: PullAction | None = None
-    stopped: str = ""
-    """The reason why no job is started for work that is left."""
-
-
-@dataclass(frozen=True)
-class PullSituation:
-    """All that a decision depends on."""
-
-    record: PullRecord
-    seen: PullObservation
-    memory: PullMemory
-    now: int
-    unsent: frozenset[str] = frozenset()
-    """The keys of the replies that the forge has just refused."""
-    base_tip: str = ""
-    """The tip of the base branch; empty if retests are to be left out of the decision."""
-
-    @cached_property
-    def retest(self) -> Retest | None:
-        """The state of the retest of this head and base. It is pending even before it is asked for."""
-        if not self.base_tip:
-            return None
-        head = self.seen.head
-        if self.seen.has_conflict:
-            return Retest(head=head, base=self.base_tip, outcome=RetestOutcome.CONFLICT)
-        recorded = self.record.retest_of(head, self.base_tip)
-        if recorded or not self.follows_base:
-            return recorded
-        return self.record.next_retest(head, self.base_tip, self.now)
-
-    @property
-    def follows_base(self) -> bool:
-        return self.record.follows_base or self.seen.requires_retest
-
-    def retest_remarks(self) -> Iterator[str]:
-        """Yield what the person who merges should know about the retest."""
-        retest = self.retest
-        if retest is None:
-            return
-        is_unmoved = retest.outcome is RetestOutcome.NO_CHECK and not self.seen.is_behind
-        if retest.outcome is not RetestOutcome.PASSED and not is_unmoved:
-            yield describe_retest(retest, self.record.link.settings.base)
-        if self.memory.status_refusal:
-            yield self.memory.status_refusal
-
-    @cached_property
-    def verdict(self) -> CiVerdict:
-        # Unless CI is the last check, `convoy pr fix` is a request to fix whatever is red.
-        counts_optional = self.record.ci is None and self.record.upkeep is not None
-        return CiVerdict(self.seen, self.memory, self.record.ci, self.now, counts_optional)
-
-    @property
-    def lasting_upkeep(self) -> Upkeep | None:
-        upkeep = self.record.upkeep
-        return upkeep if upkeep and upkeep.is_lasting else None
-
-    @property
-    def is_overdue(self) -> bool:
-        return self.now >= self.memory.head_at + 1000 * (self.record.ci or CiSpec()).deadline_seconds
-
-    @cached_property
-    def red_on_base(self) -> set[str]:
-        """The failed checks that the base has failed too, and has not passed since."""
-        outcomes = [(check.name, check.outcome is CiOutcome.SUCCEEDED) for check in self.seen.base_checks]
-        passed = {name for name, _ in outcomes if (name, False) not in outcomes}
-        return {check.name for check in self.verdict.failed if check.name in self.memory.red_on_base} - passed
-
-    @cached_property
-    def to_fix(self) -> list[SeenCheck]:
-        """The failed checks that are for the authors. A single `pr fix` takes all, and waits for nothing."""
-        failed = self.verdict.failed
-        if self.lasting_upkeep is None:
-            return list(failed)
-        is_base_running = any(check.outcome is CiOutcome.RUNNING for check in self.seen.base_checks)
-        if (self.verdict.is_running or is_base_running) and not self.is_overdue:
-            return []  # one fix gets all the failures of a commit, and none of the base
-        return [check for check in failed if check.name not in self.red_on_base]
-
-    @cached_property
-    def requests(self) -> list[OpenRequest]:
-        """The feedback that no agent has finished with: red checks, and then comments."""
-        red = dict.fromkeys(request_for(check.name, self.seen.head) for check in self.to_fix)
-        done = {*self.record.handled, *self.seen.answered}
-        done.update(request.key for request in red if request.title in self.record.tried_without_log)
-        return [request for request in (*red, *self.seen.comments) if request.key not in done]
 
 
 def next_step(situation: PullSituation) -> PullStep:
@@ -213,8 +68,10 @@ def next_step(situation: PullSituation) -> PullStep:
     if job := situation.record.running:
         return PullStep(job.stage, job.detail)
     steps = [step for transition in TRANSITIONS if (step := transition(situation))]
-    if steps[0].stage is PullStage.MERGE and situation.seen.is_only_behind:
-        return _merge_base(situation)  # only now, since a push costs a run of CI, and often an approval
+    is_accepted = steps[0] == PullStep(PullStage.REVIEW) and situation.may_be_merged
+    lacks_only_base = situation.is_outdated and (steps[0].stage is PullStage.MERGE or is_accepted)
+    if lacks_only_base and (update := _merge_base_in_turn(situation)):
+        return update  # only now, since a push costs a run of CI, and often an approval
     stopped = next((step.stopped for step in steps if step.stopped), "")
     return next((step for step in steps if step.action), replace(steps[0], stopped=stopped))
 
@@ -245,24 +102,24 @@ def remember_draft(memory: PullMemory, record: PullRecord, seen: PullObservation
 def _due_retest(situation: PullSituation) -> AskRetest | None:
     record = situation.record
     retest = situation.retest
-    if retest is None or has_verdict(retest) or record.running or not situation.follows_base:
+    turn = situation.turn
+    if retest is None or situation.seen.has_conflict or record.running:
         return None
-    if retest == record.retest and situation.now < retest.asked_at + ASK_AGAIN_MS:
+    if not (turn.may_test and situation.follows_base):
         return None
+    if retest == record.retest:
+        is_lost = retest.outcome is RetestOutcome.PENDING and situation.now >= retest.asked_at + ASK_AGAIN_MS
+        if not (is_lost or (situation.setback and situation.may_repeat(retest))):
+            return None
     priority = APPROVED_PRIORITY if situation.seen.has_approval else UNAPPROVED_PRIORITY
-    return AskRetest(record.next_retest(retest.head, retest.base, situation.now), priority)
+    if turn.is_in_chain:
+        priority = MERGE_PRIORITY
+    return AskRetest(record.next_retest(retest.head, retest.base, situation.now, turn.ahead), priority)
 
 
 def _due_status(situation: PullSituation) -> ShowStatus | None:
-    retest = situation.retest
-    if retest is None or not situation.follows_base:
-        return None
-    shown = situation.memory.status
-    is_expected = situation.seen.requires_retest or shown is not None
-    if retest.outcome in (RetestOutcome.NO_CHECK, RetestOutcome.CONFLICT) and not is_expected:
-        return None
-    status = status_for(retest, situation.record.link.settings.base)
-    return None if status == shown else ShowStatus(status)
+    status = choose_status(situation)
+    return None if status is None or status == situation.memory.status else ShowStatus(status)
 
 
 def _is_unpublished(situation: PullSituation) -> PullStep | None:
@@ -315,19 +172,31 @@ def _needs_its_base(situation: PullSituation) -> PullStep | None:
     seen = situation.seen
     is_repaired = any(check.name in situation.memory.red_on_base for check in situation.to_fix)
     lacks_repair = situation.lasting_upkeep and is_repaired and seen.unmerged_base
-    return _merge_base(situation) if seen.has_conflict or lacks_repair else None
+    # Without a verdict of CI it stays a draft, so nobody would review it, and its turn would never come.
+    verdict = situation.verdict
+    is_held = seen.is_ci_held or (seen.has_conflict and situation.is_overdue)
+    if lacks_repair or (is_held and verdict.undecided and not verdict.is_running):
+        return plan_base_merge(situation)
+    return _merge_base_in_turn(situation) if seen.has_conflict else None
 
 
 def _fails_on_base(situation: PullSituation) -> PullStep | None:
     retest = situation.retest
     if retest is None or retest.outcome is not RetestOutcome.FAILED or not situation.seen.is_behind:
         return None
-    step = _merge_base(situation)
+    if (step := _merge_base_in_turn(situation)) is None:
+        return None
     failure = describe_retest(retest, situation.record.link.settings.base)
     return replace(step, detail=f"{failure}; {step.detail}")
 
 
-def _merge_base(situation: PullSituation) -> PullStep:
+def _merge_base_in_turn(situation: PullSituation) -> PullStep | None:
+    step = plan_base_merge(situation)
+    return step if situation.turn.may_update or not step.action else None
+
+
+def plan_base_merge(situation: PullSituation) -> PullStep:
+    """Return the step that starts an update, or else one with the reason why the fleet starts none."""
     seen = situation.seen
     upkeep = situation.lasting_upkeep
     base = situation.record.link.settings.base
@@ -337,7 +206,7 @@ def _merge_base(situation: PullSituation) -> PullStep:
     work = f"the merge of {base}"
     # If a merge into this head has failed, each further commit of a busy base would pay for that again.
     earlier = _updates_of(situation, upkeep, seen.head)
-    cause = (seen.head, seen.unmerged_base)
+    cause = (seen.head, seen.unmerged_base or situation.base_tip)
     for job in earlier:
         if job.status is not JobStatus.SUCCEEDED or job.cause == cause:
             return _stop(f"{work} ended {job.status}: {job.reason}")
@@ -455,7 +324,7 @@ def _lacks_retest(situation: PullSituation) -> PullStep | None:
     if (retest := situation.retest) is None:
         return None
     state = describe_retest(retest, record.link.settings.base)
-    if retest.outcome is RetestOutcome.FAILED:
+    if retest.outcome is RetestOutcome.FAILED and not situation.seen.is_behind:
         return PullStep(PullStage.PERSON, f"{state}. Push a fix, or use `convoy tell`")
     if situation.seen.requires_retest and situation.memory.status_refusal:
         return PullStep(PullStage.PERSON, f"{STATUS_NAME} is required, but {situation.memory.status_refusal}")
@@ -529,8 +398,8 @@ TRANSITIONS: tuple[Callable[[PullSituation], PullStep | None], ...] = (
     _push_has_failed,  # → fix, or person. Early: the forge shows neither the work nor its checks
     _reply_is_due,  # before the next job, so that a reply names the commit of its own fix
     _review_is_due,  # after the replies, which the reviewer will want to read
-    _needs_its_base,  # → conflict. Before red checks: the merge starts a new run anyway
-    _fails_on_base,  # → conflict. The update gives the failure to its author
+    _needs_its_base,  # → conflict, in its turn. Before red checks: the merge starts a new run anyway
+    _fails_on_base,  # → conflict, in its turn. The update gives the failure to its author
     _may_be_flaky,  # → ci. Another run is cheaper than an agent
     _has_feedback,  # → fix, or person if the rounds or the money are used up
     _lacks_goals,  # → person. Earlier versions have pushed merges without the goals that conflicted
@@ -542,7 +411,7 @@ TRANSITIONS: tuple[Callable[[PullSituation], PullStep | None], ...] = (
     _has_weakened_tests,  # → person
     _lacks_retest,  # → ci for a new head; person if it fails although it has the whole base
     _is_draft,  # → review, or person if the work is unfinished
-    _waits_for_people,  # → changes requested, review or merge. People merge
+    _waits_for_people,  # → changes requested, review or merge. `merging` goes on from there
 )
 """The transitions of an open pull request on which no job works, with the reasons for their order."""
 

@@ -1,7 +1,8 @@
-"""Decides whether `convoy pr merge` may merge an open pull request, apart from the forge's own rules."""
+"""Decides whether an open pull request is ready for its merge, apart from the forge's own rules."""
 
 from codeconvoy.schemas.pull_records import CiOutcome, PullStage, ReviewState
-from codeconvoy.schemas.pull_request.life import PullSituation, next_step
+from codeconvoy.schemas.pull_request.life import next_step
+from codeconvoy.schemas.pull_request.situation import PullSituation
 
 
 def why_not_ready(situation: PullSituation) -> str:
@@ -17,7 +18,10 @@ def why_not_ready(situation: PullSituation) -> str:
         return f"it waits for CI: {step.detail}"
     if step.stage not in (PullStage.REVIEW, PullStage.MERGE):
         return f"the fleet has work left: {step.detail or 'a reply'}" if step.action else step.detail
-    if situation.memory.asked_again and seen.review in (ReviewState.CHANGES_REQUESTED, ReviewState.AWAITED):
+    is_undecided = situation.memory.asked_again and not (
+        seen.review.allows_merge or situation.memory.last_accepted
+    )
+    if seen.rejecters or seen.review is ReviewState.CHANGES_REQUESTED or is_undecided:
         return "a reviewer has requested changes, and has not approved them yet"
     if record.is_unfinished:
         return "its work is unfinished"

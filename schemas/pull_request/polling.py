@@ -1,5 +1,7 @@
 """Decides how often a pull request is polled. Polls slow down while nothing changes."""
 
+from codeconvoy.schemas.pull_records import CiOutcome, RetestOutcome
+from codeconvoy.schemas.pull_request.queue import QueueTurn
 from codeconvoy.schemas.pull_request.record import PullRecord
 
 REQUEST_MS = 4_000
@@ -25,7 +27,30 @@ def is_quiet(record: PullRecord, now: int) -> bool:
 
 def may_glance(record: PullRecord, now: int) -> bool:
     """Return whether only people will change the pull request, which a glance shows."""
+    entry = record.last_report.memory.entry
+    if entry and entry.joined_at:  # a forge's queue may remove it without a sign
+        return False
     return is_quiet(record, now) and record.report.stage.is_with_reviewers and not record.report.unsent
+
+
+def holds_up_others(record: PullRecord) -> bool:
+    """Return whether it is at the front of the chain, or is accepted and waits with an update."""
+    report = record.last_report
+    entry = report.memory.entry
+    if entry is None or not entry.accepted_at:
+        return False
+    return entry.updated_at > 0 or (entry.joined_at > 0 and report.place == 1)
+
+
+def depends_on_base(record: PullRecord, turn: QueueTurn) -> bool:
+    """Return whether a moved base outdates its test, its green status, or its wait for a repair."""
+    if turn.is_active or holds_up_others(record):
+        return True
+    outcome = record.retest.outcome if record.retest else None
+    if outcome in (RetestOutcome.RED_BASE, RetestOutcome.NO_WORSE):
+        return True
+    status = record.last_report.memory.status
+    return outcome is RetestOutcome.PASSED and status is not None and status.outcome is CiOutcome.SUCCEEDED
 
 
 def poll_seconds(record: PullRecord, least_seconds: float, now: int) -> float:

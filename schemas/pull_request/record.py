@@ -27,6 +27,7 @@ from codeconvoy.schemas.pull_records import (
     Upkeep,
 )
 from codeconvoy.schemas.pull_request.ci_verdict import CHECK_KEY
+from codeconvoy.schemas.queue_records import MergeWish, QueuedHead
 from codeconvoy.schemas.results import PullRequestLink
 
 REASON_CHARS = 500
@@ -309,7 +310,7 @@ class PullRecord:
 
     @property
     def follows_base(self) -> bool:
-        """Whether each new head and base gets a retest. A pending status outlasts the upkeep."""
+        """Whether it is in the queue of its base. A pending status outlasts the upkeep."""
         report = self.last_report
         if report.seen and report.seen.requires_retest:
             return True
@@ -317,17 +318,56 @@ class PullRecord:
             return True
         return any(upkeep.is_lasting for upkeep in self.open_upkeeps)
 
+    @property
+    def merges(self) -> bool:
+        """Whether its submitter wants the fleet to merge it. That ends with the upkeep."""
+        return self.ci is not None and self.ci.merge and any(one.is_lasting for one in self.open_upkeeps)
+
+    def open_wish(self, now: int) -> MergeWish | None:
+        """Return the `convoy pr merge` that is waiting. All are on the log of the first job."""
+        wish = self.jobs[0].notes.merge_wish
+        return wish if wish and now < wish.until and wish.base == self.link.settings.base else None
+
+    @cached_property
+    def forge_repository(self) -> str:
+        """The address of its repository's pull requests, which is the same for SSH and HTTPS clones."""
+        return self.link.url.rpartition("/")[0].lower()
+
+    @property
+    def first_commit(self) -> str:
+        return next((job.link.commit for job in self.jobs if job.link and job.link.commit), "")
+
+    @cached_property
+    def plain_merges(self) -> frozenset[str]:
+        """The commits that updates have pushed without any edit of an agent since the push before."""
+        plain = set()
+        pushed = ""
+        has_edits = False
+        for job in self.jobs:
+            if job.has_begun and not job.is_plain_merge:
+                has_edits = True
+            if job.link is None:
+                continue
+            if job.link.commit != pushed and not has_edits:
+                plain.add(job.link.commit)
+            pushed = job.link.commit
+            if job.status is JobStatus.SUCCEEDED and not job.link.problem:  # others may leave edits behind
+                has_edits = False
+        return frozenset(plain)
+
     def with_retest(self, retest: Retest) -> "PullRecord":
         first, *later = self.jobs
         return PullRecord([msgspec.structs.replace(first, notes=first.notes.updated(retest=retest)), *later])
 
-    def retest_of(self, head: str, base: str) -> Retest | None:
-        return self.retest if self.retest and self.retest.is_for(head, base) else None
+    def retest_of(self, head: str, base: str, ahead: tuple[QueuedHead, ...] = ()) -> Retest | None:
+        return self.retest if self.retest and self.retest.is_for(head, base, ahead) else None
 
-    def next_retest(self, head: str, base: str, now: int) -> Retest:
+    def next_retest(self, head: str, base: str, now: int, ahead: tuple[QueuedHead, ...] = ()) -> Retest:
         last = self.retest or Retest(head="", base="")
         delays_green = last.head != head or last.outcome is RetestOutcome.FAILED
-        return Retest(head=head, base=base, number=last.number + 1, asked_at=now, delays_green=delays_green)
+        return Retest(
+            head=head, base=base, number=last.number + 1, asked_at=now, delays_green=delays_green, ahead=ahead
+        )
 
     def has_retitled(self, job: PullJob) -> bool:
         """Return whether a job has changed the title."""

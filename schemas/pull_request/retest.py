@@ -1,11 +1,13 @@
 """A retest runs the local check on the trial merge of a pull request's head with the tip of its base.
 
-    git worker or `pr merge` ─ RetestAsked ─▶ job's fold ─ RetestWork ─▶ runner ─ RetestEnded ─▶ record
+    git worker ─ RetestAsked ─▶ job's fold ─ RetestWork ─▶ runner ─ RetestEnded ─▶ record
 
-It is no job, so it has neither a cost nor a round. `life` decides when one is due, and what follows from it.
+It is no job, so it has neither a cost nor a round. `queue` decides whose turn it is.
 """
 
 from fnmatch import fnmatchcase
+
+from msgspec.structs import replace
 
 from codeconvoy.schemas.pull_records import CiOutcome, CommitStatus, Retest, RetestOutcome
 
@@ -14,10 +16,10 @@ STATUS_NAME = "convoy/base"
 ASK_AGAIN_MS = 3_600_000
 """A retest that was lost, or could not run, is repeated after this time."""
 MERGE_PRIORITY = 0
-"""The default of jobs, since a user waits for the verdict."""
+"""The default of jobs, since a merge waits for the verdict."""
 APPROVED_PRIORITY = -1
 UNAPPROVED_PRIORITY = -2
-_STATUS_CHARS = 140
+STATUS_CHARS = 140
 """GitHub's limit."""
 _VERDICTS = {
     RetestOutcome.PENDING: (CiOutcome.RUNNING, "waiting for the local check on {base}"),
@@ -46,6 +48,17 @@ def allows_merge(retest: Retest) -> bool:
     return shown is CiOutcome.SUCCEEDED
 
 
+def reuse_run(last: Retest | None, wanted: Retest) -> Retest | None:
+    """Return `wanted` with the run of the last retest, if other commits gave the same tree and checks."""
+    if last is None or last.subject != wanted.subject:
+        return None
+    if last.is_for(wanted.head, wanted.base, wanted.ahead):  # it is repeated on purpose
+        return None
+    if last.outcome not in (RetestOutcome.PENDING, RetestOutcome.PASSED, RetestOutcome.FAILED):
+        return None  # the other outcomes depend on the base alone, too
+    return replace(wanted, asked_at=last.asked_at, outcome=last.outcome, cause=last.cause)
+
+
 def describe_retest(retest: Retest, branch: str) -> str:
     return ": ".join(filter(None, (_summary(retest, branch), retest.cause)))
 
@@ -54,7 +67,7 @@ def status_for(retest: Retest, branch: str) -> CommitStatus:
     """Return the status that shows a verdict. It quotes no output, since it may be public."""
     shown, _ = _VERDICTS[retest.outcome]
     text = _summary(retest, branch)
-    if len(text) > _STATUS_CHARS:
+    if len(text) > STATUS_CHARS:
         text = _summary(retest, "its base")
     return CommitStatus(commit=retest.head, outcome=shown, text=text)
 

@@ -20,8 +20,8 @@ from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.git.picks import commit_trial_merge
 from codeconvoy.workers.git.source import fetch_commits, open_source
+from codeconvoy.workers.git.trial_merges import merge_in_order
 from codeconvoy.workers.project_settings.choice import directory_check
 from codeconvoy.workers.project_settings.files import file_in
 from codeconvoy.workers.redact import Redact
@@ -122,11 +122,11 @@ class Retests:
     def _read_merge(self, repository: str, ref: str, retest: Retest) -> SnapshotTree | None:
         """Return the files that the base would have after the merge; None if there is a conflict."""
         source = open_source(repository, retest.head, self.files.cache)
-        fetch_commits(source, [retest.base])
+        fetch_commits(source, [retest.base, *retest.heads])
         repo = source.repo
         if retest.base not in repo:
             raise AgentError(f"the runner can't fetch that commit from {repository}")
-        if (commit := commit_trial_merge(repo, retest.base, retest.head)) is None:
+        if (commit := merge_in_order(repo, retest.base, retest.heads)) is None:
             return None
         merged = dataclasses.replace(source, commit=commit)
         return read_base(WorkspaceRepositories(merged, ref, self.files.cache, self.files.submodule_hosts))

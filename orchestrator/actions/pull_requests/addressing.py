@@ -11,6 +11,7 @@ TICKET_MARKER = re.compile(
 )
 """Matches the end of the intake's own comments on an issue."""
 _COMMAND = re.compile(rf"(?<!\S){COMMAND}\s+(?=\S)")
+_MERGE = re.compile(rf"\s*{COMMAND}:?\s+merge[.!]?\s*", re.IGNORECASE)
 _QUOTED = re.compile(
     r"^ *```.*?(?:^ *```|\Z)|`[^`\n]+`|^ *>[^\n]*|<!--.*?(?:-->|\Z)", re.DOTALL | re.MULTILINE
 )
@@ -28,6 +29,11 @@ def mention_name(login: str, people: Collection[str]) -> str:
     if login in people or not _MACHINE_NAME.search(login):
         return ""
     return login.removesuffix("[bot]")
+
+
+def is_merge_command(comment: ForgeComment) -> bool:
+    """Return whether a comment is a bare `/convoy merge`. "/convoy merge both helpers" is for an agent."""
+    return _MERGE.fullmatch(comment.body) is not None
 
 
 def is_for_agent(comment: ForgeComment, name: str) -> bool:

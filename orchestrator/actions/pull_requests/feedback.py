@@ -6,7 +6,11 @@ Each reply ends with a hidden marker that names what it answers. So the forge it
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from codeconvoy.orchestrator.actions.pull_requests.addressing import is_for_agent, mention_name
+from codeconvoy.orchestrator.actions.pull_requests.addressing import (
+    is_for_agent,
+    is_merge_command,
+    mention_name,
+)
 from codeconvoy.orchestrator.actions.pull_requests.threads import (
     key_of,
     message_of,
@@ -83,7 +87,7 @@ async def read_feedback(
         if comment.body.strip() and not (comment.is_bot or replied_to(comment))
     }
     name = mention_name(users.own_login or pull.author, people)
-    for thread in threads_of(comments):
+    for thread in threads_of(comment for comment in comments if not is_merge_command(comment)):
         unanswered = open_comments(thread, {*answered, *handled})
         asked = [comment for comment in unanswered if is_for_agent(comment, name)]
         if not asked:

@@ -1,16 +1,17 @@
 """Observes a pull request. Its head and its conflicts come from git, since a forge lags behind each push."""
 
 import dataclasses
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.pull_requests.accepting import read_opinions
 from codeconvoy.orchestrator.actions.pull_requests.feedback import OpenFeedback, read_feedback
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import PullRequestSpec
-from codeconvoy.schemas.pull_records import CiOutcome, OpenRequest, PullObservation, RetestOutcome, SeenCheck
+from codeconvoy.schemas.pull_records import CiOutcome, OpenRequest, PullObservation, SeenCheck
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.pull_request.retest import STATUS_NAME, names_status
 from codeconvoy.schemas.workspace.state import Base
@@ -20,6 +21,7 @@ from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.listings import sharing_listings
 from codeconvoy.workers.git.merged import conflicting_paths
 from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.git.trial_merges import find_same_work, list_changed_paths
 
 MAX_CHECKS = 1_000
 _MAX_COMMENTS = 100
@@ -37,6 +39,9 @@ class ServerTips:
     conflicts: bool = False
     fork_point: str = ""
     """The latest commit of the base that the head has, if it lacks later ones."""
+    paths: frozenset[str] = frozenset()
+    """The files that the pull request changes."""
+    same_work: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +57,7 @@ class ObservedPull:
     base_tip: str = ""
     lacks_status: bool = False
     """The forge does not show the retest's status on the head."""
+    paths: frozenset[str] = frozenset()
 
 
 @sharing_listings()
@@ -62,6 +68,7 @@ def fetch_tips(
     environment: Mapping[str, str],
     *,
     follows_user: bool,
+    plain_merges: Container[str] = (),
 ) -> ServerTips:
     """Fetch a pull request's branch and its base, and compare them. No ref is written.
 
@@ -74,11 +81,17 @@ def fetch_tips(
     pushed = replace(fetched.wanted, remote=fetched.wanted.fork, base=workspace.branch)
     head = fetch_base(source, pushed, environment, follows_user=follows_user).source.commit
     base = fetched.source.commit
-    if contains(source.repo, head, base):
-        return ServerTips(head, base)
-    conflicts = bool(conflicting_paths(source.repo, head, base))
     shared = str(source.repo.merge_base(head, base) or "")
-    return ServerTips(head, base, lacks_base=True, conflicts=conflicts, fork_point=shared)
+    tips = ServerTips(
+        head,
+        base,
+        paths=frozenset(list_changed_paths(source.repo, shared or base, head)),
+        same_work=tuple(find_same_work(source.repo, head, base, plain_merges)),
+    )
+    if contains(source.repo, head, base):
+        return tips
+    conflicts = bool(conflicting_paths(source.repo, head, base))
+    return dataclasses.replace(tips, lacks_base=True, conflicts=conflicts, fork_point=shared)
 
 
 async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: ServerTips) -> ObservedPull:
@@ -110,14 +123,15 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
     wanted = record.upkeep or record.ci
     feedback = await read_feedback(forge, pull, wanted.trust if wanted else (), record.handled)
     reviews = await forge.reviews(pull)  # after the comments, so that it includes the review of each
+    opinions = await read_opinions(forge, reviews, feedback.comments)
+    forge_queue = await forge.merge_queue(pull)
+    is_allowed = reviews.state.allows_merge or (opinions.acceptances and not reviews.lacks_approvals)
     is_base_demanded = None
-    if tips.lacks_base and not tips.conflicts and reviews.state.allows_merge:
+    if tips.lacks_base and not tips.conflicts and is_allowed and forge_queue is None:
         is_base_demanded = await _demands_base(forge, pull, record.last_report.seen)
     needs_base = tips.conflicts or is_base_demanded is True
-    retest = record.retest_of(tips.head, tips.base)
-    has_failed = bool(failed) or (retest is not None and retest.outcome is RetestOutcome.FAILED)
     # Otherwise each commit of a busy base would be a new observation.
-    is_base_relevant = tips.lacks_base and (needs_base or has_failed)
+    is_base_relevant = tips.lacks_base and bool(failed)
     seen = PullObservation(
         state=pull.state,
         head=pull.commit,
@@ -143,8 +157,15 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
         ignored=tuple(feedback.ignored[-_MAX_COMMENTS:]),
         skipped=tuple(feedback.skipped),
         remarks=tuple(feedback.remarks[-_MAX_COMMENTS:]),
+        acceptances=opinions.acceptances,
+        rejecters=opinions.rejecters,
+        uncounted=opinions.uncounted[-_MAX_COMMENTS:],
+        lacks_approvals=reviews.lacks_approvals,
+        same_work=tips.same_work,
+        forge_queue=forge_queue,
+        is_ci_held=tips.conflicts and not forge.runs_ci_despite_conflict,
     )
-    return ObservedPull(seen, pull, checks, feedback, inherited, tips.base, lacks_status)
+    return ObservedPull(seen, pull, checks, feedback, inherited, tips.base, lacks_status, tips.paths)
 
 
 async def _demands_base(forge: Forge, pull: PullRequest, last: PullObservation | None) -> bool | None:

@@ -3,17 +3,19 @@
 from collections.abc import Sequence
 from pathlib import Path
 
+import msgspec
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.pull_requests.fixes import PullRequestWork
+from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.gate_records import DirectoryCheck
 from codeconvoy.schemas.job_facts import RetestAsked
 from codeconvoy.schemas.pull_records import Retest, RetestOutcome
 from codeconvoy.schemas.pull_request.record import REASON_CHARS
-from codeconvoy.workers.git.incoming import contains
-from codeconvoy.workers.git.picks import commit_trial_merge
+from codeconvoy.schemas.pull_request.retest import reuse_run
 from codeconvoy.workers.git.source import Source, open_source
+from codeconvoy.workers.git.trial_merges import merge_in_order, read_tree_id
 from codeconvoy.workers.project_settings.choice import directory_check
 from codeconvoy.workers.project_settings.files import SettingsFiles
 from codeconvoy.workers.result.merge_checks import (
@@ -26,7 +28,9 @@ from codeconvoy.workers.result.merge_checks import (
 from codeconvoy.workers.result.passes import passed_commits
 
 
-def plan_retest(work: PullRequestWork, retest: Retest, priority: int, cache: Path) -> RetestAsked:
+def plan_retest(
+    work: PullRequestWork, retest: Retest, last: Retest | None, priority: int, cache: Path
+) -> RetestAsked:
     """Return the request for a runner. It has its outcome already if nothing needs to run.
 
     Raises:
@@ -35,18 +39,24 @@ def plan_retest(work: PullRequestWork, retest: Retest, priority: int, cache: Pat
     try:
         source = open_source(work.view.base.repository, retest.base, cache)
         settings = _read_settings(work, source)
-        # If there is a conflict, the runner reports it.
-        merged = commit_trial_merge(source.repo, retest.base, retest.head) or retest.base
+        merged = merge_in_order(source.repo, retest.base, retest.heads)
     except BadInput as error:
         return _without_verdict(retest, error)
+    if merged is None:
+        return RetestAsked(retest=replace(retest, outcome=RetestOutcome.CONFLICT))
     selected = select_merge_checks(source.repo, retest.base, merged, [settings])
     if invalid := next(iter(selected.invalid.values()), None):
         return _without_verdict(retest, invalid)
     if not selected.checks:
         return RetestAsked(retest=replace(retest, outcome=RetestOutcome.NO_CHECK))
+    tree = read_tree_id(source.repo, merged)
+    conditions = [check.conditions for check in selected.checks]
+    retest = replace(retest, subject=ids.sha256(msgspec.json.encode((tree, conditions))))
+    if reused := reuse_run(last, retest):
+        return RetestAsked(retest=reused)
     specs = (check.spec for check in selected.checks)
     has_passed = all(retest.head in passed_commits(work.view, work.jobs[::-1], spec) for spec in specs)
-    if has_passed and contains(source.repo, retest.head, retest.base):
+    if has_passed and tree == read_tree_id(source.repo, retest.head):
         return RetestAsked(retest=replace(retest, outcome=RetestOutcome.PASSED))
     checks = _list_compared(selected.checks, settings.choice.commit)
     return RetestAsked(retest=retest, checks=checks, priority=priority)

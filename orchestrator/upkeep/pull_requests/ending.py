@@ -10,10 +10,11 @@ from codeconvoy.orchestrator.upkeep.pull_requests.polls import PolledFleet
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.pull_records import PullRequestState, Retest, RetestOutcome, ReviewState
 from codeconvoy.schemas.pull_request.ci_verdict import remember
-from codeconvoy.schemas.pull_request.life import PullSituation, remember_weakening
+from codeconvoy.schemas.pull_request.life import remember_weakening
 from codeconvoy.schemas.pull_request.merge_verdict import why_not_ready
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.pull_request.retest import allows_merge, describe_retest, status_for
+from codeconvoy.schemas.pull_request.situation import PullSituation
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
 
 MAX_RETESTS = 3

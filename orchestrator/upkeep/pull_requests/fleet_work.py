@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 from functools import cached_property
 from typing import Any
 
+import pygit2
 from cachetools import LRUCache
 from msgspec.structs import replace
 from typing_extensions import override
@@ -30,8 +31,11 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.pull_records import PullReport, Retest
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.queues import queue_name
+from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import Forge
+from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.git.trial_merges import diff_since, merge_in_order
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.runtime.bus.protocol import Producer
 from codeconvoy.workers.runtime.projection.protocol import Jobs, Workspaces
@@ -69,6 +73,11 @@ class FleetPullWork(PolledFleet):
     def _ends(self) -> LogEnds:
         return self._fleet.job_log_ends(self._fleet.bus.reader())
 
+    @property
+    @override
+    def allows_merge(self) -> bool:
+        return self._fleet.settings.allow_merge
+
     @override
     async def open_records(self) -> Sequence[PullRecord]:
         return [record for record in (await self._jobs.open_pull_requests()).values() if record.link.number]
@@ -104,19 +113,27 @@ class FleetPullWork(PolledFleet):
     @override
     async def tips(self, record: PullRecord) -> ServerTips:
         fleet = self._fleet
-        if (view := await read_followed(self._workspaces, record.workspace)) is None:
-            raise BadInput(
-                "pull_request", f"its workspace {record.workspace!a} is gone", "See `convoy doctor`"
-            )
-        fleet.settings.bounds.places.check_repository(view.base.repository)
         return await asyncio.to_thread(
             fetch_tips,
-            view.base,
+            await self._read_base(record),
             record.link.settings,
             fleet.cache,
             self._environment,
             follows_user=fleet.settings.identity.follows_user,
+            plain_merges=record.plain_merges,
         )
+
+    @override
+    async def can_merge(self, record: PullRecord, base: str, heads: Sequence[str]) -> bool:
+        repo = await self._open_repository(record, base)
+        if not all(head in repo for head in heads):  # the other one comes from another local clone
+            return False
+        return await asyncio.to_thread(merge_in_order, repo, base, heads) is not None
+
+    @override
+    async def diff_since(self, record: PullRecord, earlier: str, head: str, base: str) -> str | None:
+        repo = await self._open_repository(record, base)
+        return await asyncio.to_thread(diff_since, repo, earlier, head, base)
 
     @override
     async def outcomes_of(self, fix: PullJob) -> Mapping[str, FixOutcome]:
@@ -141,7 +158,7 @@ class FleetPullWork(PolledFleet):
     async def ask_retest(self, record: PullRecord, retest: Retest, priority: int) -> Retest:
         fleet = self._fleet
         work = await read_work(fleet, record.workspace)
-        asked = await asyncio.to_thread(plan_retest, work, retest, priority, fleet.cache)
+        asked = await asyncio.to_thread(plan_retest, work, retest, record.retest, priority, fleet.cache)
         job_id = record.jobs[0].job_id
         fact_id = ids.derived(SOURCE, "retest", job_id, retest.number)
         await self._producer.write([fleet.facts(SOURCE).outgoing(job_id, fact_id, asked, fleet.now())])
@@ -151,6 +168,18 @@ class FleetPullWork(PolledFleet):
     async def has_runner(self, workspace: str) -> bool:
         queue = queue_name(RUNNER_ROLE, await workspace_pool(self._fleet, workspace))
         return bool(await running_workers(self._fleet, [queue]))
+
+    async def _read_base(self, record: PullRecord) -> Base:
+        if (view := await read_followed(self._workspaces, record.workspace)) is None:
+            raise BadInput(
+                "pull_request", f"its workspace {record.workspace!a} is gone", "See `convoy doctor`"
+            )
+        self._fleet.settings.bounds.places.check_repository(view.base.repository)
+        return view.base
+
+    async def _open_repository(self, record: PullRecord, commit: str) -> pygit2.Repository:
+        repository = (await self._read_base(record)).repository
+        return (await asyncio.to_thread(open_source, repository, commit, self._fleet.cache)).repo
 
     async def _start(self, record: PullRecord, spec: JobSpec) -> None:
         upkeep = record.upkeep

@@ -4,7 +4,8 @@ The requests to one host are serial, as GitHub asks of its clients. A slow host 
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+import dataclasses
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Protocol
@@ -15,16 +16,21 @@ from codeconvoy.orchestrator.upkeep.pull_requests.visit import PullVisit, PullWo
 from codeconvoy.schemas.errors import BadInput, RateLimited, Unavailable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.pull_records import PullReport, PullStage, Retest
+from codeconvoy.schemas.pull_request.entries import plan_queues
 from codeconvoy.schemas.pull_request.polling import (
     GLANCES_PER_LOOK,
     MIN_SECONDS,
     REQUEST_MS,
     REQUESTS_PER_LOOK,
+    depends_on_base,
+    holds_up_others,
     is_quiet,
     may_glance,
     poll_seconds,
 )
+from codeconvoy.schemas.pull_request.queue import PLACES_SHOWN, QueueTurn
 from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.queue_records import QueueNeed
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
 from codeconvoy.workers.redact import Redact
 
@@ -32,16 +38,14 @@ VISIT_SECONDS = 900.0
 """The time limit of a visit, which may fetch a repository and several logs."""
 _VISITS_PER_TURN = 10
 """After these, the records are read again, so that a user's request need not wait for all the others."""
+_SHARE_OF_TURNS = 8
+"""One that holds up others is polled as if at most this many were busy."""
 
 
 class PolledFleet(PullWork, Protocol):
     """The records of a fleet's pull requests, and their forges."""
 
     async def open_records(self) -> Sequence[PullRecord]: ...
-
-    async def current(self, workspace: str) -> PullRecord | None:
-        """Return a record with all that is on the log, whichever worker has written it."""
-        ...
 
     async def has_runner(self, workspace: str) -> bool: ...
 
@@ -64,10 +68,9 @@ class _LastPoll:
     """The repository, the name and the tip of its base, if that was read."""
     has_base_moved: bool = False
     """The poll of another pull request has shown that."""
-
-    def has_news(self, record: PullRecord) -> bool:
-        """Return whether the commit status is outdated, so that a full look is due at once."""
-        return self.has_base_moved or self.retest != record.retest
+    turn: QueueTurn | None = None
+    wish: str = ""
+    """The key of the `convoy pr merge` that was waiting for it."""
 
 
 class HostPolls:
@@ -78,6 +81,8 @@ class HostPolls:
         self._now = now
         self._redact = redact
         self._last: dict[str, _LastPoll] = {}
+        self._records: dict[str, PullRecord] = {}
+        self._turns: dict[str, QueueTurn] = {}
         self._rate_limit: Unavailable | None = None
         self._limited_until = 0.0
         self._next_quiet_at = 0
@@ -86,25 +91,75 @@ class HostPolls:
     async def poll(self, records: Sequence[PullRecord]) -> None:
         """Visit the most urgent of the host's open pull requests, if any is due."""
         self._last = {record.workspace: self._last.get(record.workspace, _LastPoll()) for record in records}
+        self._plan(records)
         busy = [record for record in records if not self._can_wait(record)]
-        quiet = [record for record in records if self._can_wait(record)]
-        for record in self._due(busy, len(busy))[:_VISITS_PER_TURN]:
-            await self._poll(record)
+        visited = set[str]()
+        while len(visited) < _VISITS_PER_TURN:  # each visit may give another one its turn
+            rest = [record for record in self._records.values() if record.workspace not in visited]
+            due = self._due([record for record in rest if not self._can_wait(record)], len(busy))
+            if not due:
+                break
+            visited.add(due[0].workspace)
+            await self._poll(due[0])
+        quiet = [record for record in self._records.values() if self._can_wait(record)]
         if self._now() >= self._next_quiet_at and (due := self._due(quiet, len(busy))):
             await self._poll(due[0])
             requests = 1 if self._last[due[0].workspace].glances else REQUESTS_PER_LOOK
             self._next_quiet_at = self._now() + requests * REQUEST_MS
 
+    def _plan(self, changed: Iterable[PullRecord]) -> None:
+        """Take in newer records, and derive the turns. The projection may lag behind the reports."""
+        records = {name: record for name, record in self._records.items() if name in self._last}
+        for record in changed:
+            known = records.get(record.workspace, record)
+            if record.last_report.number >= known.last_report.number:
+                records[record.workspace] = record
+        self._records = records
+        self._turns = plan_queues(records.values(), self._now())
+
+    def _turn_of(self, record: PullRecord) -> QueueTurn:
+        return self._turns.get(record.workspace) or QueueTurn()
+
+    def _has_news(self, record: PullRecord) -> bool:
+        """Return whether a full look is due at once. A moved base leaves those alone that wait anyway."""
+        last = self._last[record.workspace]
+        if last.has_base_moved and depends_on_base(record, self._turn_of(record)):
+            return True
+        if self._read_call(record) not in (None, last.turn):
+            return True
+        return last.retest != record.retest or last.wish != self._read_wish(record)
+
+    def _read_call(self, record: PullRecord) -> QueueTurn | None:
+        """Return its turn, without the place, if a visit may have something to do about it."""
+        turn = self._turn_of(record)
+        entry = record.last_report.memory.entry
+        may_fit = entry is not None and entry.need is not QueueNeed.UPDATE and turn.place <= PLACES_SHOWN
+        if turn.is_active or (turn.blocker and may_fit):
+            return dataclasses.replace(turn, place=0)
+        return None
+
+    def _read_wish(self, record: PullRecord) -> str:
+        wish = record.jobs[0].notes.merge_wish
+        return wish.acceptance.key if wish and self._now() < wish.until else ""
+
     async def _poll(self, record: PullRecord) -> None:
         last = self._last[record.workspace]
         last.at = self._now()
         last.revision = record.revision
-        if last.has_news(record):
+        if self._has_news(record) or self._turn_of(record).place != record.last_report.place:
             last.pull = None
         last.retest = record.retest
         last.has_base_moved = False
-        if current := await self._fleet.current(record.workspace):
-            await self._write_if_changed(current, await self._visit(current, last))
+        last.turn = self._read_call(record)
+        last.wish = self._read_wish(record)
+        if (current := await self._fleet.current(record.workspace)) is None:
+            return
+        if await self._write_if_changed(current, await self._visit(current, last)):
+            current = await self._fleet.current(record.workspace) or current
+        if current != record:
+            self._records[record.workspace] = current
+            self._plan(())
+            last.turn = self._read_call(current)
 
     async def _is_unchanged(self, record: PullRecord, pull: PullRequest, last: _LastPoll) -> bool:
         """Return whether a glance is enough. Not every forge shows a moved base there, so git is asked."""
@@ -113,21 +168,23 @@ class HostPolls:
         if last.base is None:
             return True
         tips = await self._fleet.tips(record.with_base(pull.base))
-        return last.base == (record.link.repository, pull.base, tips.base)
+        return last.base == (record.forge_repository, pull.base, tips.base)
 
-    def _note_base(self, last: _LastPoll, base: tuple[str, str, str] | None) -> None:
-        """Make all pull requests of a base due once one has seen it move, or has been merged into it."""
-        former = last.base
+    def _note_base(self, last: _LastPoll, base: tuple[str, str, str]) -> None:
+        """Mark the pull requests that have last seen another tip. After a merge, the tip is empty."""
+        if last.base == base:
+            return
         last.base = base
-        if former not in (None, base):
-            for other in self._last.values():
-                if other.base == former:
-                    other.has_base_moved = True
+        for other in self._last.values():
+            if other.base and other.base != base and other.base[:2] == base[:2]:
+                other.has_base_moved = True
 
     def _can_wait(self, record: PullRecord) -> bool:
         """Return whether a pull request is quiet. A fleet that starts again first catches up with each."""
         last = self._last[record.workspace]
-        return last.at > 0 and not last.has_news(record) and is_quiet(record, self._now())
+        if not last.at or self._has_news(record) or holds_up_others(record):
+            return False
+        return is_quiet(record, self._now())
 
     def _due(self, records: Sequence[PullRecord], busy: int) -> list[PullRecord]:
         return sorted((record for record in records if self._is_due(record, busy)), key=self._urgency)
@@ -139,12 +196,17 @@ class HostPolls:
     def _is_due(self, record: PullRecord, busy: int) -> bool:
         last = self._last[record.workspace]
         now = self._now()
+        if holds_up_others(record):
+            busy = min(busy, _SHARE_OF_TURNS)
         seconds = poll_seconds(record, busy * self._look_seconds, now)
-        return last.revision != record.revision or last.has_news(record) or now >= last.at + 1000 * seconds
+        return last.revision != record.revision or self._has_news(record) or now >= last.at + 1000 * seconds
 
-    def _urgency(self, record: PullRecord) -> tuple[bool, int, int]:
+    def _urgency(self, record: PullRecord) -> tuple[bool, int, bool, int, int]:
+        """The chain goes first, in its order, since each member builds on those ahead of it."""
+        turn = self._turn_of(record)
         is_awaited = record.upkeep is not None and not record.is_reported
-        return not is_awaited, self._last[record.workspace].at, -record.jobs[-1].submitted_at
+        last_at = self._last[record.workspace].at
+        return not turn.is_in_chain, len(turn.ahead), not is_awaited, last_at, -record.jobs[-1].submitted_at
 
     async def _visit(self, record: PullRecord, last: _LastPoll) -> PullReport:
         if record.last_report.stage is PullStage.MERGED:
@@ -161,12 +223,12 @@ class HostPolls:
                     return record.last_report
                 last.glances = 0
                 last.pull = pull
-                report = await visit.run(forge, pull)
+                report = await visit.run(forge, pull, list(self._records.values()))
                 last.retest = visit.retest  # its own request needs no further look
                 if report.stage is PullStage.MERGED:
-                    self._note_base(last, None)
+                    self._note_base(last, (record.forge_repository, pull.base, ""))
                 elif visit.base_tip:
-                    self._note_base(last, (record.link.repository, pull.base, visit.base_tip))
+                    self._note_base(last, (record.forge_repository, pull.base, visit.base_tip))
                 return report
         except TimeoutError:
             return PullReport(detail=f"there was no answer within {VISIT_SECONDS:.0f} s", memory=visit.memory)
@@ -183,9 +245,11 @@ class HostPolls:
             detail=self._redact(detail)[:MAX_REASON_CHARS], is_refused=is_refused, memory=visit.memory
         )
 
-    async def _write_if_changed(self, record: PullRecord, report: PullReport) -> None:
+    async def _write_if_changed(self, record: PullRecord, report: PullReport) -> bool:
         last = record.last_report
         report = replace(report, number=last.number, at=last.at, revision=record.revision)
         # A worker may have died after it had written the last report to only some of the logs.
-        if any(job.notes.report != report for job in record.receivers_of(report)):
-            await self._fleet.write(record, replace(report, number=last.number + 1, at=self._now()))
+        if all(job.notes.report == report for job in record.receivers_of(report)):
+            return False
+        await self._fleet.write(record, replace(report, number=last.number + 1, at=self._now()))
+        return True

@@ -7,17 +7,20 @@ the work it continues, so a visit that is interrupted is simply repeated.
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from http import HTTPStatus
 from typing import Protocol
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.pull_requests.accepting import word_request
 from codeconvoy.orchestrator.actions.pull_requests.failures import read_failure
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
 from codeconvoy.orchestrator.actions.pull_requests.observing import ObservedPull, ServerTips, as_seen, observe
 from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome, reply_for
 from codeconvoy.orchestrator.actions.pull_requests.threads import key_of
 from codeconvoy.orchestrator.actions.pull_requests.usual_checks import read_usual_checks
+from codeconvoy.orchestrator.upkeep.pull_requests.merging import merge_tested
 from codeconvoy.schemas.errors import BadInput, TooManyJobs
 from codeconvoy.schemas.pull_records import (
     CiOutcome,
@@ -29,11 +32,21 @@ from codeconvoy.schemas.pull_records import (
     PullStage,
     Retest,
 )
+from codeconvoy.schemas.pull_request.acceptance import remember_acceptances
+from codeconvoy.schemas.pull_request.base_status import list_remarks
 from codeconvoy.schemas.pull_request.ci_verdict import remember, request_for, required_names
-from codeconvoy.schemas.pull_request.life import (
+from codeconvoy.schemas.pull_request.entries import find_trial, list_others, settle_entry, take_turn
+from codeconvoy.schemas.pull_request.life import remember_draft, remember_weakening
+from codeconvoy.schemas.pull_request.merging import is_mergeable, is_queued, next_queue_step
+from codeconvoy.schemas.pull_request.record import REASON_CHARS, PullJob, PullRecord
+from codeconvoy.schemas.pull_request.situation import PullSituation
+from codeconvoy.schemas.pull_request.steps import (
+    AskAgain,
     AskRetest,
     EndDraft,
-    PullSituation,
+    ForgeWrite,
+    MergeHead,
+    PostNotice,
     PullStep,
     RepeatChecks,
     RequestReview,
@@ -41,20 +54,37 @@ from codeconvoy.schemas.pull_request.life import (
     ShowStatus,
     StartFix,
     StartUpdate,
-    next_step,
-    remember_draft,
-    remember_weakening,
 )
-from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
+from codeconvoy.schemas.queue_records import MergeAttempt
 from codeconvoy.workers.git.forge.api import ForgeRefusal
+from codeconvoy.workers.git.forge.markdown import inline, marker
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
 from codeconvoy.workers.redact import Redact
+
+_NOTICE_CHARS = 1_000
 
 
 class PullWork(Protocol):
     """What a visit needs of git and of the fleet. Each call may raise `BadInput` or `Unavailable`."""
 
+    @property
+    def allows_merge(self) -> bool:
+        """False if the fleet's operator forbids `--merge`."""
+        ...
+
+    async def current(self, workspace: str) -> PullRecord | None:
+        """Return a record with all that is on the log, whichever worker has written it."""
+        ...
+
     async def tips(self, record: PullRecord) -> ServerTips: ...
+
+    async def can_merge(self, record: PullRecord, base: str, heads: Sequence[str]) -> bool:
+        """Return whether git merges these heads into a commit without a conflict."""
+        ...
+
+    async def diff_since(self, record: PullRecord, earlier: str, head: str, base: str) -> str | None:
+        """Return the edits between two heads, without those of the base; None if they are unknown."""
+        ...
 
     async def outcomes_of(self, fix: PullJob) -> Mapping[str, FixOutcome]:
         """Return what each agent has made of a job's feedback, by the task id to which that was sent."""
@@ -78,12 +108,13 @@ class PullVisit:
         self._now = now
         self._redact = redact
         self._unsent: dict[str, str] = {}
+        self._fits: dict[str, bool] = {}
         self.memory = record.last_report.memory
         self.base_tip = ""
         self.retest = record.retest
 
-    async def run(self, forge: Forge, pull: PullRequest) -> PullReport:
-        """Return the report, without its number and time.
+    async def run(self, forge: Forge, pull: PullRequest, records: Sequence[PullRecord] = ()) -> PullReport:
+        """Return the report, without its number and time. `records` are those of all open pull requests.
 
         Raises:
             BadInput: the forge or git refuses.
@@ -95,31 +126,34 @@ class PullVisit:
         seen = observed.seen
         self.memory = remember(self.memory, record.last_report.seen, seen, self._now(), observed.inherited)
         self.memory = remember_weakening(self.memory, record, seen)
+        self.memory = remember_acceptances(self.memory, record, seen, self._now())
+        others = list_others(record, records, self._now())
         await self._learn_usual_checks(forge, observed)
         self.base_tip = observed.base_tip
         shown = self.memory.status
         while True:
             self.memory = remember_draft(self.memory, record, seen)
             situation = PullSituation(
-                record, seen, self.memory, self._now(), frozenset(self._unsent), self.base_tip
+                record,
+                seen,
+                self.memory,
+                self._now(),
+                frozenset(self._unsent),
+                self.base_tip,
+                others,
+                allows_merge=self._work.allows_merge,
             )
-            step = next_step(situation)
+            situation = await self._take_turn(situation, observed)
+            self.memory = situation.memory
+            step = next_queue_step(situation)
             match action := step.action:
+                case MergeHead():
+                    if (after := await self._merge(forge, observed.pull, seen, action.base)) is None:
+                        return self._report(situation, step)
+                    seen = after
                 case AskRetest():
                     self.retest = await self._work.ask_retest(record, *action)
                     record = record.with_retest(self.retest)
-                case ShowStatus():
-                    await self._show(forge, pull, action.status)
-                case SendReply():
-                    await self._reply(forge, observed, action.key)
-                case RequestReview():
-                    seen = await self._request_review(forge, pull, seen, action)
-                case RepeatChecks():
-                    await self._repeat(forge, observed, action)
-                case EndDraft():
-                    await forge.set_draft(pull, is_draft=False)
-                    self.memory = replace(self.memory, made_ready=action.head, ready_at=self._now())
-                    seen = replace(seen, is_draft=False)
                 case StartFix() | StartUpdate():
                     return self._report(situation, await self._start(forge, observed, step, action))
                 case None if shown and shown == self.memory.status and self._has_lost(observed, shown):
@@ -127,6 +161,83 @@ class PullVisit:
                     shown = None
                 case None:
                     return self._report(situation, step)
+                case _:
+                    seen = await self._write_to_forge(forge, observed, situation, action)
+
+    async def _write_to_forge(
+        self, forge: Forge, observed: ObservedPull, situation: PullSituation, action: ForgeWrite
+    ) -> PullObservation:
+        """Return the observation as it is after the action."""
+        pull = observed.pull
+        match action:
+            case ShowStatus():
+                await self._show(forge, pull, action.status)
+            case SendReply():
+                await self._reply(forge, observed, action.key)
+            case PostNotice():
+                await self._post(forge, pull, action.key, inline(action.text, _NOTICE_CHARS))
+            case AskAgain():
+                await self._ask_again(forge, pull, situation, action)
+            case RequestReview():
+                return await self._request_review(forge, pull, situation.seen, action)
+            case RepeatChecks():
+                await self._repeat(forge, observed, action)
+            case EndDraft():
+                await forge.set_draft(pull, is_draft=False)
+                self.memory = replace(self.memory, made_ready=action.head, ready_at=self._now())
+                return replace(situation.seen, is_draft=False)
+        return situation.seen
+
+    async def _take_turn(self, situation: PullSituation, observed: ObservedPull) -> PullSituation:
+        """Give the pull request its turn. It need not wait for a related one with which git can merge it."""
+        while True:
+            placed = take_turn(situation, observed.paths, [head for head, fits in self._fits.items() if fits])
+            head = find_trial(placed)
+            if head is None or head in self._fits:
+                return placed
+            heads = (head, situation.seen.head)
+            self._fits[head] = await self._work.can_merge(self._record, self.base_tip, heads)
+
+    async def _merge(
+        self, forge: Forge, pull: PullRequest, seen: PullObservation, base: str
+    ) -> PullObservation | None:
+        """Return the observation after the attempt; None if it is outdated, and the next visit decides."""
+        latest = await self._work.current(self._record.workspace)
+        if latest is None or latest.revision != self._record.revision:
+            return None
+        refusal = await merge_tested(forge, pull, base, partial(self._work.tips, self._record))
+        if refusal is None:
+            return None
+        if not (refusal or seen.forge_queue):
+            return PullObservation(state=PullRequestState.MERGED, head=seen.head)
+        now = self._now()
+        attempt = self.memory.merge_attempt or MergeAttempt(first_at=now, last_at=now)
+        attempt = replace(attempt, last_at=now, refusal=self._redact(refusal)[:REASON_CHARS])
+        self.memory = replace(self.memory, merge_attempt=attempt)
+        return replace(seen, may_stay_behind=False)  # the forge's rule may have changed
+
+    async def _ask_again(
+        self, forge: Forge, pull: PullRequest, situation: PullSituation, request: AskAgain
+    ) -> None:
+        diff = None
+        if request.has_changed:
+            diff = await self._work.diff_since(self._record, request.head, situation.seen.head, self.base_tip)
+        await self._post(forge, pull, request.key, word_request(situation, request, diff))
+        if request.key in self._unsent:
+            return
+        for login in request.logins:
+            with suppress(ForgeRefusal):  # the comment mentions them, too
+                await forge.request_review_again(pull, login)
+
+    async def _post(self, forge: Forge, pull: PullRequest, key: str, text: str) -> None:
+        try:
+            await forge.reply(pull, None, f"{self._redact(text)}\n\n{marker('reply', key)}")
+        except ForgeRefusal as refusal:
+            if refusal.status == HTTPStatus.UNAUTHORIZED:
+                raise
+            self._unsent[key] = f"A comment has to wait: {refusal.reason}. {refusal.remedy}"
+        else:
+            self.memory = replace(self.memory, replied=(*self.memory.replied, key))
 
     async def _observe(self, forge: Forge, pull: PullRequest) -> ObservedPull:
         record = self._record
@@ -134,7 +245,7 @@ class PullVisit:
             seen = PullObservation(state=pull.state, head=pull.commit)
             return ObservedPull(seen, pull, base_tip=await self._tip_during_job(pull))
         tips = ServerTips(pull.commit)
-        is_attended = record.upkeep or record.ci or record.retest
+        is_attended = record.upkeep or record.ci or record.retest or record.open_wish(self._now())
         if is_attended or pull.needs_update or pull.commit != record.link.commit:
             try:
                 tips = await self._work.tips(record)
@@ -190,7 +301,10 @@ class PullVisit:
             self.memory = replace(self.memory, served={**self.memory.served, upkeep.id: step.stopped})
         remarks: list[str] = []
         if not step.stage.has_ended:
-            remarks += (*situation.verdict.remarks(), *situation.retest_remarks())
+            remarks += (*situation.verdict.remarks(), *list_remarks(situation))
+        if situation.merges:
+            remarks += situation.seen.uncounted
+        self.memory = replace(self.memory, entry=settle_entry(situation, step))
         return PullReport(
             stage=step.stage,
             detail=step.detail,
@@ -201,6 +315,9 @@ class PullVisit:
             unsent=self._unsent,
             seen=situation.seen,
             memory=self.memory,
+            place=situation.turn.place,
+            is_queued=is_queued(situation) and step.stage is not PullStage.PERSON,
+            mergeable_base=situation.base_tip if situation.wish and is_mergeable(situation) else "",
         )
 
     async def _reply(self, forge: Forge, observed: ObservedPull, key: str) -> None:

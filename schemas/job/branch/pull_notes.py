@@ -7,6 +7,7 @@ from codeconvoy.schemas.job.state import RUNNER_ROLE
 from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job.step import Dispatch, Step
 from codeconvoy.schemas.job_facts import (
+    MergeAsked,
     PullFact,
     PullLinked,
     PullReported,
@@ -18,7 +19,7 @@ from codeconvoy.schemas.pull_records import Retest, RetestOutcome
 from codeconvoy.schemas.tasks import RetestWork, Task
 
 
-def with_fact(notes: PullNotes, fact: PullFact, timestamp: int) -> PullNotes:
+def with_fact(notes: PullNotes, fact: PullFact | MergeAsked, timestamp: int) -> PullNotes:
     match fact:
         case PullLinked():
             return notes.updated(link=fact.link, linked_at=timestamp, is_over=False)
@@ -27,6 +28,8 @@ def with_fact(notes: PullNotes, fact: PullFact, timestamp: int) -> PullNotes:
         case UpkeepEnded():
             ended = tuple(dict.fromkeys((*notes.ended_upkeeps, *fact.upkeeps)))
             return notes.updated(ended_upkeeps=ended, is_over=False)
+        case MergeAsked():
+            return notes.updated(merge_wish=fact.wish, is_over=False)
         case PullReported() if notes.report is None or fact.report.number > notes.report.number:
             return notes.updated(report=fact.report, is_over=fact.report.stage.has_ended)
     return notes
@@ -35,11 +38,12 @@ def with_fact(notes: PullNotes, fact: PullFact, timestamp: int) -> PullNotes:
 def on_retest_asked(step: Step, asked: RetestAsked) -> None:
     """Replace the last retest. The job does not wait for the task: if that is lost, it is asked for again."""
     job = step.job
-    last = job.pull.retest
-    if job.spec is None or (last is not None and asked.retest.number <= last.number):
+    if job.spec is None:
         return
-    step.change(pull=job.pull.updated(retest=asked.retest))
-    if asked.retest.outcome is not RetestOutcome.PENDING:
+    notes, needs_run = with_request(job.pull, asked.retest)
+    if notes is not job.pull:
+        step.change(pull=notes)
+    if not needs_run:
         return
     task = Task(
         task_id=ids.derived("retest", job.spec.workspace),
@@ -56,6 +60,16 @@ def on_retest_asked(step: Step, asked: RetestAsked) -> None:
         owner=job.spec.owner,
     )
     step.commands.append(Dispatch(task))
+
+
+def with_request(notes: PullNotes, asked: Retest) -> tuple[PullNotes, bool]:
+    """Return the notes with a further retest, and whether a runner has to get it."""
+    last = notes.retest
+    if last is not None and asked.number <= last.number:
+        return notes, False
+    if last is not None and asked.continues(last):  # its verdict may have arrived in the meantime
+        return notes.updated(retest=replace(asked, outcome=last.outcome, cause=last.cause)), False
+    return notes.updated(retest=asked), asked.outcome is RetestOutcome.PENDING
 
 
 def with_verdict(notes: PullNotes, ended: Retest) -> PullNotes:

@@ -71,6 +71,11 @@ class ModelPull:
     """The outcome with which each retest begins."""
     retests: list = field(default_factory=list)
     statuses: list = field(default_factory=list)
+    number: int = 1
+    paths: frozenset = frozenset()
+    approvals: tuple = ()
+    forge_queue: object = None
+    runs_ci_despite_conflict: bool = True
     _record: PullRecord | None = None
 
     @property
@@ -120,7 +125,7 @@ class ModelPull:
             self.lacks_base = False
             self.conflicts = False
         link = PullRequestLink(
-            number=1,
+            number=self.number,
             commit=self.head,
             settings=PullRequestSpec(base="main"),
             problem=problem,
@@ -174,7 +179,14 @@ class ModelPull:
         return self.required
 
     async def reviews(self, pull):
-        return Reviews(self.review, self.review is ReviewState.APPROVED, self.objectors)
+        is_approved = self.review is ReviewState.APPROVED
+        lacks_approvals = not self.review.allows_merge
+        return Reviews(
+            self.review, is_approved, self.objectors, self.approvals, self.objectors, lacks_approvals
+        )
+
+    async def merge_queue(self, pull):
+        return self.forge_queue
 
     async def request_review_again(self, pull, login):
         self.asked_again.append(login)
@@ -235,13 +247,14 @@ class PullWorld:
         self.pulls = {}
         self.requests = 0
         self.error = None
+        self.allows_merge = True
         self.restart()
 
     def restart(self):
         self.polls = HostPolls(self, lambda: self.now, PATTERN_REDACTOR)
 
     def open(self, ci=TESTS, **limits):
-        pull = ModelPull(self, f"w{len(self.pulls)}", is_draft=ci is not None)
+        pull = ModelPull(self, f"w{len(self.pulls)}", is_draft=ci is not None, number=len(self.pulls) + 1)
         pull.add_job()
         pull.end_job(own_upkeep=Upkeep(id=pull.jobs[0].job_id, ci=ci, **limits) if ci else None)
         self.pulls[pull.name] = pull
@@ -284,8 +297,19 @@ class PullWorld:
     async def tips(self, record):
         pull = self.pulls[record.workspace]
         return ServerTips(
-            pull.head, pull.base, pull.lacks_base or pull.conflicts, pull.conflicts, pull.fork_point
+            pull.head,
+            pull.base,
+            pull.lacks_base or pull.conflicts,
+            pull.conflicts,
+            pull.fork_point,
+            pull.paths,
         )
+
+    async def can_merge(self, record, base, heads):
+        return True
+
+    async def diff_since(self, record, earlier, head, base):
+        return f"+edits from {earlier} to {head}"
 
     async def ask_retest(self, record, retest, priority):
         pull = self.pulls[record.workspace]

@@ -1,0 +1,73 @@
+"""Reads who has accepted a pull request, and words the request to accept it again."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from codeconvoy.orchestrator.actions.pull_requests.addressing import is_merge_command, mention_name
+from codeconvoy.orchestrator.actions.pull_requests.threads import key_of
+from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
+from codeconvoy.schemas.pull_request.base_status import MERGE_COMMAND
+from codeconvoy.schemas.pull_request.situation import PullSituation
+from codeconvoy.schemas.pull_request.steps import AskAgain
+from codeconvoy.schemas.queue_records import Acceptance
+from codeconvoy.workers.git.forge.markdown import block, inline
+from codeconvoy.workers.git.forge.protocol import Forge, ForgeComment, Reviews
+
+_DIFF_CHARS = 20_000
+_NAME_CHARS = 200
+
+
+class WriterOpinions(NamedTuple):
+    """What the people with write access think of a pull request."""
+
+    acceptances: tuple[Acceptance, ...] = ()
+    rejecters: tuple[str, ...] = ()
+    uncounted: tuple[str, ...] = ()
+    """A line for each approval or command that accepts nothing."""
+
+
+async def read_opinions(forge: Forge, reviews: Reviews, comments: Sequence[ForgeComment]) -> WriterOpinions:
+    """Keep the writers' approvals, commands and rejections. `--trust` lets a user start work, not merge it.
+
+    Raises:
+        BadInput, Unavailable: as the forge's calls.
+    """
+    commands = (comment for comment in comments if is_merge_command(comment) and not comment.is_bot)
+    given = [*reviews.approvals]
+    given += [Acceptance(key=key_of(comment), by=comment.author, is_command=True) for comment in commands]
+    if not (given or reviews.rejecters):
+        return WriterOpinions()
+    writers = TrustedUsers(forge, "", ())
+    own_bot = mention_name(await forge.own_login(), ())
+    doubts = {one: await writers.doubt_about(one.by, is_bot=one.by == own_bot) for one in given}
+    rejecters = [login for login in reviews.rejecters if await forge.can_write(login) is not False]
+    return WriterOpinions(
+        acceptances=tuple(one for one, doubt in doubts.items() if not doubt),
+        rejecters=tuple(rejecters),
+        uncounted=tuple(
+            dict.fromkeys(f"an acceptance does not count: {why}" for why in doubts.values() if why)
+        ),
+    )
+
+
+def word_request(situation: PullSituation, request: AskAgain, diff: str | None) -> str:
+    """Return the comment that asks for another acceptance. `diff` has the edits since the last one."""
+    people = " ".join(f"@{login}" for login in request.logins)
+    base = inline(situation.base_name, _NAME_CHARS)
+    ask = "Please approve it again"
+    if situation.merges and not situation.seen.lacks_approvals:
+        ask += f", or comment `{MERGE_COMMAND}`"
+    ask += ". The fleet then merges it." if situation.merges else "."
+    if not request.has_changed:
+        reason = (
+            f"The forge dismissed your approval when {base} was merged in. No agent has changed the code."
+        )
+        return f"{people} {ask}\n\n{reason}"
+    changes = f"The code has changed since you accepted {request.head[:12]}"
+    if diff is None or len(diff) > _DIFF_CHARS:
+        changes += ": see the commits after that one."
+    elif diff:
+        changes += f". These are the edits, without those of {base}:\n\n{block(diff, _DIFF_CHARS, 'diff')}"
+    else:
+        changes += f": it now has all lines of that commit and of {base}, and no further edit."
+    return f"{people} {ask}\n\n{changes}"

@@ -1,0 +1,55 @@
+"""Decides whether a person has accepted the present content of a pull request.
+
+An acceptance is about one head. It also holds for a later one if only merges of the base, without a model,
+have led there. An agent's edit or any other push ends it, whatever the forge makes of the approval.
+
+A comment names no commit, and nor does GitLab's approval. It counts for the head of the *previous* look,
+since it may have been written before a push that came in between. This needs no clock.
+"""
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.pull_records import PullMemory, PullObservation, PullRequestState, ReviewState
+from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.queue_records import Acceptance
+
+
+def remember_acceptances(
+    memory: PullMemory, record: PullRecord, seen: PullObservation, now: int
+) -> PullMemory:
+    """Return the memory with the acceptances of one more look."""
+    if record.running or seen.state is not PullRequestState.OPEN:  # reviews are not read then
+        return memory
+    given = list(seen.acceptances)
+    if wish := record.open_wish(now):
+        given.append(wish.acceptance)
+    known = {one.key: one for one in memory.acceptances}
+    earlier_head = memory.read_head or record.first_commit
+    bound = tuple(known.get(one.key) or replace(one, head=one.head or earlier_head) for one in given)
+    # One that is missing from a look, and then returns, must not count for a later head.
+    absent = {one.key: one.head for one in memory.acceptances if one not in bound}
+    former_heads = {**memory.former_acceptances, **absent}
+    bound = tuple(replace(one, head=former_heads.get(one.key, one.head)) for one in bound)
+    valid = select_valid(bound, seen)
+    new = [one for one in valid if one.key not in known]
+    if new or seen.head != memory.read_head:
+        memory = replace(memory, merge_attempt=None)
+    if any(one.is_command for one in new):
+        memory = replace(memory, asked_at=now)
+    if valid:
+        memory = replace(memory, first_accepted_at=memory.first_accepted_at or now)
+    if new:
+        memory = replace(memory, last_accepted=tuple(one for one in valid if one.key in seen.acceptance_keys))
+    return replace(memory, read_head=seen.head, acceptances=bound, former_acceptances=former_heads)
+
+
+def select_valid(acceptances: Iterable[Acceptance], seen: PullObservation) -> tuple[Acceptance, ...]:
+    """Return the acceptances that are about the content of the observed head."""
+    return tuple(one for one in acceptances if one.head in (seen.head, *seen.same_work))
+
+
+def is_accepted(memory: PullMemory, seen: PullObservation) -> bool:
+    is_rejected = bool(seen.rejecters) or seen.review is ReviewState.CHANGES_REQUESTED
+    return bool(select_valid(memory.acceptances, seen)) and not is_rejected

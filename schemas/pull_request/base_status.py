@@ -1,0 +1,133 @@
+"""Words a pull request's place in the queue, and chooses the commit status that shows it."""
+
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.pull_records import CiOutcome, CommitStatus, RetestOutcome
+from codeconvoy.schemas.pull_request.queue import PLACES_SHOWN
+from codeconvoy.schemas.pull_request.retest import STATUS_CHARS, describe_retest, status_for
+from codeconvoy.schemas.pull_request.situation import PullSituation
+from codeconvoy.schemas.queue_records import QueueNeed
+
+MERGE_COMMAND = "/convoy merge"
+_NAMED = 3
+
+
+def choose_status(situation: PullSituation) -> CommitStatus | None:
+    """Return the status that the head should have. It is green only for a pass on the present base alone."""
+    seen = situation.seen
+    retest = situation.retest
+    is_expected = seen.requires_retest or situation.memory.status is not None
+    if not situation.base_tip or not (situation.follows_base_alone or (situation.wish and is_expected)):
+        return None
+    if seen.forge_queue:  # a pending status could keep it out of that queue
+        text = "left to the forge's merge queue"
+        return _make_status(situation, CiOutcome.SUCCEEDED, text) if is_expected else None
+    if situation.merges and not situation.has_passed:
+        return _make_status(situation, CiOutcome.RUNNING, describe_wait(situation))
+    if retest is None or retest.ahead:
+        return _make_status(situation, CiOutcome.RUNNING, describe_wait(situation))
+    if retest.outcome in (RetestOutcome.NO_CHECK, RetestOutcome.CONFLICT) and not is_expected:
+        return None
+    if retest.outcome is RetestOutcome.CONFLICT:
+        return _make_status(situation, CiOutcome.FAILED, describe_wait(situation))
+    return status_for(retest, situation.base_name)
+
+
+def describe_wait(situation: PullSituation) -> str:
+    """Return its place, and what it waits for. The text quotes no output, since it may be public."""
+    place = situation.turn.place
+    wait = _name_wait(situation)
+    if not place:
+        return wait
+    later = " or later" if place > PLACES_SHOWN else ""
+    return f"place {place}{later} in the queue: {wait}"
+
+
+def list_remarks(situation: PullSituation) -> list[str]:
+    """Return what the person who merges should know about the base."""
+    remarks = []
+    retest = situation.retest
+    entry = situation.memory.entry
+    if situation.record.merges and not situation.allows_merge:
+        remarks.append("the fleet's operator forbids --merge, so a person has to merge it")
+    if entry and entry.need in (QueueNeed.TEST, QueueNeed.UPDATE) and not situation.turn.is_active:
+        remarks.append(describe_wait(situation))
+    elif retest and not situation.turn.is_in_chain:
+        is_unmoved = retest.outcome is RetestOutcome.NO_CHECK and not situation.seen.is_behind
+        if situation.seen.has_conflict and situation.merges:
+            remarks.append(f"it conflicts with {situation.base_name}, which is mended in its turn")
+        elif retest.outcome is not RetestOutcome.PASSED and not is_unmoved:
+            remarks.append(describe_retest(retest, situation.base_name))
+    if situation.base_tip and situation.memory.status_refusal:
+        remarks.append(situation.memory.status_refusal)
+    return remarks
+
+
+def _make_status(situation: PullSituation, outcome: CiOutcome, text: str) -> CommitStatus:
+    if len(text) > STATUS_CHARS:
+        text = text[: STATUS_CHARS - 1] + "…"
+    return CommitStatus(commit=situation.seen.head, outcome=outcome, text=text)
+
+
+def _name_wait(situation: PullSituation) -> str:
+    entry = situation.memory.entry
+    base = situation.base_name
+    if situation.record.running:
+        return "the fleet is working on it"
+    if entry and entry.need is QueueNeed.UPDATE:
+        return _name_update(situation)
+    if situation.is_merged_by_queue and not situation.may_be_merged:
+        return _name_missing_acceptance(situation)
+    if situation.seen.has_conflict:
+        return f"it conflicts with {base}"
+    if not situation.is_merged_by_queue:
+        return f"not tested on the present {base}. To have it tested next, comment {MERGE_COMMAND}"
+    if situation.lasting_refusal:
+        return "the forge has refused the merge"
+    if entry is None or not entry.is_ready:
+        return "it is accepted, and waits until it is finished and green"
+    if situation.turn.is_in_chain:
+        return _name_test(situation)
+    if entry.need is QueueNeed.NOTHING and situation.setback:
+        return status_for(situation.setback, base).text
+    if situation.turn.blocker and entry.failed_behind:
+        return f"it does not pass with those ahead of it, and is checked again {_name_turn(situation)}"
+    return f"it is tested and merged {_name_turn(situation)}"
+
+
+def _name_update(situation: PullSituation) -> str:
+    cause = "lacks commits of"
+    if situation.seen.has_conflict:
+        cause = "conflicts with"
+    elif situation.own_failure:
+        cause = "fails the local check on"
+    when = "now" if situation.turn.may_update else _name_turn(situation)
+    text = f"it {cause} {situation.base_name}, and is updated {when}"
+    if situation.is_merged_by_queue or situation.turn.may_update:
+        return text
+    return f"{text}. To have it next, comment {MERGE_COMMAND}"
+
+
+def _name_missing_acceptance(situation: PullSituation) -> str:
+    seen = situation.seen
+    if seen.rejecters:
+        return f"it is merged once {first_names(seen.rejecters, _NAMED)} has approved the requested changes"
+    if seen.lacks_approvals:
+        return f"it is tested and merged once it has the approvals that {situation.base_name} requires"
+    return f"to have it tested and merged, approve it or comment {MERGE_COMMAND}"
+
+
+def _name_test(situation: PullSituation) -> str:
+    if situation.seen.forge_queue:
+        return "it is in the forge's merge queue"
+    if situation.has_passed:
+        return "it has passed, and is being merged"
+    if ahead := ", ".join(f"#{one.number}" for one in situation.turn.ahead):
+        return f"it is tested on {situation.base_name} with {ahead}, and merged after that"
+    return f"waiting for the local check on {situation.base_name}"
+
+
+def _name_turn(situation: PullSituation) -> str:
+    turn = situation.turn
+    if turn.blocker and 0 < turn.place <= PLACES_SHOWN:
+        return f"after #{turn.blocker.number}"
+    return "in its turn"

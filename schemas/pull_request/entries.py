@@ -1,0 +1,166 @@
+"""Derives a pull request's entry in the queue from what was seen of it, and gives it its turn."""
+
+import dataclasses
+import zlib
+from collections.abc import Collection, Iterable
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.pull_records import PullRequestState, PullStage, RetestOutcome
+from codeconvoy.schemas.pull_request.life import plan_base_merge
+from codeconvoy.schemas.pull_request.merge_verdict import why_not_ready
+from codeconvoy.schemas.pull_request.queue import QueueTurn, plan_turns
+from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.pull_request.situation import PullSituation
+from codeconvoy.schemas.pull_request.steps import PullStep, StartUpdate
+from codeconvoy.schemas.queue_records import QueueEntry, QueueNeed
+
+MAX_FILES = 1_000
+UNKNOWN_MS = 300_000
+"""A pull request that can't be read keeps its turn for this long, since its merge may be under way."""
+
+
+def take_turn(situation: PullSituation, paths: Collection[str], fits: Collection[str]) -> PullSituation:
+    """Return the situation with its turn, and with its entry in the memory.
+
+    Args:
+        situation: what was seen, with the entries of the other pull requests.
+        paths: the files that it changes.
+        fits: the heads of other pull requests with which git merges it cleanly.
+    """
+    situation = dataclasses.replace(situation, turn=QueueTurn())
+    entry = _make_entry(situation, paths, fits)
+    if entry is None:
+        return dataclasses.replace(situation, memory=replace(situation.memory, entry=None))
+    turn = plan_turns([*situation.others, entry], situation.now)[entry.number]
+    if not turn.is_in_chain:
+        entry = replace(entry, joined_at=0)
+    elif not entry.joined_at:
+        last = max((other.joined_at for other in situation.others), default=0)
+        entry = replace(entry, joined_at=max(situation.now, last + 1))
+    if entry.need is QueueNeed.TEST and not situation.seen.is_behind:
+        turn = dataclasses.replace(turn, may_test=True)  # its own job has usually given that verdict
+    return dataclasses.replace(situation, memory=replace(situation.memory, entry=entry), turn=turn)
+
+
+def find_trial(situation: PullSituation) -> str | None:
+    """Return the head of its blocker, if a clean merge with that would let it join the chain."""
+    entry = situation.memory.entry
+    blocker = situation.turn.blocker
+    if entry is None or blocker is None or entry.need is QueueNeed.UPDATE:
+        return None
+    other = next(other for other in situation.others if other.number == blocker.number)
+    return None if entry.is_related_to_all or other.is_related_to_all else other.head
+
+
+def settle_entry(situation: PullSituation, step: PullStep) -> QueueEntry | None:
+    """Return the entry to record after the last step of a visit. A stuck pull request holds no turn."""
+    entry = situation.memory.entry
+    if entry is None:
+        return None
+    if isinstance(step.action, StartUpdate) and situation.turn.may_update:
+        return replace(_pause(entry), updated_at=situation.now)
+    if situation.turn.may_update:
+        return replace(_pause(entry), updated_at=0)
+    if entry.need is QueueNeed.UPDATE or step.stage in (PullStage.PERSON, PullStage.CHANGES_REQUESTED):
+        return replace(entry, updated_at=0)
+    return entry
+
+
+def read_entry(record: PullRecord, now: int) -> QueueEntry | None:
+    """Return the entry as the others see it, without the need if something has outdated that."""
+    report = record.last_report
+    entry = report.memory.entry
+    if entry is None:
+        return None
+    if report.stage is PullStage.UNKNOWN and (report.is_refused or now >= report.at + UNKNOWN_MS):
+        return replace(_pause(entry), updated_at=0)
+    if entry.ended_jobs != len(record.jobs):
+        return _pause(entry)
+    return entry
+
+
+def list_others(record: PullRecord, records: Iterable[PullRecord], now: int) -> tuple[QueueEntry, ...]:
+    """Return the entries of the other pull requests with the same base."""
+    neighbours = (other for other in records if other.forge_repository == record.forge_repository)
+    entries = filter(None, (read_entry(other, now) for other in neighbours))
+    link = record.link
+    return tuple(one for one in entries if one.base == link.settings.base and one.number != link.number)
+
+
+def plan_queues(records: Iterable[PullRecord], now: int) -> dict[str, QueueTurn]:
+    """Return the turns in all queues by the last reports, for each workspace that is in one."""
+    queues: dict[tuple[str, str], dict[str, QueueEntry]] = {}
+    for record in records:
+        if entry := read_entry(record, now):
+            queues.setdefault((record.forge_repository, entry.base), {})[record.workspace] = entry
+    turns = {}
+    for entries in queues.values():
+        planned = plan_turns(entries.values(), now)
+        turns |= {workspace: planned[entry.number] for workspace, entry in entries.items()}
+    return turns
+
+
+def _pause(entry: QueueEntry) -> QueueEntry:
+    return replace(entry, need=QueueNeed.NOTHING, is_ready=False, joined_at=0)
+
+
+def _make_entry(situation: PullSituation, paths: Collection[str], fits: Collection[str]) -> QueueEntry | None:
+    record = situation.record
+    seen = situation.seen
+    memory = situation.memory
+    if seen.state is not PullRequestState.OPEN or not situation.follows_base:
+        return None
+    last = memory.entry or QueueEntry(number=record.link.number, base=record.link.settings.base)
+    if record.running:
+        return _pause(last)
+    is_ready = not why_not_ready(dataclasses.replace(situation, base_tip=""))
+    is_large = len(paths) > MAX_FILES
+    needs_any_commit = seen.is_only_behind or situation.is_judged_by_ci
+    keeps_place = situation.is_accepted or (last.updated_at > 0 and last.accepted_at > 0)
+    setback = situation.setback
+    return QueueEntry(
+        number=record.link.number,
+        base=record.link.settings.base,
+        head=seen.head,
+        ended_jobs=len(record.jobs),
+        need=_choose_need(situation, is_ready=is_ready),
+        is_ready=is_ready,
+        files=() if is_large else tuple(sorted(zlib.crc32(ascii(path).encode()) for path in paths)),
+        # The forge shows its rule only while the pull request is behind.
+        is_related_to_all=is_large or needs_any_commit or (last.is_related_to_all and not seen.is_behind),
+        fits=tuple(sorted(fits)),
+        failed_behind=tuple(one.number for one in setback.ahead) if setback else (),
+        accepted_at=memory.first_accepted_at if keeps_place else 0,
+        asked_at=memory.asked_at if situation.is_accepted else 0,
+        updated_at=last.updated_at,
+        joined_at=last.joined_at if last.head == seen.head else 0,
+    )
+
+
+def _choose_need(situation: PullSituation, *, is_ready: bool) -> QueueNeed:
+    seen = situation.seen
+    if situation.is_merged_by_queue and not situation.may_be_merged:
+        return QueueNeed.NOTHING
+    is_broken = seen.has_conflict or (situation.own_failure is not None and seen.is_behind)
+    if (is_broken or (is_ready and situation.is_outdated)) and plan_base_merge(situation).action:
+        return QueueNeed.UPDATE
+    if seen.has_conflict:
+        return QueueNeed.NOTHING
+    if not situation.is_merged_by_queue:
+        return QueueNeed.NOTHING if seen.forge_queue else QueueNeed.TEST
+    if not is_ready or situation.is_outdated or situation.lasting_refusal:
+        return QueueNeed.NOTHING
+    if seen.forge_queue:
+        return QueueNeed.ENQUEUE
+    return QueueNeed.NOTHING if _would_fail_again(situation) else QueueNeed.MERGE
+
+
+def _would_fail_again(situation: PullSituation) -> bool:
+    """Return whether to stay out of the chain, where another failure would void the tests behind it."""
+    setback = situation.setback
+    if setback is None or situation.may_repeat(setback):
+        return False
+    if setback.outcome in (RetestOutcome.RED_BASE, RetestOutcome.NO_WORSE):
+        return setback.base == situation.base_tip
+    return not setback.ahead

@@ -1,0 +1,124 @@
+"""Decides the last steps of a pull request: whom to ask for an acceptance, and when to merge.
+
+They follow those of `life`, so nothing is merged while a reply or a fix is due.
+"""
+
+from dataclasses import replace
+
+from codeconvoy.schemas.pull_records import PullStage
+from codeconvoy.schemas.pull_request.acceptance import select_valid
+from codeconvoy.schemas.pull_request.base_status import MERGE_COMMAND, describe_wait
+from codeconvoy.schemas.pull_request.life import next_step
+from codeconvoy.schemas.pull_request.retest import describe_retest
+from codeconvoy.schemas.pull_request.situation import PullSituation
+from codeconvoy.schemas.pull_request.steps import AskAgain, MergeHead, PostNotice, PullStep
+from codeconvoy.schemas.queue_records import Acceptance, QueueNeed
+
+
+def next_queue_step(situation: PullSituation) -> PullStep:
+    """Return the next step of a pull request that has been given its turn."""
+    step = next_step(situation)
+    if step.action or step.stage.has_ended or situation.record.running:
+        return step
+    step = _show_queue(situation, step)
+    action = _due_merge(situation) or _due_request(situation) or _due_notice(situation, step)
+    return replace(step, action=action)
+
+
+def is_mergeable(situation: PullSituation) -> bool:
+    """Return whether it is first in the chain and has passed, or may be given to the forge's queue."""
+    if not situation.turn.is_in_chain:
+        return False
+    if queue := situation.seen.forge_queue:
+        return not queue.has_pull
+    return situation.has_passed
+
+
+def is_queued(situation: PullSituation) -> bool:
+    """Return whether the queue takes it towards its merge without anybody's help."""
+    entry = situation.memory.entry
+    return situation.is_merged_by_queue and entry is not None and entry.need is not QueueNeed.NOTHING
+
+
+def _show_queue(situation: PullSituation, step: PullStep) -> PullStep:
+    entry = situation.memory.entry
+    if entry is None or not entry.is_ready or step.stage is PullStage.PERSON:
+        return step
+    if is_queued(situation):
+        return PullStep(PullStage.MERGE, describe_wait(situation))
+    if entry.need is QueueNeed.UPDATE and (step.stage is PullStage.MERGE or situation.own_failure):
+        return PullStep(PullStage.CONFLICT, describe_wait(situation))
+    if not situation.is_merged_by_queue or step.stage is PullStage.CONFLICT:
+        return step
+    if not situation.may_be_merged:
+        return PullStep(PullStage.REVIEW, describe_wait(situation))
+    again = f"To try again, comment {MERGE_COMMAND}"
+    if situation.lasting_refusal:
+        return PullStep(PullStage.PERSON, f"it can't be merged: {situation.lasting_refusal}. {again}")
+    if situation.is_base_red:
+        base = situation.base_name
+        return PullStep(PullStage.PERSON, f"{base} fails the local check by itself: repair it first")
+    if situation.setback:
+        return PullStep(
+            PullStage.PERSON, f"{describe_retest(situation.setback, situation.base_name)}. {again}"
+        )
+    return step
+
+
+def _due_merge(situation: PullSituation) -> MergeHead | None:
+    if situation.merges and is_mergeable(situation) and situation.may_try_merge:
+        return MergeHead(situation.base_tip)
+    return None
+
+
+def _due_request(situation: PullSituation) -> AskAgain | None:
+    """Ask those whose acceptance a push has ended, once the new head is green."""
+    seen = situation.seen
+    entry = situation.memory.entry
+    if entry is None or not entry.is_ready or situation.lasting_upkeep is None or situation.may_be_merged:
+        return None
+    lost = [one for one in situation.memory.last_accepted if _is_lost(situation, one)]
+    if not lost or _is_posted(situation, key := f"again-{lost[0].head[:12]}"):
+        return None
+    logins = tuple(dict.fromkeys(one.by for one in lost))
+    return AskAgain(key, logins, lost[0].head, has_changed=not select_valid(lost, seen))
+
+
+def _is_lost(situation: PullSituation, acceptance: Acceptance) -> bool:
+    seen = situation.seen
+    if acceptance.head == seen.head or acceptance.by in seen.rejecters:
+        return False  # a person has ended it
+    if acceptance.key not in seen.acceptance_keys:
+        return not acceptance.is_command
+    return situation.merges and not select_valid([acceptance], seen)
+
+
+def _due_notice(situation: PullSituation, step: PullStep) -> PostNotice | None:
+    """Answer each `/convoy merge`, and report a refused merge to those who have accepted it."""
+    for one in situation.memory.acceptances:
+        is_comment = one.is_command and one.key in situation.seen.acceptance_keys
+        if is_comment and not _is_posted(situation, one.key):
+            return PostNotice(one.key, _answer_command(situation, one))
+    attempt = situation.memory.merge_attempt
+    if attempt and situation.lasting_refusal and step.stage is PullStage.PERSON:
+        key = f"refused-{attempt.first_at}"
+        if not _is_posted(situation, key):
+            return PostNotice(key, f"This pull request is accepted, but {step.detail}.")
+    return None
+
+
+def _answer_command(situation: PullSituation, command: Acceptance) -> str:
+    if not select_valid([command], situation.seen):
+        return (
+            f"The code changed around the time of that comment. Read it, and comment {MERGE_COMMAND} again."
+        )
+    if situation.merges:
+        return f"Accepted; {describe_wait(situation)}."
+    manual = "The fleet does not merge this pull request, so please merge it yourself"
+    if situation.memory.entry is None or situation.seen.forge_queue:
+        return f"{manual}."
+    return f"{manual}, once its checks are green. It goes first for a test on {situation.base_name}."
+
+
+def _is_posted(situation: PullSituation, key: str) -> bool:
+    return key in (*situation.seen.answered, *situation.memory.replied, *situation.unsent)

@@ -1,0 +1,179 @@
+"""Orders the pull requests of one base, and decides which are tested, updated or merged now.
+
+If each reacted to the base by itself, N merges would cost about N² runs. So they take turns. The queue has no
+store: `plan_turns` derives it from one entry in each record. Two are *related* if they change the same file.
+
+1. Accepted ones come first, by their first acceptance, and then the others, by age.
+2. Those that are accepted and green join the *chain*, up to four. Each is tested on the base with all that
+   are ahead of it, side by side. Only the first is merged, and the others' verdicts then still hold.
+   A newcomer joins at the end, whatever its place, so it voids no running test.
+3. One that conflicts or fails with those ahead of it waits outside the chain. It does not adapt to them,
+   since they may still be rejected.
+4. An update is pushed only if no related one is in the chain, or waits with an update of its own: that merge
+   would outdate it again. For the same reason, none joins the chain that conflicts with such an update.
+5. An updated one gives up that turn after a day, or to a later `/convoy merge` while it waits for people.
+   If nobody has accepted it, it also gives it up to any accepted one.
+6. Of those that people merge, the first three are each tested on the base alone.
+
+For example, #1, #2 and #3 are approved, and #1 and #2 each add a line to the changelog. #1 and #3 form the
+chain. After the merge of #1, #2 conflicts with the base, and gets its update. Meanwhile #3 is merged.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from codeconvoy.schemas.queue_records import QueuedHead, QueueEntry, QueueNeed
+
+CHAIN_LENGTH = 4
+"""A failure of the first one, or a person's own merge, voids at most this many runs."""
+TESTED_ALONE = 3
+UNACCEPTED_UPDATES = 3
+TURN_MS = 86_400_000
+"""A shorter turn would pass from one to the next all night, and dismiss the approval of each."""
+PLACES_SHOWN = 10
+"""Later places are not told apart, or each merge would write to every open pull request."""
+
+
+@dataclass(frozen=True, slots=True)
+class QueueTurn:
+    """What the queue allows one pull request to do now. By default, it waits."""
+
+    may_test: bool = False
+    may_update: bool = False
+    is_in_chain: bool = False
+    ahead: tuple[QueuedHead, ...] = ()
+    """The earlier members of the chain."""
+    blocker: QueuedHead | None = None
+    """The related pull request that it waits for."""
+    place: int = 0
+    """Its place among the accepted ones, from 1; 0 if it is not one of them."""
+
+    @property
+    def is_active(self) -> bool:
+        return self.may_test or self.may_update or self.is_in_chain
+
+
+def plan_turns(entries: Iterable[QueueEntry], now: int) -> dict[int, QueueTurn]:
+    """Return the turn of each pull request of one base, by its number."""
+    ordered = sorted(entries, key=_rank)
+    plan = _QueuePlan(ordered, now)
+    members = sorted(filter(_is_member, ordered), key=lambda entry: entry.joined_at)
+    turns = {entry.number: plan.keep_in_chain(entry) for entry in members}
+    for entry in sorted(ordered, key=_urgency):
+        if entry.number not in turns:
+            turns[entry.number] = plan.choose_turn(entry)
+    accepted = dict.fromkeys(entry.number for entry in (*plan.chain, *ordered) if entry.accepted_at)
+    for place, number in enumerate(accepted, start=1):
+        turns[number] = replace(turns[number], place=min(place, PLACES_SHOWN + 1))
+    return turns
+
+
+def are_related(entry: QueueEntry, other: QueueEntry) -> bool:
+    """Return whether the merge of one may outdate the other."""
+    return entry.is_related_to_all or other.is_related_to_all or not set(entry.files).isdisjoint(other.files)
+
+
+class _QueuePlan:
+    """Hands out the turns one after the other, and remembers which are taken."""
+
+    def __init__(self, ordered: Sequence[QueueEntry], now: int) -> None:
+        self.chain: list[QueueEntry] = []
+        self._open: Mapping[int, QueueEntry] = {entry.number: entry for entry in ordered}
+        self._now = now
+        self._holders = [entry for entry in ordered if self._holds_turn(entry)]
+        self._next_up: list[QueueEntry] = []
+        self._tested_alone = 0
+
+    def keep_in_chain(self, entry: QueueEntry) -> QueueTurn:
+        if blocker := self._find_failure_ahead(entry):
+            return _wait_for(blocker)
+        return self._append(entry)
+
+    def choose_turn(self, entry: QueueEntry) -> QueueTurn:
+        match entry.need:
+            case QueueNeed.MERGE | QueueNeed.ENQUEUE:
+                return self._join_chain(entry)
+            case QueueNeed.UPDATE:
+                return self._update(entry)
+            case QueueNeed.TEST:
+                self._tested_alone += 1
+                return QueueTurn(may_test=self._tested_alone <= TESTED_ALONE)
+        return QueueTurn()
+
+    def _join_chain(self, entry: QueueEntry) -> QueueTurn:
+        clashing = (other for other in self._list_rivals(entry) if other.head not in entry.fits)
+        if blocker := self._find_failure_ahead(entry) or next(clashing, None):
+            return _wait_for(blocker)
+        is_full = entry.need is QueueNeed.MERGE and len(self.chain) >= CHAIN_LENGTH
+        # The entry of a newcomer may be outdated, so nobody builds on it before it has been visited.
+        if is_full or not all(member.joined_at for member in self.chain):
+            self._next_up.append(entry)
+            return QueueTurn()
+        return self._append(entry)
+
+    def _append(self, entry: QueueEntry) -> QueueTurn:
+        ahead = tuple(map(_name_head, self.chain))
+        self.chain.append(entry)
+        if entry.need is QueueNeed.ENQUEUE:
+            return QueueTurn(is_in_chain=True)
+        return QueueTurn(may_test=True, is_in_chain=True, ahead=ahead)
+
+    def _update(self, entry: QueueEntry) -> QueueTurn:
+        if rivals := self._list_rivals(entry):
+            if rivals[0] in self.chain:  # its turn is near, so later ones must not keep passing it
+                self._next_up.append(entry)
+            return _wait_for(rivals[0])
+        unaccepted = [holder for holder in self._holders if not holder.accepted_at]
+        if not entry.accepted_at and len(unaccepted) >= UNACCEPTED_UPDATES:
+            return QueueTurn()
+        self._holders.append(entry)
+        return QueueTurn(may_update=True)
+
+    def _list_rivals(self, entry: QueueEntry) -> list[QueueEntry]:
+        """Return the related pull requests that go first."""
+        first = list(self.chain)
+        if not self._holds_turn(entry):
+            first += [holder for holder in self._holders if not _gives_way(holder, entry)]
+            first += self._next_up
+        return [other for other in first if are_related(entry, other)]
+
+    def _find_failure_ahead(self, entry: QueueEntry) -> QueueEntry | None:
+        """Return the last of those with which it has failed, unless one has left the chain unmerged."""
+        unmerged = [self._open[number] for number in entry.failed_behind if number in self._open]
+        if unmerged and all(other in self.chain for other in unmerged):
+            return unmerged[-1]
+        return None
+
+    def _holds_turn(self, entry: QueueEntry) -> bool:
+        is_recent = entry.updated_at > 0 and self._now < entry.updated_at + TURN_MS
+        return is_recent and entry.need is not QueueNeed.UPDATE
+
+
+def _gives_way(holder: QueueEntry, entry: QueueEntry) -> bool:
+    if entry.accepted_at and not holder.accepted_at:
+        return True
+    waits_for_people = holder.is_ready and holder.need in (QueueNeed.NOTHING, QueueNeed.TEST)
+    return waits_for_people and entry.asked_at > holder.updated_at
+
+
+def _is_member(entry: QueueEntry) -> bool:
+    return entry.joined_at > 0 and entry.need in (QueueNeed.MERGE, QueueNeed.ENQUEUE)
+
+
+def _rank(entry: QueueEntry) -> tuple[bool, int, int]:
+    return not entry.accepted_at, entry.accepted_at, entry.number
+
+
+def _urgency(entry: QueueEntry) -> tuple[int, bool]:
+    """Among those that people merge, the one that was last asked for goes first, and drafts go last."""
+    if entry.need is QueueNeed.TEST:
+        return -entry.asked_at, not entry.is_ready
+    return 0, False
+
+
+def _wait_for(blocker: QueueEntry) -> QueueTurn:
+    return QueueTurn(blocker=_name_head(blocker))
+
+
+def _name_head(entry: QueueEntry) -> QueuedHead:
+    return QueuedHead(number=entry.number, head=entry.head)

@@ -1,0 +1,232 @@
+"""All that a decision about a pull request depends on, and the facts that follow from it."""
+
+from dataclasses import dataclass
+from functools import cached_property
+
+from codeconvoy.schemas.job_spec import CiSpec
+from codeconvoy.schemas.pull_records import (
+    CiOutcome,
+    OpenRequest,
+    PullMemory,
+    PullObservation,
+    Retest,
+    RetestOutcome,
+    SeenCheck,
+    Upkeep,
+)
+from codeconvoy.schemas.pull_request.acceptance import is_accepted, select_valid
+from codeconvoy.schemas.pull_request.ci_verdict import CiVerdict, request_for
+from codeconvoy.schemas.pull_request.queue import QueueTurn
+from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.pull_request.retest import (
+    ASK_AGAIN_MS,
+    allows_merge,
+    has_verdict,
+)
+from codeconvoy.schemas.queue_records import MergeWish, QueueEntry
+
+REFUSAL_MS = 45_000
+"""A forge may lag behind a status or a merge, so a refused one keeps its turn for this long."""
+MIN_RETRY_MS = 5_000
+MAX_RETRY_MS = 6 * 3_600_000
+ENQUEUE_MS = 60_000
+"""The time in which a pull request has to show up in the forge's queue."""
+_ALONE = QueueTurn(may_test=True, may_update=True)
+
+
+@dataclass(frozen=True)
+class PullSituation:
+    """All that a decision depends on."""
+
+    record: PullRecord
+    seen: PullObservation
+    memory: PullMemory
+    now: int
+    unsent: frozenset[str] = frozenset()
+    """The keys of the replies that the forge has just refused."""
+    base_tip: str = ""
+    """The tip of the base branch; empty if retests are to be left out of the decision."""
+    others: tuple[QueueEntry, ...] = ()
+    """The other pull requests in the queue of its base."""
+    turn: QueueTurn = _ALONE
+    allows_merge: bool = True
+    """False if the fleet's operator forbids `--merge`."""
+
+    @property
+    def base_name(self) -> str:
+        return self.record.link.settings.base
+
+    @property
+    def wish(self) -> MergeWish | None:
+        """The `convoy pr merge` that waits for this content."""
+        wish = self.record.open_wish(self.now)
+        return wish if wish and (self.record.running or select_valid([wish.acceptance], self.seen)) else None
+
+    @property
+    def merges(self) -> bool:
+        """Whether the fleet merges it, once it is accepted."""
+        return self.record.merges and self.allows_merge
+
+    @property
+    def is_merged_by_queue(self) -> bool:
+        return self.merges or self.wish is not None
+
+    @property
+    def is_accepted(self) -> bool:
+        return is_accepted(self.memory, self.seen)
+
+    @property
+    def may_be_merged(self) -> bool:
+        """Whether people have done their part. A comment that can't be read may have asked for more."""
+        if self.wish:  # that command asks the forge itself, with the user's token
+            return self.is_accepted
+        return self.is_accepted and not (self.seen.lacks_approvals or self.seen.skipped)
+
+    @property
+    def follows_base_alone(self) -> bool:
+        """Whether it is in the queue even if no command waits for it."""
+        return self.record.follows_base or self.seen.requires_retest
+
+    @property
+    def follows_base(self) -> bool:
+        return self.follows_base_alone or self.wish is not None
+
+    @cached_property
+    def retest(self) -> Retest | None:
+        """The retest of this head and base. In its turn, it is pending even before it is asked for."""
+        if not self.base_tip or self.seen.forge_queue:
+            return None
+        head = self.seen.head
+        if self.seen.has_conflict:
+            return Retest(head=head, base=self.base_tip, outcome=RetestOutcome.CONFLICT)
+        recorded = self.record.retest_of(head, self.base_tip, self.turn.ahead)
+        if recorded or not self.follows_base:
+            return recorded
+        if self.turn.may_test:
+            return self.record.next_retest(head, self.base_tip, self.now, self.turn.ahead)
+        return self.record.retest if self._has_no_check else self.own_failure
+
+    @property
+    def has_passed(self) -> bool:
+        """Whether its verdict allows a merge into the present base."""
+        retest = self.retest
+        if retest is None or retest.ahead or retest.base != self.base_tip:
+            return False
+        return self._is_pass(retest) and not (self.is_judged_by_ci and self.seen.is_behind)
+
+    @property
+    def setback(self) -> Retest | None:
+        """The last retest of this head, on any base, if it has ended without allowing the merge."""
+        last = self.record.retest
+        if last is None or last.head != self.seen.head or last.outcome is RetestOutcome.PENDING:
+            return None
+        return None if self._is_pass(last) else last
+
+    @property
+    def own_failure(self) -> Retest | None:
+        """A failed retest of this head in which no unmerged pull request took part."""
+        last = self.setback
+        if last is None or last.outcome is not RetestOutcome.FAILED:
+            return None
+        unmerged = {other.number for other in self.others}
+        if last.ahead and (last.base == self.base_tip or any(one.number in unmerged for one in last.ahead)):
+            return None
+        return last
+
+    @property
+    def is_base_red(self) -> bool:
+        last = self.setback
+        return last is not None and last.outcome in (RetestOutcome.RED_BASE, RetestOutcome.NO_WORSE)
+
+    def may_repeat(self, ended: Retest) -> bool:
+        """Return whether a retest that has not passed is worth another run."""
+        if self.memory.asked_at > ended.asked_at:
+            return True
+        if ended.base == self.base_tip and has_verdict(ended):
+            return False
+        return self.now >= ended.asked_at + ASK_AGAIN_MS
+
+    @property
+    def is_judged_by_ci(self) -> bool:
+        """Whether the fleet merges it without a local check, so that CI has to pass on the present base."""
+        return self.merges and self._has_no_check and not self.seen.forge_queue
+
+    @property
+    def is_outdated(self) -> bool:
+        """Whether it needs the new commits of its base, although it neither conflicts nor fails."""
+        return self.seen.is_only_behind or (self.is_judged_by_ci and self.seen.is_behind)
+
+    @property
+    def may_try_merge(self) -> bool:
+        """Whether to ask the forge now. The pause doubles, and only a person enqueues a removed one again."""
+        attempt = self.memory.merge_attempt
+        if attempt is None:
+            return True
+        pause = min(max(attempt.last_at - attempt.first_at, MIN_RETRY_MS), MAX_RETRY_MS)
+        return bool(attempt.refusal) and self.now >= attempt.last_at + pause
+
+    @property
+    def lasting_refusal(self) -> str:
+        """The reason why the forge does not merge it, once that is more than a lag."""
+        attempt = self.memory.merge_attempt
+        queue = self.seen.forge_queue
+        if attempt is None or self.may_try_merge or (queue and queue.has_pull):
+            return ""
+        if attempt.refusal:
+            return attempt.refusal if attempt.last_at >= attempt.first_at + REFUSAL_MS else ""
+        if self.now < attempt.last_at + ENQUEUE_MS:
+            return ""
+        reason = queue.removal if queue else ""
+        return ": ".join(filter(None, ("it was removed from the forge's merge queue", reason)))
+
+    @property
+    def _has_no_check(self) -> bool:
+        last = self.record.retest
+        return last is not None and last.outcome is RetestOutcome.NO_CHECK and last.head == self.seen.head
+
+    def _is_pass(self, retest: Retest) -> bool:
+        """Only a person merges into a red base a change that does not repair it."""
+        if retest.outcome is RetestOutcome.NO_WORSE:
+            return self.wish is not None or not self.merges
+        return allows_merge(retest)
+
+    @cached_property
+    def verdict(self) -> CiVerdict:
+        # Unless CI is the last check, `convoy pr fix` is a request to fix whatever is red.
+        counts_optional = self.record.ci is None and self.record.upkeep is not None
+        return CiVerdict(self.seen, self.memory, self.record.ci, self.now, counts_optional)
+
+    @property
+    def lasting_upkeep(self) -> Upkeep | None:
+        upkeep = self.record.upkeep
+        return upkeep if upkeep and upkeep.is_lasting else None
+
+    @property
+    def is_overdue(self) -> bool:
+        return self.now >= self.memory.head_at + 1000 * (self.record.ci or CiSpec()).deadline_seconds
+
+    @cached_property
+    def red_on_base(self) -> set[str]:
+        """The failed checks that the base has failed too, and has not passed since."""
+        outcomes = [(check.name, check.outcome is CiOutcome.SUCCEEDED) for check in self.seen.base_checks]
+        passed = {name for name, _ in outcomes if (name, False) not in outcomes}
+        return {check.name for check in self.verdict.failed if check.name in self.memory.red_on_base} - passed
+
+    @cached_property
+    def to_fix(self) -> list[SeenCheck]:
+        """The failed checks that are for the authors. A single `pr fix` takes all, and waits for nothing."""
+        failed = self.verdict.failed
+        if self.lasting_upkeep is None:
+            return list(failed)
+        is_base_running = any(check.outcome is CiOutcome.RUNNING for check in self.seen.base_checks)
+        if (self.verdict.is_running or is_base_running) and not self.is_overdue:
+            return []  # one fix gets all the failures of a commit, and none of the base
+        return [check for check in failed if check.name not in self.red_on_base]
+
+    @cached_property
+    def requests(self) -> list[OpenRequest]:
+        """The feedback that no agent has finished with: red checks, and then comments."""
+        red = dict.fromkeys(request_for(check.name, self.seen.head) for check in self.to_fix)
+        done = {*self.record.handled, *self.seen.answered}
+        done.update(request.key for request in red if request.title in self.record.tried_without_log)
+        return [request for request in (*red, *self.seen.comments) if request.key not in done]

@@ -1,0 +1,103 @@
+"""What the fleet can do about a pull request. A visit carries out one action at a time."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from codeconvoy.schemas.pull_records import (
+    CommitStatus,
+    OpenRequest,
+    PullStage,
+    Retest,
+    SeenCheck,
+)
+
+
+class SendReply(NamedTuple):
+    """Answer the feedback that an agent has finished with."""
+
+    key: str
+
+
+class RequestReview(NamedTuple):
+    """Ask a reviewer to look again, since a job has dealt with the changes that they requested."""
+
+    login: str
+    job_id: str
+
+
+class RepeatChecks(NamedTuple):
+    """Ask the forge to run failed checks again."""
+
+    checks: Sequence[SeenCheck]
+
+
+class StartFix(NamedTuple):
+    """Give feedback to its authors. `usd` is the job's budget, or 0 for none."""
+
+    requests: Sequence[OpenRequest]
+    usd: float
+
+
+class StartUpdate(NamedTuple):
+    """Merge the base into the pull request, and push it."""
+
+    cause: tuple[str, ...]
+    usd: float
+
+
+class EndDraft(NamedTuple):
+    """Mark the pull request as ready for review."""
+
+    head: str
+
+
+class AskRetest(NamedTuple):
+    """Have a runner check the trial merge with the base."""
+
+    retest: Retest
+    priority: int
+
+
+class ShowStatus(NamedTuple):
+    """Show the verdict of the retest on the forge."""
+
+    status: CommitStatus
+
+
+class MergeHead(NamedTuple):
+    """Merge the observed head while the base is at this commit, or add it to the forge's own queue."""
+
+    base: str
+
+
+class AskAgain(NamedTuple):
+    """Ask people who have accepted the earlier `head` to accept the present one."""
+
+    key: str
+    logins: tuple[str, ...]
+    head: str
+    has_changed: bool
+    """If false, only the base was merged in, and the forge has dismissed their approvals for that."""
+
+
+class PostNotice(NamedTuple):
+    """Write a comment, once for its key. The text is not escaped."""
+
+    key: str
+    text: str
+
+
+ForgeWrite = ShowStatus | SendReply | PostNotice | AskAgain | RequestReview | RepeatChecks | EndDraft
+PullAction = ForgeWrite | AskRetest | MergeHead | StartFix | StartUpdate
+
+
+@dataclass(frozen=True, slots=True)
+class PullStep:
+    """The stage of a pull request, and the one thing to do before deciding again."""
+
+    stage: PullStage
+    detail: str = ""
+    action: PullAction | None = None
+    stopped: str = ""
+    """The reason why no job is started for work that is left."""

@@ -686,6 +686,11 @@ components:
           items:
             type: string
           default: []
+        merge:
+          description: The fleet merges the pull request once a person has accepted it, and it has passed on its
+            base.
+          type: boolean
+          default: false
       required: []
       additionalProperties: false
     CommentAnswer:

@@ -22,7 +22,7 @@ from codeconvoy.schemas.group_records import (
     TargetRequest,
     WantedVersion,
 )
-from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, TaskSpec
+from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, JobSpec, TaskSpec
 from codeconvoy.schemas.messages import ReviewComment
 from codeconvoy.schemas.proposals import MergeTry
 from codeconvoy.schemas.pull_records import PullReport, Retest, Upkeep
@@ -476,6 +476,8 @@ class TargetChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="co
     shown_state: str = ""
     """The state in which a ticket has finished, once its issue shows that."""
     finished: FinishMark | None = None
+    merge_switch: CiSpec | None = None
+    """Turns `--merge` on or off. The other settings apply only to a job without `--ci`."""
 
 
 class RefMoved(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RefMoved"):

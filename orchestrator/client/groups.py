@@ -18,11 +18,12 @@ from codeconvoy.orchestrator.actions.uploads import store_uploads, without_uploa
 from codeconvoy.orchestrator.fleet.client_records import SOURCE, user_name, write, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.group_checks import check_group
-from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
+from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed, check_merge_allowed
 from codeconvoy.orchestrator.views.groups.applied_targets import read_applied_targets
 from codeconvoy.orchestrator.views.pull_requests.pull_status import ended_urls, read_group_pulls
 from codeconvoy.schemas.commands import RuleCommand
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.group.command import ci_of
 from codeconvoy.schemas.group.life import plan_group
 from codeconvoy.schemas.group.record import (
     GroupMember,
@@ -30,7 +31,7 @@ from codeconvoy.schemas.group.record import (
     JobGroup,
     target_of,
 )
-from codeconvoy.schemas.group.wishes import request_all, restate
+from codeconvoy.schemas.group.wishes import request_all, restate, switch_merging
 from codeconvoy.schemas.group_records import StatedCommand, TargetRequest
 from codeconvoy.schemas.job_facts import GroupChanged, JobStatus, TargetChanged
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
@@ -87,7 +88,9 @@ class GroupSteering:
         if await self.find() is not None:
             await self._record_merges()
             group, pulls = await self.read_with_pulls()
-            await self._write(await self._wishes_for(group, pulls, jobs))
+            wishes = await self._wishes_for(group, pulls, jobs)
+            await self.switch_merging(group, {name: job.spec for name, job in jobs.items()})
+            await self._write(wishes)
             changed = await self.change(**limits)  # last, since a higher limit admits jobs
             new = [replace(spec, group=changed) for spec in new if target_of(spec) not in group.targets]
         while new and await self.find() is None:  # only a job's log can hold the command
@@ -98,6 +101,13 @@ class GroupSteering:
         if before.options != options:
             await self._note(found, command=StatedCommand(number=before.number + 1, options=dict(options)))
         await self.submit(new)
+
+    async def switch_merging(self, group: JobGroup, wanted: Mapping[str, JobSpec]) -> None:
+        """Turn `--merge` on or off, as in the job that is now wanted for each of some targets."""
+        facts: dict[str, TargetChanged] = {}
+        for name in wanted.keys() & group.targets.keys():
+            facts |= switch_merging(group.targets[name], wanted[name])
+        await self._write(facts)
 
     async def _record_merges(self) -> None:
         """Record the targets that the user has merged with git, or the fleet would give them more work."""
@@ -114,8 +124,8 @@ class GroupSteering:
         for name, target in group.targets.items():
             wish = TargetChanged()
             if job := jobs.get(name):
-                pull = job.spec.pull_request
-                check_ci_allowed(pull.ci if pull else None, allows_ci=self.fleet.settings.allow_ci)
+                check_ci_allowed(ci_of(job.spec), allows_ci=self.fleet.settings.allow_ci)
+                check_merge_allowed(job.spec, allows_merge=self.fleet.settings.allow_merge)
                 wish = restate(
                     target, steps[name], await read_wanted(self._jobs, target), job.spec, job.commit
                 )

@@ -203,7 +203,7 @@ def pull_request_of(known: PullRequestSpec | None, options: JobOptions) -> PullR
 
 
 def _ci_of(known: CiSpec | None, options: JobOptions) -> CiSpec | None:
-    if known is None and not (options.get("ci_check") or options.get("ci")):
+    if known is None and not (options.get("ci_check") or options.get("ci") or options.get("merge")):
         return None
     return replace(known or CiSpec(), **fields_of(options, "pull_request.ci"))
 

@@ -255,6 +255,8 @@ class Settings(BaseSettings):
     """The key for Gemini CLI."""
     allow_ci: bool = True
     """Jobs may make CI their last check, which runs unread code on its runners again and again."""
+    allow_merge: bool = True
+    """Jobs may have the fleet merge the pull requests that people have accepted."""
     gate_checks: Annotated[int, Field(ge=1, le=64)] = 1
     """Checks that a runner starts side by side for the gate of one workspace."""
     grace_seconds: Annotated[float, Field(ge=0, le=MAX_GRACE_SECONDS)] = GRACE_SECONDS

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.group.command import ci_of
 from codeconvoy.schemas.job_settings import listed_tasks
 from codeconvoy.schemas.job_spec import MAX_ISSUE_NUMBER, CiSpec, JobSpec, PullRequestSpec
 from codeconvoy.workers.git.publish import check_branch
@@ -78,6 +79,14 @@ def check_ci_allowed(ci: CiSpec | None, *, allows_ci: bool) -> None:
     if ci is not None and not allows_ci:
         reason = "this fleet forbids it with CONVOY_ALLOW_CI=false"
         raise BadInput("pull_request.ci", reason, "Start a job without --ci, or ask the fleet's operator")
+
+
+def check_merge_allowed(spec: JobSpec, *, allows_merge: bool) -> None:
+    """Refuse a new job with `--merge` if the operator forbids that. Earlier work goes on, unmerged."""
+    ci = ci_of(spec)
+    if ci and ci.merge and not (allows_merge or spec.purpose.is_continuation):
+        reason = "this fleet forbids it with CONVOY_ALLOW_MERGE=false"
+        raise BadInput("pull_request.ci.merge", reason, "Use --ci instead, or ask the fleet's operator")
 
 
 def ci_problems(ci: CiSpec) -> Iterator[BadInput]:

@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.job_file.goals import resolve_goals
 from codeconvoy.orchestrator.job_file.job_json import decode_submission, parse_json
 from codeconvoy.orchestrator.job_file.loading import check, check_absolute
 from codeconvoy.orchestrator.job_file.plans import resolve_planner
-from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
+from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed, check_merge_allowed
 from codeconvoy.orchestrator.job_file.task_commands import read_command
 from codeconvoy.orchestrator.service.deleted_jobs import DeletedJobs
 from codeconvoy.orchestrator.service.open_jobs import OpenJobs
@@ -24,6 +24,7 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.commands import action_of
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unencodable
+from codeconvoy.schemas.group.command import ci_of
 from codeconvoy.schemas.group.record import LABEL, ticket_digest, with_ticket_workspace
 from codeconvoy.schemas.job_facts import CommandAction, CommandSubmitted, JobFact, JobSubmitted, Submission
 from codeconvoy.schemas.job_spec import JobSpec
@@ -109,6 +110,7 @@ class Submissions(FoldConsumer[int]):
         roles: Mapping[str, Role],
         *,
         allows_ci: bool = True,
+        allows_merge: bool = True,
         bounds: JobBounds = UNBOUNDED,
         pools: PoolMap = NO_POOLS,
         open_jobs: OpenJobs | None = None,
@@ -118,6 +120,7 @@ class Submissions(FoldConsumer[int]):
         self._topics = topics
         self._roles = roles
         self._allows_ci = allows_ci
+        self._allows_merge = allows_merge
         self._bounds = bounds
         self._pools = pools
         self._open_jobs = open_jobs
@@ -199,7 +202,8 @@ class Submissions(FoldConsumer[int]):
             return _fact(command.job_id, submitted, now)
         job_id = ids.job_id(submission.key, submission.partition, submission.offset)
         spec = read_job(value, self._roles)
-        check_ci_allowed(spec.pull_request.ci if spec.pull_request else None, allows_ci=self._allows_ci)
+        check_ci_allowed(ci_of(spec), allows_ci=self._allows_ci)
+        check_merge_allowed(spec, allows_merge=self._allows_merge)
         self._bounds.check(spec)
         if self._deleted_jobs is not None:
             self._deleted_jobs.check(spec.retry)

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import GivenSettings, JobSpec, PullRequestSpec
+from codeconvoy.schemas.job_spec import CiSpec, GivenSettings, JobSpec, PullRequestSpec
 from codeconvoy.schemas.options.option import InGroup, flag_of
 from codeconvoy.schemas.options.table import CHECK_SETTINGS, OPTIONS, options_with
 
@@ -50,6 +50,8 @@ def options_of(goal: str, options: Mapping[str, object]) -> dict[str, str]:
     for name, value in options.items():
         if value or _is_switched_off(name, value):
             named[flag_of(name)] = json.dumps(value, ensure_ascii=False)
+    if options.get("merge"):
+        named["--ci"] = json.dumps(True)
     return named
 
 
@@ -72,6 +74,7 @@ def infer_options(spec: JobSpec, now: Mapping[str, str]) -> dict[str, str]:
         "until": spec.finder,
         "pr": pull is not None,
         "ci": bool(pull and pull.ci) and ("--ci" in now or "--ci-check" not in now),
+        "merge": bool(pull and pull.ci and pull.ci.merge),
         "allow_ci_changes": bool(pull and pull.allow_ci_changes),
         "check": spec.check if "--check" in now or "check" in _given(spec) else None,
         "pr_base": pull.base if pull and "--pr-base" in now else None,
@@ -108,8 +111,23 @@ def goal_of(spec: JobSpec) -> str:
     return spec.goal or "\n\n".join(task.goal for task in spec.tasks)
 
 
+def ci_of(spec: JobSpec) -> CiSpec | None:
+    return spec.pull_request.ci if spec.pull_request else None
+
+
+def with_merge_switch(spec: JobSpec, switch: CiSpec) -> JobSpec:
+    """Return a job with `--merge` as in `switch`. Only turning it on gives the job `--ci`."""
+    pull = spec.pull_request
+    if pull is None or not (pull.ci or switch.merge):
+        return spec
+    return replace(spec, pull_request=replace(pull, ci=replace(pull.ci or switch, merge=switch.merge)))
+
+
 def asks_for_same(before: JobSpec, now: JobSpec, *, has_changes: bool) -> bool:
     """Compare two first jobs of a target. Work that `has_changes` follows convoy.toml by itself."""
+    # `switch_merging` changes that option without a job, whose push could cost an approval.
+    before = with_merge_switch(before, CiSpec(merge=False))
+    now = with_merge_switch(now, CiSpec(merge=False))
     ignored = (*_IDENTITY, *_DERIVED, *(("setup", *_from_project(before, now)) if has_changes else ()))
     return replace(_keeping(before, now, ignored), labels=before.labels | now.labels) == before
 

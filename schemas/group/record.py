@@ -15,7 +15,7 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import Ledger, combined
-from codeconvoy.schemas.group.command import goal_of
+from codeconvoy.schemas.group.command import ci_of, goal_of
 from codeconvoy.schemas.group.failures import failure_of
 from codeconvoy.schemas.group_records import (
     FinishMark,
@@ -29,7 +29,7 @@ from codeconvoy.schemas.job.branch.carrying import has_all_goals, own_units
 from codeconvoy.schemas.job.state import JobState, Stage
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
+from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, JobSpec
 from codeconvoy.schemas.pull_request.record import REASON_CHARS
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
@@ -127,6 +127,8 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """The ids of the goals that it has left, if follow-ups of these can complete its work."""
     finished_goals: tuple[str, ...] = ()
     """The ids of the goals that it has finished as a follow-up."""
+    ci: CiSpec | None = None
+    merge_switch: CiSpec | None = None
 
     @property
     def has_left(self) -> bool:
@@ -229,6 +231,8 @@ def member_of(job: JobState) -> GroupMember | None:
         issue=job.spec.issue,
         progress=membership.progress,
         shown_state=membership.shown_state,
+        ci=ci_of(job.spec),
+        merge_switch=job.pull.merge_switch,
     )
     if job.spec.ticket:
         member = msgspec.structs.replace(
@@ -504,6 +508,11 @@ class GroupTarget:
     @property
     def wanted(self) -> WantedVersion:
         return self.holder.wanted
+
+    @property
+    def merge_switch(self) -> CiSpec | None:
+        """The settings of the latest command that has turned `--merge` on or off."""
+        return next((job.merge_switch for job in reversed(self.jobs) if job.merge_switch), None)
 
     @property
     def is_outdated(self) -> bool:

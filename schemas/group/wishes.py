@@ -1,11 +1,13 @@
 """Turns a user's command into the facts for the latest job of each target."""
 
-from codeconvoy.schemas.group.command import asks_for_same, goal_of
+from msgspec.structs import replace
+
+from codeconvoy.schemas.group.command import asks_for_same, ci_of, goal_of
 from codeconvoy.schemas.group.life import TargetStep
 from codeconvoy.schemas.group.record import GroupTarget, JobGroup
 from codeconvoy.schemas.group_records import TargetRequest, WantedVersion
 from codeconvoy.schemas.job_facts import TargetChanged
-from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_spec import CiSpec, JobSpec
 
 
 def restate(
@@ -23,6 +25,23 @@ def restate(
     goal_since = target.wanted.goal_since if is_same_goal else number
     wanted = WantedVersion(number=number, goal_since=goal_since, wants_pull=now.pull_request is not None)
     return TargetChanged(request=request, wanted=wanted, wanted_spec=now)
+
+
+def switch_merging(target: GroupTarget, now: JobSpec) -> dict[str, TargetChanged]:
+    """Return the facts, by job, that give a target the `--merge` of a repeated command, or take it away.
+
+    They take effect at once, also during a job, and renew no limit.
+    """
+    before = target.merge_switch or next((job.ci for job in reversed(target.jobs) if job.ci), None)
+    wanted = ci_of(now) or CiSpec()
+    if wanted.merge == (before or CiSpec()).merge:
+        return {}
+    if before is None and (target.is_dropped or target.is_stopped):
+        return {}  # the fleet would begin to look after its pull request
+    fact = TargetChanged(merge_switch=replace(before or wanted, merge=wanted.merge))
+    # A job that has not begun is not in the record of the pull request, so the latest one is not enough.
+    start = max((index for index, job in enumerate(target.jobs) if job.pull), default=0)
+    return {job.job_id: fact for job in target.jobs[start:]}
 
 
 def request_all(group: JobGroup, request: TargetRequest) -> dict[str, TargetChanged]:

@@ -431,6 +431,14 @@ class JobOptions(TypedDict, total=False):
             convert=ci_check_names,
         ),
     ]
+    merge: Annotated[
+        bool,
+        Option(
+            Panel.PULL_REQUEST,
+            "Test and merge each pull request once a person has approved it. Implies --ci.",
+            field="pull_request.ci.merge",
+        ),
+    ]
 
     wait_for_answers: Annotated[
         bool | None,

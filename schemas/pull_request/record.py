@@ -149,17 +149,19 @@ def _upkeep_of(job: JobState, spec: JobSpec) -> Upkeep | None:
     is_first = link is not None and link.jobs == (job.job_id,)
     is_renewed = spec.purpose.is_resumption or job.membership.cause not in (None, StartCause.UPDATE)
     wanted = spec.pull_request
-    if wanted is None or wanted.ci is None or (spec.purpose.is_follow_up and not (is_first or is_renewed)):
+    if wanted is None or (ci := wanted.ci or job.pull.merge_switch) is None:
+        return None
+    if wanted.ci and spec.purpose.is_follow_up and not (is_first or is_renewed):
         return None
     own_usd = job.ledger.total.usd if job.ended else 0.0
     return Upkeep(
         id=job.job_id,
         by=spec.owner,
         usd=spec.budget.usd or own_usd + DEFAULT_UPKEEP_USD,
-        rounds=wanted.ci.rounds,
-        trust=wanted.ci.trust,
+        rounds=ci.rounds,
+        trust=ci.trust,
         allow_ci_changes=wanted.allow_ci_changes,
-        ci=wanted.ci,
+        ci=ci,
     )
 
 
@@ -254,7 +256,8 @@ class PullRecord:
             (job.job_id, job.status.ended, job.notes.linked_at, job.notes.upkeeps, job.notes.ended_upkeeps)
             for job in self.jobs
         ]
-        return ids.sha256(msgspec.json.encode(parts))[:16]
+        switches = [job.notes.merge_switch for job in self.jobs if job.notes.merge_switch]
+        return ids.sha256(msgspec.json.encode([*parts, *switches]))[:16]
 
     @cached_property
     def last_report(self) -> PullReport:
@@ -300,7 +303,17 @@ class PullRecord:
     @property
     def ci(self) -> CiSpec | None:
         """The settings of CI as the last check; None if nobody has asked for that."""
-        return next((upkeep.ci for upkeep in reversed(self._asked) if upkeep.ci), self.link.settings.ci)
+        ci = next((upkeep.ci for upkeep in reversed(self._asked) if upkeep.ci), self.link.settings.ci)
+        if ci is None:
+            return None
+        switch = next((job.notes.merge_switch for job in reversed(self.jobs) if job.notes.merge_switch), ci)
+        return msgspec.structs.replace(ci, merge=switch.merge and not self._is_cancelled)
+
+    @property
+    def _is_cancelled(self) -> bool:
+        """Whether a user has ended the submitter's request. A later `pr fix` must not revive `--merge`."""
+        own = next((job.own_upkeep for job in reversed(self.jobs) if job.own_upkeep), None)
+        return own is not None and any(own.id in job.notes.ended_upkeeps for job in self.jobs)
 
     @property
     def retest(self) -> Retest | None:

@@ -52,6 +52,7 @@ defaults:
   # Set the bounds of a shared fleet here (docs/guides/shared-fleet.md):
   #   CONVOY_ALLOW_REPOSITORIES: "https://github.com/acme/*"
   #   CONVOY_ALLOW_BRANCHES: "convoy/*"
+  #   CONVOY_ALLOW_MERGE: "false"
   #   CONVOY_MAX_PRIORITY: "10"
   #   CONVOY_MAX_OPEN_JOBS: "20"
   #   CONVOY_MAX_QUEUED_JOBS: "1000"

@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.actions.groups.one_target import drop_target, retry
 from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
 from codeconvoy.orchestrator.actions.pull_requests.wishes import await_report, current_records, request_report
 from codeconvoy.orchestrator.actions.submit import submit
+from codeconvoy.orchestrator.actions.tickets.dependencies import split_name
 from codeconvoy.orchestrator.actions.tickets.failures import failure_text
 from codeconvoy.orchestrator.client.tickets.backlog import TicketBacklog, TicketLog
 from codeconvoy.orchestrator.client.tickets.plan import TicketPlan
@@ -27,12 +28,13 @@ from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.orchestrator.views.pull_requests.pull_status import read_group_pulls
 from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.group.command import goal_of
+from codeconvoy.schemas.group.command import ci_of, goal_of, with_merge_switch
+from codeconvoy.schemas.group.wishes import switch_merging
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.steering.task_commands import takes_messages
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import TargetChanged
-from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_spec import CiSpec, JobSpec
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.ticket.life import (
     DropTicket,
@@ -187,7 +189,12 @@ class FleetTickets(TicketLog):
 
     async def _continue(self, record: TicketRecord, continuation: Continuation, cause: IssueProgress) -> None:
         if continuation.successor is not None:
-            await self._submit(replace(continuation.successor, issue=replace(record.issue, progress=cause)))
+            # A ticket that had finished has missed any change of `--merge` since.
+            wanted = self._plan.previews[split_name(record.issue.name)[0]].spec
+            for job_id, fact in switch_merging(record.target, wanted).items():
+                await write_fact(self._fleet, job_id, fact, uuid.uuid4().hex)
+            spec = with_merge_switch(continuation.successor, ci_of(wanted) or CiSpec())
+            await self._submit(replace(spec, issue=replace(record.issue, progress=cause)))
         elif not continuation.is_ending:
             await self._note(record, TargetChanged(progress=cause))
 

@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.client.options import pull_request_of
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.job_spec import GroupSpec, HumanSpec, IssueLink, JobSpec, PullRequestSpec
 from codeconvoy.schemas.options.table import JobOptions
 from codeconvoy.schemas.ticket_records import TicketIssue
@@ -37,6 +38,13 @@ class TicketPlan:
     host: ForgeHost
     previews: Mapping[str, Preview]
     """A job with placeholders for its issue and goal, by the repository's name in lower case."""
+
+    def wanted_specs(self, group: JobGroup) -> dict[str, JobSpec]:
+        """Return the command's job for each ticket of its repositories, by target."""
+        repositories = {job.target: split_name(job.issue.name)[0] for job in group.members if job.issue}
+        return {
+            target: self.previews[name].spec for target, name in repositories.items() if name in self.previews
+        }
 
     def job_of(self, issue: TicketIssue, goal: IssueGoal) -> JobSpec:
         """Return a ticket's job. Its workspace follows from the issue and the label's addition."""

@@ -357,6 +357,7 @@ def folds_of(kind: str, fleet: Fleet) -> Mapping[str, FoldConsumer[Any]]:
             topics,
             fleet.roles,
             allows_ci=fleet.settings.allow_ci,
+            allows_merge=fleet.settings.allow_merge,
             bounds=bounds,
             pools=fleet.settings.pools,
             open_jobs=open_jobs,

@@ -22,12 +22,13 @@ from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, report_costs
-from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
+from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed, check_merge_allowed
 from codeconvoy.orchestrator.ui.cli.common import print_note, stdout
 from codeconvoy.orchestrator.ui.cli.connecting import stored_fleet, terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.intake_monitor import IntakeMonitor
 from codeconvoy.orchestrator.ui.cli.run_group import group_limits
 from codeconvoy.schemas.errors import BadInput, ConvoyError
+from codeconvoy.schemas.group.command import ci_of
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.schemas.options.table import JobOptions
 
@@ -75,12 +76,12 @@ class TicketsCommand:
         async def work(fleet: Fleet) -> PollReport:
             is_own_fleet = kind is not FleetKind.STANDING
             for spec in specs:
-                check_ci_allowed(
-                    spec.pull_request.ci if spec.pull_request else None, allows_ci=fleet.settings.allow_ci
-                )
+                check_ci_allowed(ci_of(spec), allows_ci=fleet.settings.allow_ci)
+                check_merge_allowed(spec, allows_merge=fleet.settings.allow_merge)
                 await report_costs(fleet, spec, self._control.on_note, is_own_fleet=is_own_fleet)
             steering = self._steering(fleet)
-            if await steering.find():
+            if group := await steering.find():
+                await steering.switch_merging(group, self._plan.wanted_specs(group))
                 await steering.change(**self._limits)
                 if is_own_fleet and await steering.request_reports():  # it has missed what happened meanwhile
                     print_note("Looking at the pull requests…")

@@ -24,6 +24,7 @@ from codeconvoy.orchestrator.views.groups.group import reached_bound_key
 from codeconvoy.orchestrator.views.pull_requests.pull_status import read_group_pulls
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, ConvoyError, TooLarge, Unencodable
+from codeconvoy.schemas.group.command import ci_of
 from codeconvoy.schemas.group.record import GroupTarget, JobGroup
 from codeconvoy.schemas.group_records import StartCause
 from codeconvoy.schemas.job_facts import JobAdmitted, JobSubmitted, Submission
@@ -137,7 +138,7 @@ class _LoggedGroup(GroupFleet):
         next_job = NextJob(self.fleet, group, target)
         if (spec := await next_job.plan(cause)) is None:
             return False
-        check_ci_allowed(spec.pull_request.ci if spec.pull_request else None, allows_ci=settings.allow_ci)
+        check_ci_allowed(ci_of(spec), allows_ci=settings.allow_ci)
         key = next_job.key_of(spec).encode()
         job_id = ids.job_id(key, 0, 0)
         now = max(self.fleet.now(), target.latest.submitted_at + 1)  # this clock may be behind

@@ -14,7 +14,7 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.group.command import ALLOW_CI_CHANGES, as_wanted
+from codeconvoy.schemas.group.command import ALLOW_CI_CHANGES, as_wanted, with_merge_switch
 from codeconvoy.schemas.group.history import plan_history
 from codeconvoy.schemas.group.life import AdmitJob, CancelJob, StartJob, TargetStep, plan_group
 from codeconvoy.schemas.group.record import GroupTarget, JobGroup
@@ -112,6 +112,8 @@ async def _admission(fleet: GroupFleet, group: JobGroup, target: GroupTarget, jo
         spec = spec or await fleet.spec(job_id)
         if spec.pull_request is not None:
             spec = replace(spec, pull_request=replace(spec.pull_request, allow_ci_changes=True))
+    if switch := target.merge_switch:
+        spec = with_merge_switch(spec or await fleet.spec(job_id), switch)
     if target.ticket and job is not target.jobs[0]:
         spec = _on_account_of(target, spec or await fleet.spec(job_id))
     return JobAdmitted(usd=group.spec.usd, rules=group.spec.rules, version=target.wanted.number, spec=spec)

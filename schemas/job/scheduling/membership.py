@@ -72,6 +72,9 @@ def on_target_changed(step: Step, fact: TargetChanged) -> None:
     if fact.finished is not None:
         step.change(membership=membership.updated(finished=fact.finished))
         return
+    if fact.merge_switch is not None:
+        step.change(pull=step.job.pull.updated(merge_switch=fact.merge_switch))
+        return
     if fact.settled:
         step.change(membership=membership.updated(settled=fact.settled))
         return

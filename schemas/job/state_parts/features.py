@@ -20,7 +20,7 @@ from codeconvoy.schemas.group_records import (
     WantedVersion,
 )
 from codeconvoy.schemas.job_facts import MergeBegun, Submission
-from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
+from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage
 from codeconvoy.schemas.pull_records import PullReport, Retest, Upkeep
 from codeconvoy.schemas.queue_records import MergeWish
@@ -209,6 +209,8 @@ class PullNotes(Part, frozen=True, kw_only=True):
     """The pull request has ended, and nothing was asked for since."""
     retest: Retest | None = None
     merge_wish: MergeWish | None = None
+    merge_switch: CiSpec | None = None
+    """The latest `TargetChanged.merge_switch`."""
 
 
 class WorkPause(Part, frozen=True, kw_only=True):

@@ -9,7 +9,9 @@ from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.options.table import JobOptions
 
-_FLAGS = JobFlags("agent", "model", "owner", "trust", "ci", "ci_check", "pr_base", "pr_label", "pr_reviewer")
+_FLAGS = JobFlags(
+    "agent", "model", "owner", "trust", "ci", "ci_check", "merge", "pr_base", "pr_label", "pr_reviewer"
+)
 
 
 @with_option_groups
@@ -62,6 +64,7 @@ def tickets(
 
     ```sh
     convoy tickets acme/shop --dry-run
+    convoy tickets acme/shop --merge
     convoy tickets acme/shop acme/api --label convoy --name backlog --ci --budget 300 --max-prs 5
     ```
     """

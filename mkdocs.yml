@@ -46,6 +46,7 @@ nav:
           - guides/campaigns.md
           - guides/separate.md
           - guides/tickets.md
+          - guides/merging.md
           - guides/groups.md
           - guides/gate.md
           - guides/several-projects.md
@@ -97,6 +98,7 @@ nav:
       - reference/board.md
       - reference/pull-requests.md
       - reference/ci-checks.md
+      - reference/merge-queue.md
       - reference/fleets.md
       - reference/metrics.md
       - reference/limits.md

@@ -63,7 +63,7 @@ def fix(
 
     A comment on a line goes to the agent that wrote the line, in its own conversation. The fix passes the
     job's reviews and check, is pushed, and the comment gets a reply. With --watch, the base is merged
-    into the pull request whenever the two conflict. The pull request itself is never merged.
+    into the pull request in its turn, if the two conflict. This command does not merge the pull request.
 
     The fleet does this work. Ctrl-C ends it; if the terminal is killed, it goes on until `convoy cancel`.
     With a group and --watch, each open pull request gets an equal share of --budget.
@@ -102,10 +102,10 @@ def merge(group: GroupArgument, yes: YesOption = False, output: OutputOption = O
     They are listed first, and you are asked. Exactly the listed commits are merged, with your token and each
     repository's default method, or one that its rulesets allow. No rule of the forge is bypassed.
 
-    Before each merge, a runner runs the local check on the pull request together with its base as it is then.
-    One that fails is left out.
+    They join the fleet's merge queue, which runs the local check on each together with its base and those
+    ahead of it. One that fails is left out. If the forge has its own queue, they are added to that instead.
 
-    The exit code is 1 if one stays open, unless its target is dropped.
+    The exit code is 1 if one is left out, unless its target is dropped.
 
     ```sh
     convoy pr merge httpx

@@ -61,6 +61,11 @@ class ForgeStub:
     def answer(self, method: str, target: str, body: Any) -> Reply:
         raise NotImplementedError
 
+    def _tip(self, repository: str, ref: str) -> str:
+        """Return the commit of a ref; empty if there is none."""
+        argv = ["git", "-C", f"{self.root}/{repository}.git", "show-ref", "--verify", "--hash", ref]
+        return subprocess.run(argv, capture_output=True, text=True, check=False).stdout.strip()
+
     def _page(self, reply: Reply, path: str, query: dict[str, str]) -> Reply:
         if "per_page" not in query or reply.status != 200:
             return reply

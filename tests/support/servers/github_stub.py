@@ -18,6 +18,7 @@ from tests.support.servers.github_description import descriptions
 
 REPO = "/repos/{owner}/{repo}"
 PULL = f"{REPO}/pulls/{{pull_number}}"
+_NOW = "2026-01-01T00:00:00Z"
 
 
 @dataclass
@@ -46,6 +47,10 @@ class GitHubStub(ForgeStub):
     """The logins, and the teams as `/SLUG`, whose review is requested."""
     merge_state: str = "CLEAN"
     has_merge_queue: bool = False
+    queued: list[int] = field(default_factory=list)
+    removals: list[str | None] = field(default_factory=list)
+    """The reasons for the removals from the merge queue."""
+    commit_dates: dict[str, str] = field(default_factory=dict)
     merged_by: str = ""
     events: dict[int, list[dict[str, Any]]] = field(default_factory=dict)
     """The events of each issue."""
@@ -79,7 +84,8 @@ class GitHubStub(ForgeStub):
         if path == "/api/graphql":
             return Reply(200, {"data": self._graphql(body["query"], body["variables"])})
         for (known, template), handle in self._routes().items():
-            found = re.fullmatch("/api/v3" + re.sub(r"\{(\w+)\}", r"(?P<\1>[^/]+)", template), path)
+            pattern = template.replace("/ref/{ref}", "/ref/(?P<ref>.+)")
+            found = re.fullmatch("/api/v3" + re.sub(r"\{(\w+)\}", r"(?P<\1>[^/]+)", pattern), path)
             if known == method and found:
                 for description in descriptions():
                     description.check_request(method, template, query, body)
@@ -145,11 +151,18 @@ class GitHubStub(ForgeStub):
             ),
             ("POST", f"{REPO}/actions/runs/{{run_id}}/rerun-failed-jobs"): lambda _: Reply(201, {}),
             ("GET", f"{REPO}/branches/{{branch}}"): lambda _: Reply(200, {"protection": self.protection}),
+            ("GET", f"{REPO}/git/ref/{{ref}}"): self._ref,
             ("GET", f"{REPO}/rules/branches/{{branch}}"): lambda _: Reply(200, self.rules),
             ("GET", f"{REPO}/actions/jobs/{{job_id}}/logs"): lambda _: Reply(
                 302, None, {"Location": self.log_url}
             ),
         }
+
+    def _ref(self, asked: dict[str, Any]) -> Reply:
+        ref = f"refs/{unquote(asked['ref'])}"
+        if tip := self._tip(_name(asked), ref):
+            return Reply(200, {"ref": ref, "object": {"sha": tip}})
+        return Reply(404, {"message": "Not Found"})
 
     def _issue(self, asked: dict[str, Any]) -> Reply:
         number = int(asked["issue_number"])
@@ -210,7 +223,7 @@ class GitHubStub(ForgeStub):
         pull = self.pulls[int(asked["pull_number"]) - 1]
         if asked["sha"] != self._shown(pull)["head"]["sha"]:
             return Reply(409, {"message": "Head branch was modified"})
-        pull.update(state="closed", merged_at="2026-01-01T00:00:00Z")
+        pull.update(state="closed", merged_at=_NOW)
         self.merged_by = asked["merge_method"]
         return Reply(200, {"merged": True})
 
@@ -252,6 +265,13 @@ class GitHubStub(ForgeStub):
         self.comments.append(self.post(LOGIN, asked["body"]))
         return Reply(201, self.comments[-1])
 
+    def _opinion(self, review: dict[str, Any], pull: dict[str, Any]) -> dict[str, Any]:
+        """Show a review in GraphQL. One that names no commit is of the head at which it is first shown."""
+        oid = review.setdefault("commit_id", self._shown(pull)["head"]["sha"])
+        commit = {"oid": oid, "committedDate": self.commit_dates.get(oid, _NOW)} if oid else None
+        own = {"id": review["node_id"], "state": review["state"], "author": review["user"]}
+        return {**own, "submittedAt": _NOW, "commit": commit}
+
     def _graphql(self, query: str, variables: dict[str, Any]) -> dict[str, Any]:
         if "ClosedEvent" in query:
             kind = self.closers.get(variables["number"])
@@ -267,14 +287,15 @@ class GitHubStub(ForgeStub):
             methods = {"mergeCommitAllowed": True, "squashMergeAllowed": True, "rebaseMergeAllowed": True}
             return {"node": {**state, "repository": {"viewerDefaultMergeMethod": "SQUASH", **methods}}}
         if "reviewDecision" in query:
-            opinions = [one for one in self.reviews if one["state"] in ("APPROVED", "CHANGES_REQUESTED")]
-            latest = {
-                one["user"]["login"]: {"state": one["state"], "author": one["user"]} for one in opinions
-            }
+            opinions = [one for one in self.reviews if one["state"] not in ("COMMENTED", "PENDING")]
+            latest = {one["user"]["login"]: self._opinion(one, pull) for one in opinions}
             node = {
                 "reviewDecision": self.review_decision,
                 "reviewRequests": {"totalCount": self.review_requests},
                 "latestOpinionatedReviews": {"nodes": list(latest.values())},
+                "isMergeQueueEnabled": self.has_merge_queue,
+                "isInMergeQueue": pull["number"] in self.queued,
+                "timelineItems": {"nodes": [{"reason": reason} for reason in self.removals[-1:]]},
             }
             return {"node": node}
         firsts = [one for one in self.line_comments if "in_reply_to_id" not in one]

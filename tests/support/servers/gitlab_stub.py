@@ -144,9 +144,7 @@ class GitLabStub(ForgeStub):
             ("GET", f"{_PIPELINE}/jobs"): lambda asked: self._jobs(asked, are_triggers=False),
             ("GET", f"{_PIPELINE}/bridges"): lambda asked: self._jobs(asked, are_triggers=True),
             ("GET", "/projects/{id}/jobs/{job_id}/trace"): lambda asked: self.logs[int(asked["job_id"])],
-            ("GET", "/projects/{id}/repository/commits/{sha}"): lambda asked: Reply(
-                200, {"parent_ids": self.parents[asked["sha"]]}
-            ),
+            ("GET", "/projects/{id}/repository/commits/{sha}"): self._commit,
             ("GET", "/projects/{id}/repository/commits/{sha}/statuses"): self._statuses,
             ("POST", "/projects/{id}/statuses/{sha}"): self._set_status,
             ("GET", "/projects/{id}/repository/files/{file_path}"): self._file,
@@ -157,6 +155,13 @@ class GitLabStub(ForgeStub):
         own = {"id": PROJECTS[asked["id"]], "archived": False, "can_create_merge_request_in": True}
         own["only_allow_merge_if_pipeline_succeeds"] = self.must_succeed
         return Reply(200, {**own, "visibility": "public", **origin})
+
+    def _commit(self, asked: Json) -> Reply:
+        if asked["sha"] in self.parents:
+            return Reply(200, {"parent_ids": self.parents[asked["sha"]]})
+        if tip := self._tip(asked["id"], asked["sha"]):
+            return Reply(200, {"id": tip})
+        return _MISSING
 
     def _member(self, asked: Json) -> Reply:
         level = 50 if asked["id"] == FORK else self.levels.get(_login(asked["user_id"]))

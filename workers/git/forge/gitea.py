@@ -13,8 +13,9 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput, GitUnavailable
 from codeconvoy.schemas.pull_records import ReviewState
+from codeconvoy.schemas.queue_records import Acceptance
 from codeconvoy.workers.git.forge.actions_log import job_output
-from codeconvoy.workers.git.forge.api import SERVICE, ForgeRefusal, skipping
+from codeconvoy.workers.git.forge.api import SERVICE, ForgeRefusal, ignoring_absence, skipping
 from codeconvoy.workers.git.forge.gitea_checks import (
     StatusJson,
     job_page,
@@ -27,6 +28,7 @@ from codeconvoy.workers.git.forge.github_and_gitea import (
     LabelJson,
     PostJson,
     PullJson,
+    RefJson,
     RestForge,
     ReviewJson,
     UserJson,
@@ -209,6 +211,14 @@ class GiteaForge(RestForge):
         return not issue.is_open and shows_merged_work(await self._timeline(issue))
 
     @override
+    async def branch_tip(self, name: str) -> str:
+        # `/branches` depends on Gitea's database. This path reads git, and takes the name as a prefix.
+        with ignoring_absence():
+            refs = await self._api.read(f"{self._path}/git/refs/heads/{quote(name)}", list[RefJson])
+            return next((found.object.sha for found in refs if found.ref == f"refs/heads/{name}"), "")
+        return ""
+
+    @override
     async def pull_request(self, number: int) -> PullRequest:
         shown = await self._api.read(f"{self._path}/pulls/{number}", PullJson)
         pull = shown.convert()
@@ -333,21 +343,7 @@ class GiteaForge(RestForge):
             reviews = await self._pages(
                 f"{self._path}/pulls/{pull.number}/reviews?{_LIMIT}", list[_Review], list
             )
-            latest = {
-                review.author: review
-                for review in sorted(reviews, key=lambda review: review.id)
-                if review.state not in ("PENDING", "COMMENT")
-            }
-            states = [review.state for review in latest.values() if review.official and not review.dismissed]
-            state = judge_reviews(
-                approvals=states.count("APPROVED"),
-                required=(await self._branch(pull.base)).required_approvals,
-                is_requested=any(review.state == "REQUEST_REVIEW" for review in latest.values()),
-                is_rejected="REQUEST_CHANGES" in states,
-            )
-            verdicts = {login: review.state for login, review in latest.items() if not review.dismissed}
-            objectors = tuple(login for login, verdict in verdicts.items() if verdict == "REQUEST_CHANGES")
-            return Reviews(state, "APPROVED" in verdicts.values(), objectors)
+            return _sum_up(reviews, (await self._branch(pull.base)).required_approvals)
         return Reviews()
 
     @override
@@ -453,3 +449,34 @@ class GiteaForge(RestForge):
             by_id |= {item.id: item for item in page}
             self._api.check_length(path, len(by_id))
         return list(by_id.values())
+
+
+def _sum_up(reviews: Sequence[_Review], required: int) -> Reviews:
+    verdicts = _latest(reviews, "APPROVED", "REQUEST_CHANGES")
+    # For Gitea's own rules, a new request for a review replaces the verdict.
+    latest = _latest(reviews, "APPROVED", "REQUEST_CHANGES", "REQUEST_REVIEW")
+    states = [review.state for review in latest if review.official]
+    return Reviews(
+        state=judge_reviews(
+            approvals=states.count("APPROVED"),
+            required=required,
+            is_requested=any(review.state == "REQUEST_REVIEW" for review in latest),
+            is_rejected="REQUEST_CHANGES" in states,
+        ),
+        has_approval=any(review.state == "APPROVED" for review in latest),
+        objectors=tuple(review.author for review in latest if review.state == "REQUEST_CHANGES"),
+        approvals=tuple(
+            Acceptance(key=str(review.id), by=review.author, head=review.commit_id)
+            for review in verdicts
+            if review.state == "APPROVED" and not review.is_by_bot
+        ),
+        rejecters=tuple(review.author for review in verdicts if review.state == "REQUEST_CHANGES"),
+        lacks_approvals=states.count("APPROVED") < required,
+    )
+
+
+def _latest(reviews: Sequence[_Review], *states: str) -> list[_Review]:
+    """Return each person's last review with one of the states, unless that was dismissed."""
+    in_order = sorted(reviews, key=lambda review: review.id)
+    by_author = {review.author: review for review in in_order if review.state in states}
+    return [review for review in by_author.values() if not review.dismissed]

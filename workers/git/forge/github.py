@@ -13,11 +13,13 @@ from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput, Outage, RateLimited
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.pull_records import ReviewState
+from codeconvoy.schemas.queue_records import ForgeQueue
 from codeconvoy.workers.git.forge.api import (
     SECONDARY_LIMIT_SECONDS,
     SERVICE,
     ForgeApi,
     ForgeRefusal,
+    ignoring_absence,
     skipping,
 )
 from codeconvoy.workers.git.forge.github_and_gitea import (
@@ -25,6 +27,7 @@ from codeconvoy.workers.git.forge.github_and_gitea import (
     LabelJson,
     PostJson,
     PullJson,
+    RefJson,
     RestForge,
     ReviewJson,
     UserJson,
@@ -33,6 +36,7 @@ from codeconvoy.workers.git.forge.github_and_gitea import (
     summaries_of,
 )
 from codeconvoy.workers.git.forge.github_checks import GitHubChecks
+from codeconvoy.workers.git.forge.github_reviews import REVIEWS_QUERY, ReviewedPull
 from codeconvoy.workers.git.forge.github_rules import GitHubRules
 from codeconvoy.workers.git.forge.protocol import (
     MERGE_PAUSES,
@@ -60,11 +64,6 @@ _THREADS = """query($id: ID!, $after: String) { node(id: $id) { ... on PullReque
     nodes { isResolved comments(first: 1) { nodes { id } } }
     pageInfo { hasNextPage endCursor }
   }
-} } }"""
-_REVIEWS = """query($id: ID!) { node(id: $id) { ... on PullRequest {
-  reviewDecision
-  reviewRequests(first: 1) { totalCount }
-  latestOpinionatedReviews(first: 100, writersOnly: true) { nodes { state author { login } } }
 } } }"""
 _MERGE = """query($id: ID!) { node(id: $id) { ... on PullRequest {
   mergeStateStatus
@@ -108,11 +107,6 @@ class _Requested(msgspec.Struct):
     requested_teams: list[_Team] | None = None
 
 
-class _Opinion(msgspec.Struct):
-    state: str
-    author: UserJson | None = None
-
-
 class _EventLabel(msgspec.Struct):
     name: str
 
@@ -143,10 +137,14 @@ class _Rendered(msgspec.Struct):
 class GitHubForge(RestForge):
     """A repository on GitHub."""
 
+    runs_ci_despite_conflict = False
+
     def __init__(self, api: ForgeApi, repository: RepositoryName) -> None:
         super().__init__(api, repository)
         self._checks = GitHubChecks(api, self._path)
         self._rules = GitHubRules(api, self._path)
+        self._last_read: dict[int, ReviewedPull] = {}
+        """The reply for each pull request, which `reviews` hands to the next `merge_queue`."""
 
     @override
     async def has_label(self, label: str) -> bool:
@@ -199,6 +197,12 @@ class GitHubForge(RestForge):
         return "\n".join(post.body_html or "" for post in (first, *comments))
 
     @override
+    async def branch_tip(self, name: str) -> str:
+        with ignoring_absence():
+            return (await self._api.read(f"{self._path}/git/ref/heads/{quote(name)}", RefJson)).object.sha
+        return ""
+
+    @override
     async def pull_requests_of(self, head: RepositoryName, branch: str) -> Sequence[PullRequest]:
         query = urlencode({"head": f"{head.owner}:{branch}", "state": "all"})
         pulls = await self._api.read_pages(f"{self._path}/pulls?{query}", PullJson)
@@ -247,6 +251,12 @@ class GitHubForge(RestForge):
     @override
     async def demands_base(self, pull: PullRequest) -> bool | None:
         return pull.must_be_current or None  # another obstacle can hide this one
+
+    @override
+    async def merge_queue(self, pull: PullRequest) -> ForgeQueue | None:
+        with skipping("the merge queue", []):
+            return (self._last_read.pop(pull.number, None) or await self._read_reviews(pull)).queue
+        return None
 
     @override
     async def merge_obstacle(self, pull: PullRequest) -> str:
@@ -309,20 +319,30 @@ class GitHubForge(RestForge):
     @override
     async def reviews(self, pull: PullRequest) -> Reviews:
         with skipping("reviews", []):
-            node = (await self._graphql(_REVIEWS, id=pull.node_id))["node"]
-            opinions = decoding.convert(node["latestOpinionatedReviews"]["nodes"], list[_Opinion])
-            states = [opinion.state for opinion in opinions]
-            if decision := node["reviewDecision"]:
+            shown = await self._read_reviews(pull)
+            self._last_read[pull.number] = shown
+            approvals = shown.states.count("APPROVED")
+            if decision := shown.review_decision:
                 state = _DECISIONS.get(decision, ReviewState.AWAITED)
+                # A request for changes hides whether approvals are missing too.
+                lacks_approvals = state is ReviewState.AWAITED
             else:  # the decision may also be missing if a ruleset requires reviews
+                required = await self._rules.required_approvals(pull.base)
                 state = judge_reviews(
-                    approvals=states.count("APPROVED"),
-                    required=await self._rules.required_approvals(pull.base),
-                    is_requested=bool(node["reviewRequests"]["totalCount"]),
-                    is_rejected="CHANGES_REQUESTED" in states,
+                    approvals=approvals,
+                    required=required,
+                    is_requested=bool(shown.review_requests.total_count),
+                    is_rejected="CHANGES_REQUESTED" in shown.states,
                 )
-            has_approval = state is ReviewState.APPROVED or "APPROVED" in states
-            return Reviews(state, has_approval, await self._objectors(pull, opinions))
+                lacks_approvals = approvals < required
+            return Reviews(
+                state=state,
+                has_approval=state is ReviewState.APPROVED or bool(approvals),
+                objectors=await self._not_asked_again(pull, shown.rejecters),
+                approvals=shown.approvals,
+                rejecters=shown.rejecters,
+                lacks_approvals=lacks_approvals,
+            )
         return Reviews()
 
     @override
@@ -346,8 +366,10 @@ class GitHubForge(RestForge):
             reason = f"the user of {self._api.host.token_source} has a pending review"
             raise ForgeRefusal(refusal.status, reason, "Submit or discard that review") from refusal
 
-    async def _objectors(self, pull: PullRequest, opinions: Sequence[_Opinion]) -> tuple[str, ...]:
-        logins = [one.author.login for one in opinions if one.author and one.state == "CHANGES_REQUESTED"]
+    async def _read_reviews(self, pull: PullRequest) -> ReviewedPull:
+        return decoding.convert((await self._graphql(REVIEWS_QUERY, id=pull.node_id))["node"], ReviewedPull)
+
+    async def _not_asked_again(self, pull: PullRequest, logins: Sequence[str]) -> tuple[str, ...]:
         if not logins:
             return ()
         requested = await self._api.read(f"{self._path}/pulls/{pull.number}", _Requested)

@@ -136,6 +136,17 @@ class RepositoryJson(msgspec.Struct):
     has_pull_requests: bool = True
 
 
+class _Target(msgspec.Struct):
+    sha: str
+
+
+class RefJson(msgspec.Struct):
+    """A ref of git in a reply."""
+
+    ref: str
+    object: _Target
+
+
 class _Branch(msgspec.Struct):
     sha: str
     ref: str = ""

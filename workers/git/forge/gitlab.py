@@ -11,7 +11,8 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput, GitUnavailable
 from codeconvoy.schemas.pull_records import CiOutcome, CommitStatus, PullRequestState
-from codeconvoy.workers.git.forge.api import SERVICE, ForgeApi, ForgeRefusal, skipping
+from codeconvoy.schemas.queue_records import Acceptance
+from codeconvoy.workers.git.forge.api import SERVICE, ForgeApi, ForgeRefusal, ignoring_absence, skipping
 from codeconvoy.workers.git.forge.github_and_gitea import has_bot_name
 from codeconvoy.workers.git.forge.gitlab_issues import GitLabIssues
 from codeconvoy.workers.git.forge.gitlab_pipelines import (
@@ -49,6 +50,9 @@ _DRAFT = "Draft: "
 _DRAFT_PREFIX = re.compile(r"\A(?:(?:\[draft\]|\(draft\)|draft:)\s*)+", re.IGNORECASE)
 _ENDED = {"merged": PullRequestState.MERGED, "closed": PullRequestState.CLOSED}
 _UNDECIDED = ("unchecked", "checking", "preparing", "approvals_syncing")
+_APPROVED = "approved this merge request"
+_UNAPPROVED = "unapproved this merge request"
+_REJECTED = "requested changes"
 _HUNK_LINES = 4
 _UNKNOWN_BRANCH = re.compile(r"source_branch\W+does not exist")
 _BRANCH_WAITS = (1, 2, 4, 8, 15, 30, 30, 30)
@@ -105,8 +109,16 @@ class _MergeRequest(GitLabPost):
         )
 
 
+class _Commit(msgspec.Struct):
+    id: str
+
+
+class _Approver(msgspec.Struct):
+    user: GitLabUser = GitLabUser()
+
+
 class _Approvals(msgspec.Struct):
-    approved_by: list[object] = []
+    approved_by: list[_Approver] = []
     approvals_left: int = 0
     """Missing in the edition that can't require approvals."""
 
@@ -185,6 +197,14 @@ class GitLabForge(GitLabIssues):
                 return None
             return False
         return False
+
+    @override
+    async def branch_tip(self, name: str) -> str:
+        # `/branches` depends on a cache of names, which GitLab renews in the background.
+        ref = _quoted(f"refs/heads/{name}")
+        with ignoring_absence():
+            return (await self._api.read(f"{self._path}/repository/commits/{ref}?stats=false", _Commit)).id
+        return ""
 
     @override
     async def pull_request(self, number: int) -> PullRequest:
@@ -294,11 +314,9 @@ class GitLabForge(GitLabIssues):
         discussions = []
         comments = []
         with skipping("discussions", skipped):
-            discussions = await self._api.read_pages(
-                f"{self._path_to(pull.number)}/discussions", GitLabDiscussion
-            )
+            discussions = await self._discussions(pull)
         bots = await self._bots_among(discussions)
-        approvals = _last_approvals(discussions)
+        approvals = _last_events(discussions, _APPROVED, undone_by=_UNAPPROVED)
         for discussion in discussions:
             notes = [note for note in discussion.notes if not note.system]
             if position := next((note.position for note in notes if note.position), None):
@@ -401,7 +419,23 @@ class GitLabForge(GitLabIssues):
                 is_requested=bool(reviewers),
                 is_rejected=bool(objectors),
             )
-            return Reviews(state, bool(approvals.approved_by), objectors)
+            # Only the notes identify an approval, and keep a rejection whose author was asked again.
+            discussions = await self._discussions(pull) if reviewers or approvals.approved_by else []
+            approved = _last_events(discussions, _APPROVED, undone_by=_UNAPPROVED)
+            rejected = {*objectors, *_last_events(discussions, _REJECTED, undone_by=_APPROVED)}
+            acceptances = [
+                Acceptance(key=str(approved[user.username]), by=user.username)
+                for user in (approver.user for approver in approvals.approved_by)
+                if user.username in approved.keys() - rejected and not await self._is_bot(user)
+            ]
+            return Reviews(
+                state=state,
+                has_approval=bool(approvals.approved_by),
+                objectors=objectors,
+                approvals=tuple(acceptances),
+                rejecters=tuple(one.user.username for one in reviewers if one.user.username in rejected),
+                lacks_approvals=approvals.approvals_left > 0,
+            )
         return Reviews()
 
     @override
@@ -427,6 +461,9 @@ class GitLabForge(GitLabIssues):
             "POST", f"{self._path_to(pull.number)}{thread}/notes", {"body": body}, GitLabNote
         )
 
+    async def _discussions(self, pull: PullRequest) -> list[GitLabDiscussion]:
+        return await self._api.read_pages(f"{self._path_to(pull.number)}/discussions", GitLabDiscussion)
+
     async def _find_user(self, login: str) -> GitLabUser | None:
         users = await self._api.read(f"/users?{urlencode({'username': login})}", list[GitLabUser])
         return next((user for user in users if user.username.lower() == login.lower()), None)
@@ -441,16 +478,16 @@ class GitLabForge(GitLabIssues):
         return f"{self._path}/merge_requests/{number}"
 
 
-def _last_approvals(discussions: Sequence[GitLabDiscussion]) -> dict[str, int]:
-    """Return the id of the note that records each user's approval. It follows the notes of the review."""
-    approvals = {}
+def _last_events(discussions: Sequence[GitLabDiscussion], text: str, *, undone_by: str) -> dict[str, int]:
+    """Return the id of each user's last system note with a text. It follows the notes of their review."""
+    events = {}
     for note in (note for discussion in discussions for note in discussion.notes if note.system):
         login = note.author.username if note.author else ""
-        if note.body == "approved this merge request":
-            approvals[login] = note.id
-        elif note.body == "unapproved this merge request":
-            approvals.pop(login, None)
-    return approvals
+        if note.body == text:
+            events[login] = note.id
+        elif note.body == undone_by:
+            events.pop(login, None)
+    return events
 
 
 def _without_draft(title: str) -> str:

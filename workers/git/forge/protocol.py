@@ -240,6 +240,10 @@ class Forge(Protocol):
         """Download a file of an issue from its `upload_url`. Stop once it has more than `limit` bytes."""
         ...
 
+    async def branch_tip(self, name: str) -> str:
+        """Return the commit of a branch, without lagging behind a push; empty if there is no such branch."""
+        ...
+
     async def pull_request(self, number: int) -> PullRequest: ...
 
     async def pull_requests_of(self, head: RepositoryName, branch: str) -> Sequence[PullRequest]:
@@ -281,7 +285,10 @@ class Forge(Protocol):
         ...
 
     async def merge_queue(self, pull: PullRequest) -> ForgeQueue | None:
-        """Return the state of the forge's own merge queue; None if the base has none."""
+        """Return the state of the forge's own merge queue; None if the base has none.
+
+        After `required_checks` and `reviews`, a base without one costs no request.
+        """
         return None
 
     async def merge_obstacle(self, pull: PullRequest) -> str:

@@ -583,7 +583,14 @@ def test_a_reviewer_who_is_asked_again_no_longer_objects(stub):
     stub.reviews = [stub.post("ann", "", state="CHANGES_REQUESTED")]
     assert ask(stub, lambda forge: forge.reviews(pull)).objectors == ("ann",)
     ask(stub, lambda forge: forge.request_review_again(pull, "ann"))
-    assert ask(stub, lambda forge: forge.reviews(pull)) == ("changes_requested", False, ())
+    assert ask(stub, lambda forge: forge.reviews(pull)) == (
+        "changes_requested",
+        False,
+        (),
+        (),
+        ("ann",),
+        False,
+    )
 
 
 def test_the_remarks_of_an_approval_need_the_command(stub):

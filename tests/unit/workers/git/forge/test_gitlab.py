@@ -328,7 +328,7 @@ def test_a_reviewer_who_is_asked_again_no_longer_objects(stub):
     stub.reviewers = [{"state": "requested_changes", "user": {"username": "ann"}}]
     assert ask(stub, lambda forge: forge.reviews(pull)).objectors == ("ann",)
     ask(stub, lambda forge: forge.request_review_again(pull, "ann"))
-    assert ask(stub, lambda forge: forge.reviews(pull)) == ("awaited", False, ())
+    assert ask(stub, lambda forge: forge.reviews(pull))[:3] == ("awaited", False, ())
 
 
 def test_the_comments_before_an_approval_are_remarks(stub):

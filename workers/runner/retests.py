@@ -20,8 +20,8 @@ from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.git.pull_heads import merge_in_order
 from codeconvoy.workers.git.source import fetch_commits, open_source
-from codeconvoy.workers.git.trial_merges import merge_in_order
 from codeconvoy.workers.project_settings.choice import directory_check
 from codeconvoy.workers.project_settings.files import file_in
 from codeconvoy.workers.redact import Redact

@@ -20,8 +20,8 @@ from codeconvoy.workers.git.forge.protocol import Forge, ForgeCheck, PullRequest
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.listings import sharing_listings
 from codeconvoy.workers.git.merged import conflicting_paths
+from codeconvoy.workers.git.pull_heads import find_same_work, list_changed_paths
 from codeconvoy.workers.git.source import open_source
-from codeconvoy.workers.git.trial_merges import find_same_work, list_changed_paths
 
 MAX_CHECKS = 1_000
 _MAX_COMMENTS = 100

@@ -14,8 +14,8 @@ from codeconvoy.schemas.job_facts import RetestAsked
 from codeconvoy.schemas.pull_records import Retest, RetestOutcome
 from codeconvoy.schemas.pull_request.record import REASON_CHARS
 from codeconvoy.schemas.pull_request.retest import reuse_run
+from codeconvoy.workers.git.pull_heads import merge_in_order, read_tree_id
 from codeconvoy.workers.git.source import Source, open_source
-from codeconvoy.workers.git.trial_merges import merge_in_order, read_tree_id
 from codeconvoy.workers.project_settings.choice import directory_check
 from codeconvoy.workers.project_settings.files import SettingsFiles
 from codeconvoy.workers.result.merge_checks import (

@@ -34,8 +34,8 @@ from codeconvoy.schemas.queues import queue_name
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import Forge
+from codeconvoy.workers.git.pull_heads import diff_since, merge_in_order
 from codeconvoy.workers.git.source import open_source
-from codeconvoy.workers.git.trial_merges import diff_since, merge_in_order
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.runtime.bus.protocol import Producer
 from codeconvoy.workers.runtime.projection.protocol import Jobs, Workspaces

@@ -94,7 +94,7 @@ def plan_queues(records: Iterable[PullRecord], now: int) -> dict[str, QueueTurn]
     for record in records:
         if entry := read_entry(record, now):
             queues.setdefault((record.forge_repository, entry.base), {})[record.workspace] = entry
-    turns = {}
+    turns: dict[str, QueueTurn] = {}
     for entries in queues.values():
         planned = plan_turns(entries.values(), now)
         turns |= {workspace: planned[entry.number] for workspace, entry in entries.items()}

@@ -19,6 +19,7 @@ from codeconvoy.schemas.pull_records import (
     SeenCheck,
     Upkeep,
 )
+from codeconvoy.schemas.pull_request.base_status import list_remarks
 from codeconvoy.schemas.pull_request.ci_verdict import request_for
 from codeconvoy.schemas.pull_request.life import (
     MAX_FALSE_STARTS,
@@ -275,7 +276,7 @@ def test_a_retest_without_a_verdict_is_asked_for_again():
 def test_without_a_local_check_only_an_expected_status_is_shown(fields, is_shown, remarks):
     situation = pull(retest=replace(RETEST, outcome=RetestOutcome.NO_CHECK), **fields)
     assert isinstance(next_step(situation).action, ShowStatus) is is_shown
-    assert len([*situation.retest_remarks()]) == remarks
+    assert len([*list_remarks(situation)]) == remarks
 
 
 def test_a_status_leaves_out_a_branch_name_that_passes_the_limit_of_github():

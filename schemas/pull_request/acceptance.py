@@ -42,6 +42,8 @@ def remember_acceptances(
         memory = replace(memory, first_accepted_at=memory.first_accepted_at or now)
     if new:
         memory = replace(memory, last_accepted=tuple(one for one in valid if one.key in seen.acceptance_keys))
+    if not valid and (late := tuple(one for one in bound if one.key not in known and not one.is_command)):
+        memory = replace(memory, last_accepted=late)  # a push has overtaken them, so they are asked again
     return replace(memory, read_head=seen.head, acceptances=bound, former_acceptances=former_heads)
 
 

@@ -51,6 +51,9 @@ class GitHubStub(ForgeStub):
     removals: list[str | None] = field(default_factory=list)
     """The reasons for the removals from the merge queue."""
     commit_dates: dict[str, str] = field(default_factory=dict)
+    default_method: str = "SQUASH"
+    parent_counts: tuple[int, ...] = (1,)
+    """The number of parents of each commit of a pull request."""
     merged_by: str = ""
     events: dict[int, list[dict[str, Any]]] = field(default_factory=dict)
     """The events of each issue."""
@@ -81,6 +84,8 @@ class GitHubStub(ForgeStub):
     def answer(self, method: str, target: str, body: Any) -> Reply:
         path = urlsplit(target).path
         query = dict(parse_qsl(urlsplit(target).query))
+        if path == "/api/graphql" and "enqueuePullRequest" in body["query"]:
+            return self._enqueue(body["query"], body["variables"])
         if path == "/api/graphql":
             return Reply(200, {"data": self._graphql(body["query"], body["variables"])})
         for (known, template), handle in self._routes().items():
@@ -151,6 +156,7 @@ class GitHubStub(ForgeStub):
             ),
             ("POST", f"{REPO}/actions/runs/{{run_id}}/rerun-failed-jobs"): lambda _: Reply(201, {}),
             ("GET", f"{REPO}/branches/{{branch}}"): lambda _: Reply(200, {"protection": self.protection}),
+            ("GET", f"{REPO}/branches/{{branch}}/protection"): lambda _: Reply(200, self.protection),
             ("GET", f"{REPO}/git/ref/{{ref}}"): self._ref,
             ("GET", f"{REPO}/rules/branches/{{branch}}"): lambda _: Reply(200, self.rules),
             ("GET", f"{REPO}/actions/jobs/{{job_id}}/logs"): lambda _: Reply(
@@ -227,6 +233,14 @@ class GitHubStub(ForgeStub):
         self.merged_by = asked["merge_method"]
         return Reply(200, {"merged": True})
 
+    def _enqueue(self, query: str, variables: dict[str, Any]) -> Reply:
+        assert "expectedHeadOid: $head, jump: false" in query
+        [pull] = [one for one in self.pulls if one["node_id"] == variables["id"]]
+        if variables["head"] != self._shown(pull)["head"]["sha"]:
+            return Reply(200, {"errors": [{"type": "UNPROCESSABLE", "message": "Head branch was modified"}]})
+        self.queued.append(pull["number"])
+        return Reply(200, {"data": {"enqueuePullRequest": {"clientMutationId": None}}})
+
     def _label(self, asked: dict[str, Any]) -> Reply:
         names = dict.fromkeys((*self.labels, *asked.get("labels", ())))
         self.labels = [name for name in names if name != unquote(asked.get("name", ""))]
@@ -282,19 +296,28 @@ class GitHubStub(ForgeStub):
         if mutation := re.search("convertPullRequestToDraft|markPullRequestReadyForReview", query):
             pull["draft"] = mutation[0] == "convertPullRequestToDraft"
             return {mutation[0]: {"pullRequest": {"isDraft": pull["draft"]}}}
+        shared = {
+            "reviewDecision": self.review_decision,
+            "isMergeQueueEnabled": self.has_merge_queue,
+            "isInMergeQueue": pull["number"] in self.queued,
+        }
         if "mergeStateStatus" in query:
-            state = {"mergeStateStatus": self.merge_state, "isMergeQueueEnabled": self.has_merge_queue}
             methods = {"mergeCommitAllowed": True, "squashMergeAllowed": True, "rebaseMergeAllowed": True}
-            return {"node": {**state, "repository": {"viewerDefaultMergeMethod": "SQUASH", **methods}}}
+            commits = [{"commit": {"parents": {"totalCount": count}}} for count in self.parent_counts]
+            node = {
+                **shared,
+                "mergeStateStatus": self.merge_state,
+                "commits": {"nodes": commits},
+                "repository": {"viewerDefaultMergeMethod": self.default_method, **methods},
+            }
+            return {"node": node}
         if "reviewDecision" in query:
             opinions = [one for one in self.reviews if one["state"] not in ("COMMENTED", "PENDING")]
             latest = {one["user"]["login"]: self._opinion(one, pull) for one in opinions}
             node = {
-                "reviewDecision": self.review_decision,
+                **shared,
                 "reviewRequests": {"totalCount": self.review_requests},
                 "latestOpinionatedReviews": {"nodes": list(latest.values())},
-                "isMergeQueueEnabled": self.has_merge_queue,
-                "isInMergeQueue": pull["number"] in self.queued,
                 "timelineItems": {"nodes": [{"reason": reason} for reason in self.removals[-1:]]},
             }
             return {"node": node}

@@ -24,6 +24,7 @@ _REQUEST = "/projects/{id}/merge_requests/{merge_request_iid}"
 _ISSUE = "/projects/{id}/issues/{issue_iid}"
 _NOTED = "/projects/{id}/merge_requests/{noteable_id}"
 _PIPELINE = "/projects/{id}/pipelines/{pipeline_id}"
+_TRAIN = "/projects/{id}/merge_trains/merge_requests/{merge_request_iid}"
 _MISSING = Reply(404, {"message": "404 Not found"})
 
 Json = dict[str, Any]
@@ -45,6 +46,10 @@ class GitLabStub(ForgeStub):
     """By commit and path."""
     pipelines: list[Json] = field(default_factory=list)
     must_succeed: bool = False
+    settings: Json = field(default_factory=dict)
+    """Further fields of the project."""
+    train: list[Json] = field(default_factory=list)
+    """The requests that have added merge requests to the merge train."""
     may_retry: bool = False
     approvals: Json = field(default_factory=lambda: {"approved_by": []})
     reviewers: list[Json] = field(default_factory=list)
@@ -72,6 +77,14 @@ class GitLabStub(ForgeStub):
         note = {"id": next(self._ids), "author": _user(login), "body": body, "system": False, **fields}
         discussion["notes"].append(note)
         return note
+
+    def log_event(self, login: str, body: str) -> None:
+        self.discuss(login, body)["notes"][0]["system"] = True
+
+    def approve(self, login: str) -> None:
+        assert {"user": _user(login)} not in self.approvals["approved_by"], "nobody can approve twice"
+        self.approvals["approved_by"].append({"user": _user(login)})
+        self.log_event(login, "approved this merge request")
 
     def pipeline(self, sha: str, **fields: Any) -> Json:
         self.jobs[number := next(self._ids)] = []
@@ -131,6 +144,9 @@ class GitLabStub(ForgeStub):
             ("GET", _REQUEST): self._edit,
             ("PUT", _REQUEST): self._edit,
             ("PUT", f"{_REQUEST}/merge"): self._merge,
+            ("GET", _TRAIN): self._on_train,
+            ("POST", _TRAIN): self._add_to_train,
+            ("GET", f"{_REQUEST}/pipelines"): lambda _: Reply(200, self.pipelines[::-1]),
             ("GET", f"{_NOTED}/discussions"): lambda _: Reply(200, self.discussions),
             ("POST", f"{_NOTED}/discussions/{{discussion_id}}/notes"): self._comment,
             ("POST", f"{_NOTED}/notes"): self._comment,
@@ -154,7 +170,7 @@ class GitLabStub(ForgeStub):
         origin = {"forked_from_project": {"id": 1}} if asked["id"] == FORK else {}
         own = {"id": PROJECTS[asked["id"]], "archived": False, "can_create_merge_request_in": True}
         own["only_allow_merge_if_pipeline_succeeds"] = self.must_succeed
-        return Reply(200, {**own, "visibility": "public", **origin})
+        return Reply(200, {**own, "visibility": "public", **origin, **self.settings})
 
     def _commit(self, asked: Json) -> Reply:
         if asked["sha"] in self.parents:
@@ -214,6 +230,7 @@ class GitLabStub(ForgeStub):
             )
         number = len(self.merge_requests) + 1
         own = {"iid": number, "state": "opened", "author": _user(LOGIN), "head_pipeline": None, **source}
+        own["force_remove_source_branch"] = asked.get("remove_source_branch", False)
         self.merge_requests.append({**own, "web_url": f"{self.url}/{PROJECT}/-/merge_requests/{number}"})
         return self._edit({**asked, "merge_request_iid": number})._replace(status=201)
 
@@ -236,6 +253,24 @@ class GitLabStub(ForgeStub):
         request.update(state="merged", squash=asked["squash"])
         return Reply(200, self._shown(request))
 
+    def _on_train(self, asked: Json) -> Reply:
+        if any(one["merge_request_iid"] == asked["merge_request_iid"] for one in self.train):
+            return Reply(200, {"status": "fresh"})
+        return _MISSING
+
+    def _add_to_train(self, asked: Json) -> Reply:
+        self.train.append(asked)
+        return Reply(201, [{"status": "idle"}])
+
+    def _request_review(self, login: str) -> None:
+        reviewer = next((one for one in self.reviewers if one["user"]["username"] == login), None)
+        if reviewer is None:
+            self.reviewers.append({"state": "unreviewed", "user": _user(login)})
+        else:
+            reviewer["state"] = "unreviewed"
+            approvers = self.approvals["approved_by"]
+            approvers[:] = [one for one in approvers if one["user"]["username"] != login]
+
     def _shown(self, request: Json) -> Json:
         bare = self.root / f"{PROJECT}.git"
         sha = git(bare, "rev-parse", request["source_branch"]) if bare.exists() else "1" * 40
@@ -245,8 +280,7 @@ class GitLabStub(ForgeStub):
 
     def _comment(self, asked: Json) -> Reply:
         if action := re.fullmatch(r"/request_review @(\w+)", asked["body"]):
-            [reviewer] = [one for one in self.reviewers if one["user"]["username"] == action[1]]
-            reviewer["state"] = "unreviewed"
+            self._request_review(action[1])
             return Reply(202, {"commands_changes": {}, "summary": []})
         _refuse_quick_actions(asked["body"])
         if "discussion_id" not in asked:
@@ -282,7 +316,8 @@ class GitLabStub(ForgeStub):
             self.merge_requests[-1]["head_pipeline"] = pipeline
         if all(job["status"] == "success" for job in self.jobs[pipeline["id"]]):
             pipeline["status"] = asked["state"]
-        self.external.append({"id": next(self._ids), "name": asked["name"], "status": asked["state"]})
+        own = {"name": asked["name"], "status": asked["state"], "description": asked["description"]}
+        self.external.append({"id": next(self._ids), **own})
         return Reply(201, self.external[-1])
 
     def _file(self, asked: Json) -> Reply:

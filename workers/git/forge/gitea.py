@@ -37,6 +37,13 @@ from codeconvoy.workers.git.forge.github_and_gitea import (
     summaries_of,
 )
 from codeconvoy.workers.git.forge.markdown import quoted_start
+from codeconvoy.workers.git.forge.merge_methods import (
+    FAST_FORWARD,
+    PLAIN_METHODS,
+    fitting_methods,
+    refused_merge,
+    why_none_fits,
+)
 from codeconvoy.workers.git.forge.protocol import (
     MERGE_PAUSES,
     NO_LOG,
@@ -61,7 +68,7 @@ _QUOTE_CHARS = 160
 _LIMIT = "limit=50"
 _DRAFT = "WIP: "
 _DRAFT_PREFIX = re.compile(r"\A(?:WIP:|\[WIP\])\s*", re.IGNORECASE)
-_IMPOSSIBLE_MERGE = {"Do": "fast-forward-only", "head_commit_id": "0" * 40}
+_IMPOSSIBLE_MERGE = {"Do": FAST_FORWARD, "head_commit_id": "0" * 40}
 """It fails for two separate reasons: no head has this id, and one that is behind can't be fast-forwarded."""
 _FIRST_PUSH_PAUSES = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0)
 """The seconds between looks at a repository whose first push Gitea has not processed yet."""
@@ -123,6 +130,29 @@ class _Content(msgspec.Struct):
 
 class _MergeSettings(msgspec.Struct):
     default_merge_style: str
+    default_delete_branch_after_merge: bool = False
+    allow_squash_merge: bool = False
+    allow_merge_commits: bool = False
+    allow_fast_forward_only_merge: bool = False
+    allow_rebase: bool = False
+    allow_rebase_explicit: bool = False
+
+    @property
+    def methods(self) -> list[str]:
+        """The allowed methods, the default first."""
+        is_allowed = {
+            "squash": self.allow_squash_merge,
+            "merge": self.allow_merge_commits,
+            FAST_FORWARD: self.allow_fast_forward_only_merge,
+            "rebase": self.allow_rebase,
+            "rebase-merge": self.allow_rebase_explicit,
+        }
+        return [method for method in (self.default_merge_style, *is_allowed) if is_allowed.get(method)]
+
+
+class _Commit(msgspec.Struct):
+    id: str = msgspec.field(name="sha")
+    parents: list[object] = []
 
 
 class _Team(msgspec.Struct):
@@ -269,8 +299,13 @@ class GiteaForge(RestForge):
 
     @override
     async def demands_base(self, pull: PullRequest) -> bool | None:
+        if pull.is_draft:
+            return None
+        allowed = (await self._api.read(self._path, _MergeSettings)).methods
+        if FAST_FORWARD in allowed and not await self._method_for(pull, allowed):
+            return True
         # Only administrators may read the rule, but a refused merge names it once all others are met.
-        if pull.is_draft or not await self._is_protected(pull.base):
+        if not await self._is_protected(pull.base):
             return None
         try:
             await self._api.write(
@@ -291,12 +326,20 @@ class GiteaForge(RestForge):
             return f"the user of {self._api.host.token_source} may not merge into {pull.base}"
         if branch.required_approvals and (await self.reviews(pull)).state is not ReviewState.APPROVED:
             return f"it lacks an approval that {pull.base} requires"
-        return ""
+        allowed = (await self._api.read(self._path, _MergeSettings)).methods
+        return "" if await self._method_for(pull, allowed) else why_none_fits(allowed, pull.base)
 
     @override
     async def merge(self, pull: PullRequest) -> None:
-        style = (await self._api.read(self._path, _MergeSettings)).default_merge_style
-        data = {"Do": style, "head_commit_id": pull.commit}
+        tip = await self.branch_tip(pull.base)
+        settings = await self._api.read(self._path, _MergeSettings)
+        if not (method := await self._method_for(pull, settings.methods)):
+            raise refused_merge(why_none_fits(settings.methods, pull.base))
+        data = {
+            "Do": method,
+            "head_commit_id": pull.commit,
+            "delete_branch_after_merge": settings.default_delete_branch_after_merge,
+        }
         pauses = iter(MERGE_PAUSES)
         while True:
             try:
@@ -306,6 +349,9 @@ class GiteaForge(RestForge):
                 if not is_testing or (seconds := next(pauses, None)) is None:
                     raise
                 await self._api.sleep(seconds)
+                if await self.branch_tip(pull.base) != tip:  # the caller has not tested that tree
+                    reason = f"{pull.base} has moved while Gitea prepared the merge"
+                    raise GitUnavailable(SERVICE, reason, "Try again") from refusal
             else:
                 return
 
@@ -374,6 +420,17 @@ class GiteaForge(RestForge):
             comment = {"path": to.location.path, side: abs(line), "body": body}
             data = {"event": "COMMENT", "commit_id": to.location.commit, "comments": [comment]}
         await self._api.write("POST", f"{self._path}/pulls/{pull.number}/reviews", data, PostJson)
+
+    async def _method_for(self, pull: PullRequest, allowed: Sequence[str]) -> str:
+        """Return the first method that gives the tested tree; empty if none does."""
+        if allowed and allowed[0] in PLAIN_METHODS:
+            return allowed[0]
+        tip = await self.branch_tip(pull.base)
+        path = f"{self._path}/commits?stat=false&verification=false&files=false"
+        own = await self._pages(f"{path}&sha={pull.commit}&not={tip}&{_LIMIT}", list[_Commit], list)
+        missing = await self._api.read(f"{path}&sha={tip}&not={pull.commit}&limit=1", list[_Commit])
+        has_merges = any(len(commit.parents) > 1 for commit in own)
+        return next(iter(fitting_methods(allowed, has_merges=has_merges, is_behind=bool(missing))), "")
 
     async def _checks_of(self, commit: str, skipped: list[str]) -> list[ForgeCheck]:
         path = f"{self._path}/commits/{commit}/status?{_LIMIT}"

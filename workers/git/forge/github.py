@@ -3,14 +3,14 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from http import HTTPStatus
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
 import msgspec
 from typing_extensions import override
 
 from codeconvoy.schemas import decoding
-from codeconvoy.schemas.errors import BadInput, Outage, RateLimited
+from codeconvoy.schemas.errors import Outage, RateLimited
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.pull_records import ReviewState
 from codeconvoy.schemas.queue_records import ForgeQueue
@@ -38,6 +38,7 @@ from codeconvoy.workers.git.forge.github_and_gitea import (
 from codeconvoy.workers.git.forge.github_checks import GitHubChecks
 from codeconvoy.workers.git.forge.github_reviews import REVIEWS_QUERY, ReviewedPull
 from codeconvoy.workers.git.forge.github_rules import GitHubRules
+from codeconvoy.workers.git.forge.merge_methods import fitting_methods, refused_merge, why_none_fits
 from codeconvoy.workers.git.forge.protocol import (
     MERGE_PAUSES,
     CheckOutput,
@@ -67,16 +68,23 @@ _THREADS = """query($id: ID!, $after: String) { node(id: $id) { ... on PullReque
 } } }"""
 _MERGE = """query($id: ID!) { node(id: $id) { ... on PullRequest {
   mergeStateStatus
+  reviewDecision
   isMergeQueueEnabled
+  isInMergeQueue
+  commits(last: 100) { nodes { commit { parents(first: 1) { totalCount } } } }
   repository { viewerDefaultMergeMethod mergeCommitAllowed squashMergeAllowed rebaseMergeAllowed }
 } } }"""
+"""GitHub rebases at most 100 commits, so earlier ones don't matter."""
+_ENQUEUE = """mutation($id: ID!, $head: GitObjectID!) {
+  enqueuePullRequest(input: {pullRequestId: $id, expectedHeadOid: $head, jump: false}) { clientMutationId }
+}"""
 _CLOSERS = """query($owner: String!, $name: String!, $number: Int!) {
   repository(owner: $owner, name: $name) { issue(number: $number) {
     closedByPullRequestsReferences(first: 100, includeClosedPrs: true) { nodes { merged } }
     timelineItems(last: 1, itemTypes: CLOSED_EVENT) { nodes { ... on ClosedEvent { closer { __typename } } } }
   } }
 }"""
-_METHODS = {"merge": "mergeCommitAllowed", "squash": "squashMergeAllowed", "rebase": "rebaseMergeAllowed"}
+_METHODS = {"squash": "squashMergeAllowed", "merge": "mergeCommitAllowed", "rebase": "rebaseMergeAllowed"}
 _MERGEABLE = ("CLEAN", "HAS_HOOKS", "UNSTABLE")
 """In any other state, the request of an administrator would bypass the rules without a warning."""
 _DECISIONS = {"APPROVED": ReviewState.APPROVED, "CHANGES_REQUESTED": ReviewState.CHANGES_REQUESTED}
@@ -132,6 +140,14 @@ class _GraphReply(msgspec.Struct):
 
 class _Rendered(msgspec.Struct):
     body_html: str | None = None
+
+
+class _MergePlan(NamedTuple):
+    """At most one field is set, and none if the pull request is in the merge queue already."""
+
+    obstacle: str = ""
+    method: str = ""
+    enqueues: bool = False
 
 
 class GitHubForge(RestForge):
@@ -260,28 +276,18 @@ class GitHubForge(RestForge):
 
     @override
     async def merge_obstacle(self, pull: PullRequest) -> str:
-        node = await self._merge_state(pull)
-        for seconds in MERGE_PAUSES:
-            if node["mergeStateStatus"] == "UNKNOWN":
-                await self._api.sleep(seconds)
-                node = await self._merge_state(pull)
-        if node["isMergeQueueEnabled"]:
-            return f"{pull.base} has a merge queue: add it there"
-        if node["mergeStateStatus"] in _MERGEABLE:
-            return ""
-        return f"GitHub reports its merge as {node['mergeStateStatus'].lower()}"
+        return (await self._plan_merge(pull, MERGE_PAUSES)).obstacle
 
     @override
     async def merge(self, pull: PullRequest) -> None:
-        repository = (await self._merge_state(pull))["repository"]
-        enabled = [method for method, setting in _METHODS.items() if repository.get(setting)]
-        default = repository["viewerDefaultMergeMethod"].lower()
-        methods = await self._rules.allowed_methods(pull.base, [default, *enabled])
-        if not methods:
-            reason = f"the rulesets of {pull.base} allow none of the repository's merge methods"
-            raise BadInput("pull_request", reason, "Ask an administrator to enable one")
-        data = {"sha": pull.commit, "merge_method": methods[0]}
-        await self._api.write("PUT", f"{self._path}/pulls/{pull.number}/merge", data, object)
+        plan = await self._plan_merge(pull, ())  # if the state is unknown again, the base may have moved
+        if plan.obstacle:
+            raise refused_merge(plan.obstacle)
+        if plan.enqueues:
+            await self._graphql(_ENQUEUE, id=pull.node_id, head=pull.commit)
+        elif plan.method:
+            data = {"sha": pull.commit, "merge_method": plan.method}
+            await self._api.write("PUT", f"{self._path}/pulls/{pull.number}/merge", data, object)
 
     @override
     async def comments(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeComment]:
@@ -375,6 +381,28 @@ class GitHubForge(RestForge):
         requested = await self._api.read(f"{self._path}/pulls/{pull.number}", _Requested)
         asked = {user.login for user in requested.requested_reviewers or ()}
         return tuple(login for login in logins if login not in asked)
+
+    async def _plan_merge(self, pull: PullRequest, pauses: Sequence[float]) -> _MergePlan:
+        node = await self._merge_state(pull)
+        if node["isInMergeQueue"]:
+            return _MergePlan()
+        for seconds in pauses:
+            if node["mergeStateStatus"] == "UNKNOWN":
+                await self._api.sleep(seconds)
+                node = await self._merge_state(pull)
+        if node["mergeStateStatus"] not in _MERGEABLE:
+            return _MergePlan(f"GitHub reports its merge as {node['mergeStateStatus'].lower()}")
+        if node["reviewDecision"] not in (None, "APPROVED"):  # the state can lag, and depends on the token
+            return _MergePlan(f"it lacks an approval that {pull.base} requires")
+        if node["isMergeQueueEnabled"]:
+            return _MergePlan(enqueues=True)
+        enabled = [method for method, setting in _METHODS.items() if node["repository"][setting]]
+        default = node["repository"]["viewerDefaultMergeMethod"].lower()
+        allowed = await self._rules.allowed_methods(pull.base, [default, *enabled])
+        has_merges = any(one["commit"]["parents"]["totalCount"] > 1 for one in node["commits"]["nodes"])
+        if methods := fitting_methods(allowed, has_merges=has_merges):
+            return _MergePlan(method=methods[0])
+        return _MergePlan(why_none_fits(allowed, pull.base))
 
     async def _merge_state(self, pull: PullRequest) -> Any:
         return (await self._graphql(_MERGE, id=pull.node_id))["node"]

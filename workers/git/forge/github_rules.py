@@ -1,4 +1,4 @@
-"""Reads what a branch on GitHub requires, by the requests that need no administrator."""
+"""Reads what a branch on GitHub requires, as far as the token may."""
 
 from collections.abc import Sequence
 from http import HTTPStatus
@@ -14,8 +14,13 @@ class _RequiredStatuses(msgspec.Struct, frozen=True):
     contexts: tuple[str, ...] = ()
 
 
+class _Switch(msgspec.Struct, frozen=True):
+    enabled: bool = False
+
+
 class _Protection(msgspec.Struct, frozen=True):
     required_status_checks: _RequiredStatuses | None = None
+    required_linear_history: _Switch = _Switch()
 
 
 class _Branch(msgspec.Struct):
@@ -72,7 +77,12 @@ class GitHubRules:
         return max((rule.required_approving_review_count for rule in rules), default=0)
 
     async def allowed_methods(self, base: str, methods: Sequence[str]) -> Sequence[str]:
-        """Return those of some merge methods that every ruleset allows."""
+        """Return those of some merge methods that the protection and every ruleset allow."""
+        # Only administrators may read this rule, and only they would bypass it.
+        with skipping(f"the protection of {base}", []):
+            path = f"{self._path}/branches/{quote(base, safe='')}/protection"
+            if (await self._api.read(path, _Protection)).required_linear_history.enabled:
+                methods = [method for method in methods if method != "merge"]
         with skipping(f"the rulesets of {base}", []):
             for rule in await self._rules(base):
                 if rule.allowed_merge_methods:

@@ -11,7 +11,7 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput, GitUnavailable
 from codeconvoy.schemas.pull_records import CiOutcome, CommitStatus, PullRequestState
-from codeconvoy.schemas.queue_records import Acceptance
+from codeconvoy.schemas.queue_records import Acceptance, ForgeQueue
 from codeconvoy.workers.git.forge.api import SERVICE, ForgeApi, ForgeRefusal, ignoring_absence, skipping
 from codeconvoy.workers.git.forge.github_and_gitea import has_bot_name
 from codeconvoy.workers.git.forge.gitlab_issues import GitLabIssues
@@ -30,6 +30,7 @@ from codeconvoy.workers.git.forge.gitlab_replies import (
     GitLabProject,
     GitLabUser,
 )
+from codeconvoy.workers.git.forge.merge_methods import refused_merge
 from codeconvoy.workers.git.forge.protocol import (
     MERGE_PAUSES,
     NO_LOG,
@@ -53,6 +54,7 @@ _UNDECIDED = ("unchecked", "checking", "preparing", "approvals_syncing")
 _APPROVED = "approved this merge request"
 _UNAPPROVED = "unapproved this merge request"
 _REJECTED = "requested changes"
+_REMOVAL = re.compile(r"removed this merge request from the merge train(?: because (.*))?")
 _HUNK_LINES = 4
 _UNKNOWN_BRANCH = re.compile(r"source_branch\W+does not exist")
 _BRANCH_WAITS = (1, 2, 4, 8, 15, 30, 30, 30)
@@ -74,6 +76,10 @@ class _Token(msgspec.Struct):
     granular: bool = False
 
 
+class _Viewer(msgspec.Struct, frozen=True):
+    can_merge: bool = True
+
+
 class _MergeRequest(GitLabPost):
     draft: bool = False
     sha: str | None = None
@@ -86,6 +92,7 @@ class _MergeRequest(GitLabPost):
     target_branch: str = ""
     reviewers: list[GitLabUser] | None = None
     squash_on_merge: bool = False
+    user: _Viewer = _Viewer()
 
     @property
     def reviewer_ids(self) -> list[int]:
@@ -143,6 +150,8 @@ class GitLabForge(GitLabIssues):
         self.url = f"{api.host.url}/{repository}"
         self._positions: dict[str, GitLabPosition] = {}
         """The place of each discussion on the diff, by its id."""
+        self._last_read: GitLabProject | None = None
+        """The project, which `required_checks` hands to the next `merge_queue`."""
 
     @override
     async def check_access(self, base: str) -> None:
@@ -227,13 +236,16 @@ class GitLabForge(GitLabIssues):
         self, head: RepositoryName, branch: str, base: str, title: str, body: str, *, is_draft: bool
     ) -> PullRequest:
         prefix = _DRAFT if is_draft else ""
+        project = await self._api.read(self._path, GitLabProject)
         data = {
             "title": prefix + _without_draft(title),
             "description": body,
             "source_branch": branch,
             "target_branch": base,
             # Without it, a fork's merge request may go to the project that it was forked from.
-            "target_project_id": (await self._api.read(self._path, GitLabProject)).id,
+            "target_project_id": project.id,
+            # Unlike the form, the API ignores the project's default.
+            "remove_source_branch": bool(project.remove_source_branch_after_merge),
         }
         path = f"{_path_of(head)}/merge_requests"
         waits = iter(_BRANCH_WAITS)
@@ -290,8 +302,22 @@ class GitLabForge(GitLabIssues):
         return pull.must_be_current or None  # another obstacle can hide this one
 
     @override
+    async def merge_queue(self, pull: PullRequest) -> ForgeQueue | None:
+        with skipping("merge trains", []):
+            project = self._last_read or await self._api.read(self._path, GitLabProject)
+            self._last_read = None
+            if project.has_merge_trains:
+                if await self._is_on_train(pull):
+                    return ForgeQueue(has_pull=True)
+                return ForgeQueue(removal=_last_removal(await self._discussions(pull)))
+        return None
+
+    @override
     async def merge_obstacle(self, pull: PullRequest) -> str:
-        status = (await self._read(pull)).detailed_merge_status
+        request = await self._read(pull)
+        if not request.user.can_merge:
+            return f"the user of {self._api.host.token_source} may not merge into {pull.base}"
+        status = request.detailed_merge_status
         for seconds in MERGE_PAUSES:
             if status in _UNDECIDED:
                 await self._api.sleep(seconds)
@@ -300,10 +326,16 @@ class GitLabForge(GitLabIssues):
 
     @override
     async def merge(self, pull: PullRequest) -> None:
-        option = (await self._api.read(self._path, GitLabProject)).squash_option
-        squashes = option in ("always", "default_on") or (await self._read(pull)).squash_on_merge
+        project = await self._api.read(self._path, GitLabProject)
+        request = await self._read(pull)
+        squashes = project.squash_option in ("always", "default_on") or request.squash_on_merge
         data = {"sha": pull.commit, "squash": squashes}
-        await self._api.write("PUT", f"{self._path_to(pull.number)}/merge", data, object)
+        if not project.has_merge_trains:  # this request would skip a train
+            await self._api.write("PUT", f"{self._path_to(pull.number)}/merge", data, object)
+        elif request.sha != pull.commit:  # a train may compare them only after its pipeline
+            raise refused_merge("its branch has changed")
+        elif not await self._is_on_train(pull):
+            await self._api.write("POST", self._train_path(pull), data, object)
 
     @override
     async def close(self, pull: PullRequest) -> None:
@@ -365,7 +397,7 @@ class GitLabForge(GitLabIssues):
 
     @override
     async def checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeCheck]:
-        pipeline = (await self._read(pull)).head_pipeline
+        pipeline = await self._head_pipeline(pull)
         if pipeline is msgspec.UNSET:
             skipped.append("pipelines, which are turned off or hidden from the token")
         if not isinstance(pipeline, PipelineJson):
@@ -384,7 +416,7 @@ class GitLabForge(GitLabIssues):
 
     @override
     async def set_status(self, pull: PullRequest, status: CommitStatus) -> None:
-        pipeline = (await self._read(pull)).head_pipeline
+        pipeline = await self._head_pipeline(pull)
         reader = PipelineReader(self._api, status.commit, [])
         if isinstance(pipeline, PipelineJson) and await reader.is_current(pipeline):
             path = f"/projects/{pipeline.project_id}/statuses/{pipeline.sha}"
@@ -398,7 +430,8 @@ class GitLabForge(GitLabIssues):
         self, base: str, checks: Sequence[ForgeCheck], skipped: list[str]
     ) -> Sequence[str]:
         with skipping("the settings of the project", skipped):
-            if (await self._api.read(self._path, GitLabProject)).only_allow_merge_if_pipeline_succeeds:
+            self._last_read = await self._api.read(self._path, GitLabProject)
+            if self._last_read.only_allow_merge_if_pipeline_succeeds:
                 checks = [check for check in checks if not check.may_fail]
                 # A pipeline succeeds without its skipped jobs, such as those that only run after a failure.
                 names = {check.name for check in checks if check.outcome is not CiOutcome.SKIPPED}
@@ -442,7 +475,11 @@ class GitLabForge(GitLabIssues):
     async def request_review_again(self, pull: PullRequest, login: str) -> None:
         # The REST API has only this quick action for it. A note without other text is not shown.
         data = {"body": f"/request_review @{login}"}
-        await self._api.write("POST", f"{self._path_to(pull.number)}/notes", data, object)
+        path = f"{self._path_to(pull.number)}/notes"
+        # It withdraws a reviewer's approval, so that they can approve again. Others only become reviewers.
+        if login not in {user.username for user in (await self._read(pull)).reviewers or ()}:
+            await self._api.write("POST", path, data, object)
+        await self._api.write("POST", path, data, object)
 
     @override
     async def repeat(self, checks: Sequence[ForgeCheck]) -> Sequence[ForgeCheck]:
@@ -460,6 +497,23 @@ class GitLabForge(GitLabIssues):
         await self._api.write(
             "POST", f"{self._path_to(pull.number)}{thread}/notes", {"body": body}, GitLabNote
         )
+
+    async def _head_pipeline(self, pull: PullRequest) -> PipelineJson | msgspec.UnsetType | None:
+        pipeline = (await self._read(pull)).head_pipeline
+        if not (isinstance(pipeline, PipelineJson) and pipeline.is_of_train):
+            return pipeline
+        # That of a train also tests other people's changes, and a status in it would hold up the train.
+        listed = await self._api.read_pages(f"{self._path_to(pull.number)}/pipelines", PipelineJson)
+        return max((one for one in listed if not one.is_of_train), key=lambda one: one.id, default=None)
+
+    async def _is_on_train(self, pull: PullRequest) -> bool:
+        with ignoring_absence():
+            await self._api.read(self._train_path(pull), object)
+            return True
+        return False
+
+    def _train_path(self, pull: PullRequest) -> str:
+        return f"{self._path}/merge_trains/merge_requests/{pull.number}"
 
     async def _discussions(self, pull: PullRequest) -> list[GitLabDiscussion]:
         return await self._api.read_pages(f"{self._path_to(pull.number)}/discussions", GitLabDiscussion)
@@ -481,13 +535,26 @@ class GitLabForge(GitLabIssues):
 def _last_events(discussions: Sequence[GitLabDiscussion], text: str, *, undone_by: str) -> dict[str, int]:
     """Return the id of each user's last system note with a text. It follows the notes of their review."""
     events = {}
-    for note in (note for discussion in discussions for note in discussion.notes if note.system):
+    for note in _system_notes(discussions):
         login = note.author.username if note.author else ""
         if note.body == text:
             events[login] = note.id
         elif note.body == undone_by:
             events.pop(login, None)
     return events
+
+
+def _last_removal(discussions: Sequence[GitLabDiscussion]) -> str:
+    """Return the reason for the last removal from a merge train. One by a person has none."""
+    reason = ""
+    for note in _system_notes(discussions):
+        if removal := _REMOVAL.match(note.body or ""):
+            reason = removal[1] or ""
+    return reason.partition(" [Learn more]")[0].removesuffix(".")
+
+
+def _system_notes(discussions: Sequence[GitLabDiscussion]) -> list[GitLabNote]:
+    return [note for discussion in discussions for note in discussion.notes if note.system]
 
 
 def _without_draft(title: str) -> str:

@@ -57,6 +57,10 @@ class PipelineJson(msgspec.Struct):
     web_url: str = ""
     yaml_errors: str | None = None
 
+    @property
+    def is_of_train(self) -> bool:
+        return self.ref.startswith("refs/merge-requests/") and self.ref.endswith("/train")
+
 
 class _Job(msgspec.Struct):
     """A job, a trigger job, or the status that an external CI has reported."""
@@ -76,6 +80,10 @@ class _Job(msgspec.Struct):
     def is_shown(self) -> bool:
         """Whether it is a check. One that may fail, such as an optional manual job, is not waited for."""
         return not self.allow_failure or self.status in ("success", "failed")
+
+    def held(self) -> "_Job":
+        """Return the job as it counts in a pipeline that waits for a manual job."""
+        return msgspec.structs.replace(self, status="manual") if self.status == "created" else self
 
 
 class _Commit(msgspec.Struct):
@@ -139,14 +147,17 @@ class PipelineReader:
         # These lists leave out the jobs that were retried.
         jobs = await read(f"{project}/pipelines/{pipeline.id}/jobs", _Job)
         triggers = await read(f"{project}/pipelines/{pipeline.id}/bridges", _Job)
+        # While the retest's status is pending, a pipeline that waits for a manual job is shown as running.
+        states = {job.status for job in (*jobs, *triggers) if job.is_shown}
+        if pipeline.status == "manual" or ("manual" in states and states <= {"created", *_OUTCOMES}):
+            jobs = [job.held() for job in jobs]
+            triggers = [job.held() for job in triggers]
         checks = []
         for job in (job for job in jobs if job.is_shown):
             path = f"{project}/jobs/{job.id}"
             check = replace(self._check(job, prefix), log=f"{path}/trace", rerun=f"{path}/retry")
             if job.status == "failed" and job.failure_reason not in (None, *_CAUSED_BY_CODE):
                 check = replace(check, outcome=CiOutcome.CANCELLED)
-            elif job.status == "created" and pipeline.status == "manual":  # it waits for a manual job
-                check = replace(check, outcome=CiOutcome.UNAPPROVED)
             checks.append(check)
         for job in (job for job in triggers if not job.allow_failure):
             child = job.downstream_pipeline
@@ -184,8 +195,11 @@ async def post_status(api: ForgeApi, path: str, status: CommitStatus, **pipeline
     try:
         await api.write("POST", path, {**data, **pipeline}, object)
     except ForgeRefusal as refusal:
-        if "from :pending" not in refusal.reason:  # GitLab refuses to make a pending status pending
+        if "from :pending" not in refusal.reason:
             raise
+        # A pending status can't get a new text, but one that has ended is replaced. This end allows no merge.
+        await api.write("POST", path, {**data, **pipeline, "state": "canceled"}, object)
+        await api.write("POST", path, {**data, **pipeline}, object)
 
 
 def script_output(log: str) -> CheckOutput:

@@ -26,6 +26,13 @@ class GitLabProject(msgspec.Struct):
     only_allow_merge_if_pipeline_succeeds: bool | None = None
     squash_option: str = ""
     forked_from_project: dict[str, object] | None = None
+    remove_source_branch_after_merge: bool | None = None
+    merge_pipelines_enabled: bool | None = None
+    merge_trains_enabled: bool | None = None
+
+    @property
+    def has_merge_trains(self) -> bool:
+        return bool(self.merge_pipelines_enabled and self.merge_trains_enabled)
 
 
 class GitLabPost(msgspec.Struct):

@@ -296,9 +296,9 @@ class Forge(Protocol):
         ...
 
     async def merge(self, pull: PullRequest) -> None:
-        """Merge exactly `pull.commit`, by the default method if allowed. Ask `merge_obstacle` first.
+        """Merge exactly `pull.commit`, or add it to the end of the `merge_queue`. Ask `merge_obstacle` first.
 
-        If the base has a `merge_queue`, add it there instead.
+        The default method is used if it is allowed, and gives the tree of a plain merge.
         """
         ...
 

@@ -152,6 +152,7 @@ def test_the_last_verdict_of_a_reviewer_counts(states, required, expected):
 )
 def test_a_writer_learns_from_an_impossible_merge_whether_the_base_is_demanded(status, message, is_demanded):
     api = AsyncMock(**{"write.side_effect": ForgeRefusal(status, message, "")})
+    api.read.return_value = Mock(methods=["merge"], protected=True)
     forge = GiteaForge(api, RepositoryName("ann", "shop"))
     assert asyncio.run(forge.demands_base(Mock(is_draft=False, base="main"))) is is_demanded
     assert api.write.call_args.args[2] == {"Do": "fast-forward-only", "head_commit_id": "0" * 40}
@@ -188,3 +189,60 @@ def test_comments_are_in_the_order_of_the_page_and_a_reply_quotes_its_comment():
     asyncio.run(forge.reply(Mock(number=1), comments[0], "It is an int."))
     [reply] = api.write.call_args.args[2]["comments"]
     assert reply["body"] == "> Why `bool`, @\u200bbob?\n\nIt is an int."
+
+
+@pytest.mark.parametrize(
+    ("login", "states", "keys", "rejects", "lacks"),
+    [
+        ("ann", "APPROVED COMMENT", ["0"], False, False),
+        ("ann", "APPROVED REQUEST_REVIEW", ["0"], False, True),
+        ("ann", "APPROVED approved", [], False, True),
+        ("ann", "APPROVED REQUEST_CHANGES REQUEST_REVIEW", [], True, True),
+        ("ann", "REQUEST_CHANGES APPROVED", ["1"], False, False),
+        ("review-bot", "APPROVED", [], False, False),
+    ],
+)
+def test_a_verdict_lasts_until_the_next_one_or_its_dismissal(login, states, keys, rejects, lacks):
+    shared = {"user": {"login": login}, "official": True}
+    listed = [
+        {**shared, "id": i, "state": state.upper(), "dismissed": state.islower()}
+        for i, state in enumerate(states.split())
+    ]
+    replies = {"/pulls/1/reviews": listed, "/branches/main": {"required_approvals": 1}}
+    reviews = ask(replies, lambda forge: forge.reviews(Mock(number=1, base="main")))
+    assert [one.key for one in reviews.approvals] == keys
+    assert (login in reviews.rejecters, reviews.lacks_approvals) == (rejects, lacks)
+    assert reviews.has_approval is not lacks
+
+
+@pytest.mark.parametrize(
+    ("setting", "parents", "obstacle", "is_demanded"),
+    [
+        ("allow_rebase", 1, "", None),
+        ("allow_rebase", 2, "only a rebase", None),
+        ("allow_rebase_explicit", 2, "only a rebase", None),
+        ("allow_squash_merge", 2, "", None),
+        ("allow_fast_forward_only_merge", 1, "lacks commits", True),
+    ],
+)
+def test_a_head_that_is_behind_needs_a_method_that_keeps_its_tree(setting, parents, obstacle, is_demanded):
+    replies = {
+        "": {"default_merge_style": "merge", setting: True},
+        "/branches/main": {},
+        "/git/refs/heads/main": [{"ref": "refs/heads/main", "object": {"sha": "def"}}],
+        "/commits": [{"sha": "abc", "parents": [{}] * parents}],
+    }
+    pull = Mock(base="main", commit="abc", is_draft=False)
+    found = ask(replies, lambda forge: forge.merge_obstacle(pull))
+    assert obstacle in found if obstacle else not found
+    assert ask(replies, lambda forge: forge.demands_base(pull)) is is_demanded
+
+
+def test_a_merge_that_has_to_wait_ends_if_the_base_moves():
+    api = AsyncMock(**{"write.side_effect": ForgeRefusal(405, "Please try again later", "")})
+    api.read.return_value = Mock(methods=["merge"])
+    forge = GiteaForge(api, RepositoryName("ann", "shop"))
+    forge.branch_tip = AsyncMock(side_effect=["tested", "tested", "later"])
+    with pytest.raises(Unavailable, match="main has moved"):
+        asyncio.run(forge.merge(Mock(base="main")))
+    assert api.write.call_count == 2

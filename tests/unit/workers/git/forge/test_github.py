@@ -13,9 +13,11 @@ from codeconvoy.orchestrator.actions.pull_requests.failures import read_failure
 from codeconvoy.orchestrator.actions.pull_requests.feedback import read_feedback
 from codeconvoy.orchestrator.actions.pull_requests.issues import read_issues
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.queue_records import ForgeQueue
 from codeconvoy.workers.git.forge.api import ForgeApi
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import CodeLocation, RepositoryName
+from tests.support.samples.git_repos import git
 from tests.support.samples.pictures import png
 from tests.support.servers.forge_stub import Failure, Reply
 from tests.support.servers.github_description import descriptions
@@ -481,7 +483,7 @@ def test_a_merge_takes_a_method_that_all_rulesets_allow(stub):
         {"type": "required_linear_history"},
         {"type": "pull_request", "parameters": {"allowed_merge_methods": ["merge"]}},
     ]
-    with pytest.raises(BadInput, match="allow none"):
+    with pytest.raises(BadInput, match="no method"):
         ask(stub, lambda forge: forge.merge(pull))
     stub.rules[1]["parameters"]["allowed_merge_methods"].append("rebase")
     ask(stub, lambda forge: forge.merge(pull))
@@ -615,8 +617,93 @@ def test_a_full_look_takes_at_most_twelve_requests(stub):
         pull = await forge.pull_request(1)
         await forge.required_checks("main", await forge.checks(pull, []), [])
         await forge.reviews(pull)
+        assert await forge.merge_queue(pull) is None
         await forge.comments(pull, [])
         await forge.own_login()
 
     ask(stub, look)
     assert len(stub.requests) <= 12
+
+
+def test_the_tip_of_a_branch(stub):
+    folder = stub.root / "acme/shop.git"
+    folder.mkdir(parents=True)
+    git(folder, "init", "-b", "convoy/x#1")
+    git(folder, "commit", "--allow-empty", "-m", "First")
+    assert ask(stub, lambda forge: forge.branch_tip("convoy/x#1")) == git(folder, "rev-parse", "HEAD")
+    assert ask(stub, lambda forge: forge.branch_tip("convoy/x")) == ""
+
+
+def test_an_approval_names_the_commit_only_if_a_person_has_seen_it(stub):
+    pull = opened(stub)
+    stub.commit_dates["later"] = "2026-01-02T00:00:00Z"
+    commits = {"ann": "seen", "bob": "later", "cy": None, "Copilot": TIP, "dan": TIP}
+    stub.reviews = [stub.post(login, "", state="APPROVED", commit_id=oid) for login, oid in commits.items()]
+    stub.reviews += [stub.post("dan", "", state="CHANGES_REQUESTED"), stub.post("eve", "", state="DISMISSED")]
+    reviews = ask(stub, lambda forge: forge.reviews(pull))
+    assert [(one.by, one.head) for one in reviews.approvals] == [("ann", "seen"), ("bob", "")]
+    assert (reviews.approvals[0].key, reviews.rejecters) == (stub.reviews[0]["node_id"], ("dan",))
+
+
+@pytest.mark.parametrize(
+    ("decision", "required", "lacks"),
+    [(None, 0, False), (None, 1, True), ("REVIEW_REQUIRED", 0, True), ("APPROVED", 0, False)],
+)
+def test_only_required_approvals_are_lacking(stub, decision, required, lacks):
+    pull = opened(stub)
+    stub.review_decision = decision
+    stub.review_requests = 1
+    stub.rules = [{"type": "pull_request", "parameters": {"required_approving_review_count": required}}]
+    assert ask(stub, lambda forge: forge.reviews(pull)).lacks_approvals is lacks
+
+
+def test_a_merge_queue_gets_the_expected_head_once(stub):
+    pull = opened(stub)
+    stub.has_merge_queue = True
+    stub.removals = ["manual", "failed_checks"]
+
+    async def work(forge):
+        await forge.reviews(pull)
+        assert await forge.merge_queue(pull) == ForgeQueue(removal="failed_checks")
+        assert not await forge.merge_obstacle(pull)
+        with pytest.raises(BadInput, match="modified"):
+            await forge.merge(replace(pull, commit="2" * 40))
+        for _ in range(2):
+            await forge.merge(pull)
+        assert await forge.merge_queue(pull) == ForgeQueue(has_pull=True)
+
+    ask(stub, work)
+    assert (stub.queued, stub.merged_by) == ([1], "")
+
+
+@pytest.mark.parametrize(
+    "state",
+    [
+        {"merge_state": "BLOCKED"},
+        {"merge_state": "UNKNOWN"},
+        {"merge_state": "BLOCKED", "has_merge_queue": True},
+        {"review_decision": "REVIEW_REQUIRED"},
+    ],
+)
+def test_a_merge_does_not_rely_on_github_to_stop_an_administrator(stub, waits, state):
+    pull = opened(stub)
+    vars(stub).update(state)
+    assert ask(stub, lambda forge: forge.merge_obstacle(pull))
+    assert bool(waits) == (stub.merge_state == "UNKNOWN")
+    waits.clear()
+    with pytest.raises(BadInput):
+        ask(stub, lambda forge: forge.merge(pull))
+    assert (stub.queued, stub.merged_by, waits) == ([], "", [])
+
+
+@pytest.mark.parametrize(
+    ("default", "is_linear", "used"),
+    [("REBASE", False, "squash"), ("MERGE", False, "merge"), ("MERGE", True, "squash")],
+)
+def test_the_method_keeps_the_changes_of_merge_commits_and_a_linear_history(stub, default, is_linear, used):
+    pull = opened(stub)
+    stub.default_method = default
+    stub.parent_counts = (1, 2)
+    stub.protection = {"required_linear_history": {"enabled": is_linear}}
+    ask(stub, lambda forge: forge.merge(pull))
+    assert stub.merged_by == used

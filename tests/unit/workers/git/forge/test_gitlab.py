@@ -11,9 +11,11 @@ from codeconvoy.orchestrator.actions.pull_requests.feedback import read_feedback
 from codeconvoy.orchestrator.actions.pull_requests.issues import read_issues
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.pull_records import CiOutcome, CommitStatus, PullRequestState
+from codeconvoy.schemas.queue_records import ForgeQueue
 from codeconvoy.workers.git.forge.api import ForgeApi
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import CodeLocation, RepositoryName
+from tests.support.samples.git_repos import git
 from tests.support.samples.pictures import png
 from tests.support.servers.forge_stub import TOKEN, Failure, Reply
 from tests.support.servers.gitlab_stub import PROJECT, gitlab_stub
@@ -326,15 +328,18 @@ def test_a_pipeline_that_must_succeed_requires_the_jobs_that_run(stub):
 def test_a_reviewer_who_is_asked_again_no_longer_objects(stub):
     pull = opened(stub)
     stub.reviewers = [{"state": "requested_changes", "user": {"username": "ann"}}]
+    stub.log_event("ann", "requested changes")
     assert ask(stub, lambda forge: forge.reviews(pull)).objectors == ("ann",)
     ask(stub, lambda forge: forge.request_review_again(pull, "ann"))
-    assert ask(stub, lambda forge: forge.reviews(pull))[:3] == ("awaited", False, ())
+    assert ask(stub, lambda forge: forge.reviews(pull)) == ("awaited", False, (), (), ("ann",), False)
+    stub.approve("ann")
+    assert not ask(stub, lambda forge: forge.reviews(pull)).rejecters
 
 
 def test_the_comments_before_an_approval_are_remarks(stub):
     pull = opened(stub)
     stub.discuss("ann", "A nit", new_path="a.py", new_line=1)
-    stub.discuss("ann", "approved this merge request")["notes"][0]["system"] = True
+    stub.approve("ann")
     stub.discuss("ann", "Wait, this is wrong", new_path="a.py", new_line=2)
     found = feedback(stub, pull)
     assert [item.title for item in found.items] == ["comment of ann on a.py:2"]
@@ -415,8 +420,8 @@ def test_a_confidential_issue_of_a_public_project_is_no_ticket(stub):
     assert [issue.number for issue in ask(stub, lambda forge: forge.labelled_issues("convoy"))] == [2]
 
 
-def set_status(stub, pull, outcome):
-    ask(stub, lambda forge: forge.set_status(pull, CommitStatus(commit=TIP, outcome=outcome, text="Text")))
+def set_status(stub, pull, outcome, text="Text"):
+    ask(stub, lambda forge: forge.set_status(pull, CommitStatus(commit=TIP, outcome=outcome, text=text)))
     return outcomes(stub, pull)
 
 
@@ -436,3 +441,106 @@ def test_the_status_of_a_retest_joins_the_pipeline_and_leaves_its_verdict(stub):
 def test_the_status_of_a_retest_never_stands_for_a_pipeline(stub, must_succeed, listed):
     stub.must_succeed = must_succeed
     assert set_status(stub, opened(stub), CiOutcome.SUCCEEDED) == listed
+
+
+def test_the_tip_of_a_branch(stub):
+    folder = stub.root / f"{PROJECT}.git"
+    folder.mkdir(parents=True)
+    git(folder, "init", "-b", "convoy/x#1")
+    git(folder, "commit", "--allow-empty", "-m", "First")
+    assert ask(stub, lambda forge: forge.branch_tip("convoy/x#1")) == git(folder, "rev-parse", "HEAD")
+    assert ask(stub, lambda forge: forge.branch_tip("convoy/x")) == ""
+
+
+def test_a_pending_status_gets_its_new_text_and_never_passes_meanwhile(stub):
+    pull, _ = with_pipeline(stub)
+    set_status(stub, pull, CiOutcome.SUCCEEDED)
+    for text in ("Second", "First"):
+        assert set_status(stub, pull, CiOutcome.RUNNING, text) == ["convoy/base running"]
+        assert checks(stub, pull)[0].summary == text
+    assert "success" not in [one["status"] for one in stub.external[1:]]
+
+
+@pytest.mark.parametrize(("lint", "outcome"), [("success", "unapproved"), ("running", "running")])
+def test_a_pending_status_does_not_hide_the_wait_for_a_manual_job(stub, lint, outcome):
+    pull, pipeline = with_pipeline(stub, status="running")
+    for name, status in {"lint": lint, "allow": "manual", "tests": "created"}.items():
+        stub.job(pipeline, name, status=status)
+    stub.job(pipeline, "child", status="created", downstream_pipeline=None)
+    assert {f"tests {outcome}", f"pipeline {outcome}"} <= set(set_status(stub, pull, CiOutcome.RUNNING))
+
+
+def test_a_person_who_is_asked_again_can_give_a_new_approval(stub):
+    pull = opened(stub)
+    stub.approvals["approvals_left"] = 1
+    stub.approve("rabbit")
+    stub.approve("ann")
+
+    async def work(forge):
+        [first] = (await forge.reviews(pull)).approvals
+        await forge.request_review_again(pull, "ann")
+        assert not (await forge.reviews(pull)).approvals
+        stub.approve("ann")
+        [second] = (await forge.reviews(pull)).approvals
+        assert (second.by, second.head) == ("ann", "")
+        assert second.key != first.key
+        stub.log_event("ann", "requested changes")
+        reviews = await forge.reviews(pull)
+        assert (reviews.approvals, reviews.lacks_approvals) == ((), True)
+
+    ask(stub, work)
+
+
+def test_a_project_without_merge_trains_costs_no_further_request(stub):
+    pull = opened(stub)
+    stub.settings = {"merge_pipelines_enabled": True}
+
+    async def work(forge):
+        await forge.required_checks("main", [], [])
+        stub.requests.clear()
+        assert (await forge.merge_queue(pull), stub.requests) == (None, [])
+        stub.settings["merge_trains_enabled"] = True
+        assert await forge.merge_queue(pull) == ForgeQueue()
+
+    ask(stub, work)
+
+
+def test_a_merge_train_gets_the_expected_head_once(stub):
+    pull = opened(stub)
+    stub.settings = {"merge_pipelines_enabled": True, "merge_trains_enabled": True}
+    removed = "removed this merge request from the merge train"
+    stub.log_event("ann", removed)
+    stub.log_event("bot", f"{removed} because the pipeline did not succeed. [Learn more](/help).")
+    stub.discuss("eve", f"{removed} because I say so")
+
+    async def work(forge):
+        assert await forge.merge_queue(pull) == ForgeQueue(removal="the pipeline did not succeed")
+        with pytest.raises(BadInput, match="changed"):
+            await forge.merge(dataclasses.replace(pull, commit=BASE))
+        for _ in range(2):
+            await forge.merge(pull)
+        assert await forge.merge_queue(pull) == ForgeQueue(has_pull=True)
+
+    ask(stub, work)
+    assert ([one["sha"] for one in stub.train], stub.merge_requests[0]["state"]) == ([TIP], "opened")
+
+
+def test_the_pipeline_of_a_train_is_not_that_of_the_head(stub):
+    stub.pipeline(BASE)
+    pull, pipeline = with_pipeline(stub, status="success")
+    stub.job(pipeline, "tests", status="success")
+    stub.merge_requests[0]["head_pipeline"] = stub.pipeline("2" * 40, ref="refs/merge-requests/1/train")
+    assert outcomes(stub, pull) == ["tests succeeded", "pipeline succeeded"]
+
+
+@pytest.mark.parametrize("deletes", [True, False])
+def test_the_project_decides_whether_a_merge_deletes_the_branch(stub, deletes):
+    stub.settings = {"remove_source_branch_after_merge": deletes}
+    opened(stub)
+    assert stub.merge_requests[0]["force_remove_source_branch"] is deletes
+
+
+def test_a_missing_right_to_merge_is_an_obstacle(stub):
+    pull = opened(stub)
+    stub.merge_requests[0].update(detailed_merge_status="mergeable", user={"can_merge": False})
+    assert "may not merge" in ask(stub, lambda forge: forge.merge_obstacle(pull))

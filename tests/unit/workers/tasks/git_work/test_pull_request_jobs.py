@@ -548,8 +548,6 @@ def test_only_the_listed_commit_is_merged_and_no_rule_is_bypassed(jobs, github, 
     assert not listed.obstacle
     with patch.object(github, "merge_state", "BLOCKED"):
         assert "blocked" in jobs.wait(ending.end(listed))
-    with patch.object(github, "has_merge_queue", True):
-        assert "merge queue" in jobs.wait(ending.end(listed))
     push_as_a_person(server, job.published.branch, {"theirs.txt": b"theirs"})
     github.statuses[git(server, "rev-parse", job.published.branch)] = [{"context": "t", "state": "success"}]
     assert "since it was listed" in jobs.wait(ending.end(listed))

@@ -22,10 +22,11 @@ from codeconvoy.schemas.group_records import (
     TargetRequest,
     WantedVersion,
 )
-from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, TaskSpec
+from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, JobSpec, TaskSpec
 from codeconvoy.schemas.messages import ReviewComment
 from codeconvoy.schemas.proposals import MergeTry
 from codeconvoy.schemas.pull_records import PullReport, Retest, Upkeep
+from codeconvoy.schemas.queue_records import MergeWish
 from codeconvoy.schemas.results import PullRequestLink, Result
 from codeconvoy.schemas.ticket_records import IssueProgress
 
@@ -476,6 +477,8 @@ class TargetChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="co
     shown_state: str = ""
     """The state in which a ticket has finished, once its issue shows that."""
     finished: FinishMark | None = None
+    merge_switch: CiSpec | None = None
+    """Turns `--merge` on or off. The other settings apply only to a job without `--ci`."""
 
 
 class RefMoved(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RefMoved"):
@@ -562,6 +565,12 @@ class RetestEnded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
     retest: Retest
 
 
+class MergeAsked(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.MergeAsked"):
+    """`convoy pr merge` puts the job's pull request into the queue, renews that, or takes it back."""
+
+    wish: MergeWish
+
+
 RetestFact = RetestAsked | RetestEnded
 PullFact = PullLinked | UpkeepAsked | UpkeepEnded | PullReported
 FactPayload = (
@@ -594,6 +603,7 @@ FactPayload = (
     | RoleUnavailable
     | ApplyRefused
     | RetestFact
+    | MergeAsked
 )
 
 

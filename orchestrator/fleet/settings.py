@@ -255,6 +255,8 @@ class Settings(BaseSettings):
     """The key for Gemini CLI."""
     allow_ci: bool = True
     """Jobs may make CI their last check, which runs unread code on its runners again and again."""
+    allow_merge: bool = True
+    """Jobs may have the fleet merge the pull requests that people have accepted."""
     gate_checks: Annotated[int, Field(ge=1, le=64)] = 1
     """Checks that a runner starts side by side for the gate of one workspace."""
     grace_seconds: Annotated[float, Field(ge=0, le=MAX_GRACE_SECONDS)] = GRACE_SECONDS
@@ -296,6 +298,7 @@ class Settings(BaseSettings):
             sandbox=self.sandbox,
             identity=self.identity,
             allow_ci=self.allow_ci,
+            allow_merge=self.allow_merge,
             gate_checks=self.gate_checks,
             grace_seconds=self.grace_seconds,
             ceilings=self.ceilings,

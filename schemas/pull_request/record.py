@@ -27,6 +27,7 @@ from codeconvoy.schemas.pull_records import (
     Upkeep,
 )
 from codeconvoy.schemas.pull_request.ci_verdict import CHECK_KEY
+from codeconvoy.schemas.queue_records import MergeWish, QueuedHead
 from codeconvoy.schemas.results import PullRequestLink
 
 REASON_CHARS = 500
@@ -149,17 +150,19 @@ def _upkeep_of(job: JobState, spec: JobSpec) -> Upkeep | None:
     is_first = link is not None and link.jobs == (job.job_id,)
     is_renewed = spec.purpose.is_resumption or job.membership.cause not in (None, StartCause.UPDATE)
     wanted = spec.pull_request
-    if wanted is None or wanted.ci is None or (spec.purpose.is_follow_up and not (is_first or is_renewed)):
+    if wanted is None or (ci := wanted.ci or job.pull.merge_switch) is None:
+        return None
+    if wanted.ci and spec.purpose.is_follow_up and not (is_first or is_renewed):
         return None
     own_usd = job.ledger.total.usd if job.ended else 0.0
     return Upkeep(
         id=job.job_id,
         by=spec.owner,
         usd=spec.budget.usd or own_usd + DEFAULT_UPKEEP_USD,
-        rounds=wanted.ci.rounds,
-        trust=wanted.ci.trust,
+        rounds=ci.rounds,
+        trust=ci.trust,
         allow_ci_changes=wanted.allow_ci_changes,
-        ci=wanted.ci,
+        ci=ci,
     )
 
 
@@ -254,7 +257,8 @@ class PullRecord:
             (job.job_id, job.status.ended, job.notes.linked_at, job.notes.upkeeps, job.notes.ended_upkeeps)
             for job in self.jobs
         ]
-        return ids.sha256(msgspec.json.encode(parts))[:16]
+        switches = [job.notes.merge_switch for job in self.jobs if job.notes.merge_switch]
+        return ids.sha256(msgspec.json.encode([*parts, *switches]))[:16]
 
     @cached_property
     def last_report(self) -> PullReport:
@@ -300,7 +304,17 @@ class PullRecord:
     @property
     def ci(self) -> CiSpec | None:
         """The settings of CI as the last check; None if nobody has asked for that."""
-        return next((upkeep.ci for upkeep in reversed(self._asked) if upkeep.ci), self.link.settings.ci)
+        ci = next((upkeep.ci for upkeep in reversed(self._asked) if upkeep.ci), self.link.settings.ci)
+        if ci is None:
+            return None
+        switch = next((job.notes.merge_switch for job in reversed(self.jobs) if job.notes.merge_switch), ci)
+        return msgspec.structs.replace(ci, merge=switch.merge and not self._is_cancelled)
+
+    @property
+    def _is_cancelled(self) -> bool:
+        """Whether a user has ended the submitter's request. A later `pr fix` must not revive `--merge`."""
+        own = next((job.own_upkeep for job in reversed(self.jobs) if job.own_upkeep), None)
+        return own is not None and any(own.id in job.notes.ended_upkeeps for job in self.jobs)
 
     @property
     def retest(self) -> Retest | None:
@@ -309,7 +323,7 @@ class PullRecord:
 
     @property
     def follows_base(self) -> bool:
-        """Whether each new head and base gets a retest. A pending status outlasts the upkeep."""
+        """Whether it is in the queue of its base. A pending status outlasts the upkeep."""
         report = self.last_report
         if report.seen and report.seen.requires_retest:
             return True
@@ -317,17 +331,56 @@ class PullRecord:
             return True
         return any(upkeep.is_lasting for upkeep in self.open_upkeeps)
 
+    @property
+    def merges(self) -> bool:
+        """Whether its submitter wants the fleet to merge it. That ends with the upkeep."""
+        return self.ci is not None and self.ci.merge and any(one.is_lasting for one in self.open_upkeeps)
+
+    def open_wish(self, now: int) -> MergeWish | None:
+        """Return the `convoy pr merge` that is waiting. All are on the log of the first job."""
+        wish = self.jobs[0].notes.merge_wish
+        return wish if wish and now < wish.until and wish.base == self.link.settings.base else None
+
+    @cached_property
+    def forge_repository(self) -> str:
+        """The address of its repository's pull requests, which is the same for SSH and HTTPS clones."""
+        return self.link.url.rpartition("/")[0].lower()
+
+    @property
+    def first_commit(self) -> str:
+        return next((job.link.commit for job in self.jobs if job.link and job.link.commit), "")
+
+    @cached_property
+    def plain_merges(self) -> frozenset[str]:
+        """The commits that updates have pushed without any edit of an agent since the push before."""
+        plain = set()
+        pushed = ""
+        has_edits = False
+        for job in self.jobs:
+            if job.has_begun and not job.is_plain_merge:
+                has_edits = True
+            if job.link is None:
+                continue
+            if job.link.commit != pushed and not has_edits:
+                plain.add(job.link.commit)
+            pushed = job.link.commit
+            if job.status is JobStatus.SUCCEEDED and not job.link.problem:  # others may leave edits behind
+                has_edits = False
+        return frozenset(plain)
+
     def with_retest(self, retest: Retest) -> "PullRecord":
         first, *later = self.jobs
         return PullRecord([msgspec.structs.replace(first, notes=first.notes.updated(retest=retest)), *later])
 
-    def retest_of(self, head: str, base: str) -> Retest | None:
-        return self.retest if self.retest and self.retest.is_for(head, base) else None
+    def retest_of(self, head: str, base: str, ahead: tuple[QueuedHead, ...] = ()) -> Retest | None:
+        return self.retest if self.retest and self.retest.is_for(head, base, ahead) else None
 
-    def next_retest(self, head: str, base: str, now: int) -> Retest:
+    def next_retest(self, head: str, base: str, now: int, ahead: tuple[QueuedHead, ...] = ()) -> Retest:
         last = self.retest or Retest(head="", base="")
         delays_green = last.head != head or last.outcome is RetestOutcome.FAILED
-        return Retest(head=head, base=base, number=last.number + 1, asked_at=now, delays_green=delays_green)
+        return Retest(
+            head=head, base=base, number=last.number + 1, asked_at=now, delays_green=delays_green, ahead=ahead
+        )
 
     def has_retitled(self, job: PullJob) -> bool:
         """Return whether a job has changed the title."""

@@ -304,7 +304,8 @@ class GitLabForge(GitLabIssues):
     @override
     async def merge_queue(self, pull: PullRequest) -> ForgeQueue | None:
         with skipping("merge trains", []):
-            project = self._last_read or await self._api.read(self._path, GitLabProject)
+            if (project := self._last_read) is None:
+                project = await self._api.read(self._path, GitLabProject)
             self._last_read = None
             if project.has_merge_trains:
                 if await self._is_on_train(pull):

@@ -36,7 +36,7 @@ class PullPatience:
         """Raise `Unavailable` if nobody has polled a pull request, or its state is unknown, for too long."""
         url = record.link.url
         if self._seconds(self._unpolled_since, url, lasts=not is_polled) > NO_POLLER_SECONDS:
-            reason = f"none has looked at {url} for {duration(NO_POLLER_SECONDS)}"
+            reason = f"no git worker has looked at {url} for {duration(NO_POLLER_SECONDS)}"
             raise Unavailable("git worker", reason, "Check that one of this release runs: convoy doctor")
         is_unknown = is_stale or record.report.stage is PullStage.UNKNOWN
         if self._seconds(self._unknown_since, url, lasts=is_unknown) > OUTAGE_SECONDS:

@@ -249,7 +249,7 @@ def _open_pull(record: PullRecord | None) -> TargetStep:
     stage = record.report.stage
     state = "published" if stage is PullStage.UNKNOWN else "open"
     is_kept = record.upkeep is not None and stage in (PullStage.FIX, PullStage.CONFLICT)
-    turn = WhoseTurn.FLEET if is_kept else _PULL_TURNS.get(stage, WhoseTurn.USER)
+    turn = WhoseTurn.FLEET if is_kept or record.report.is_queued else _PULL_TURNS.get(stage, WhoseTurn.USER)
     is_success = record.ci is None or PullOutcome.of(record.report) is PullOutcome.GREEN
     return TargetStep(state, turn, is_success=is_success)
 

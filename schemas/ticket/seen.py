@@ -49,6 +49,14 @@ class OwnComment(NamedTuple):
     digest: str = ""
 
 
+class TicketMerging(StrEnum):
+    """How a ticket's open pull request gets merged."""
+
+    BY_PEOPLE = "by_people"
+    ON_APPROVAL = "on_approval"
+    QUEUED = "queued"
+
+
 class BlockerState(StrEnum):
     """The state of work that a ticket depends on. The values complete a sentence about it."""
 
@@ -95,6 +103,7 @@ class TicketRecord:
     step: TargetStep
     pull_stage: PullStage | None = None
     pull_phrase: str = ""
+    merging: TicketMerging = TicketMerging.BY_PEOPLE
     goal: str = ""
     question: AgentQuestion | None = None
     answer: str = ""

@@ -7,7 +7,7 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.ticket.seen import SeenIssue, TicketRecord
+from codeconvoy.schemas.ticket.seen import SeenIssue, TicketMerging, TicketRecord
 
 STATUS_KEY = "status"
 
@@ -62,6 +62,7 @@ class TicketStatus(NamedTuple):
     left_out: tuple[str, ...]
     ignored: tuple[str, ...]
     has_unsent_remark: bool
+    merging: TicketMerging
 
     @property
     def digest(self) -> str:
@@ -136,4 +137,5 @@ def status_of_ticket(seen: SeenIssue, record: TicketRecord) -> TicketStatus:
         left_out=record.issue.left_out,
         ignored=seen.ignored,
         has_unsent_remark=seen.is_wanted and seen.last_remark > target.progress.comment,
+        merging=record.merging,
     )

@@ -5,7 +5,7 @@ import textwrap
 from codeconvoy.orchestrator.actions.pull_requests.addressing import TICKET_MARKER
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas.budget import dollars
-from codeconvoy.schemas.ticket.seen import OwnComment
+from codeconvoy.schemas.ticket.seen import OwnComment, TicketMerging
 from codeconvoy.schemas.ticket.status import STATUS_KEY, IssueNotice, NoticeKind, TicketPhase, TicketStatus
 from codeconvoy.workers.git.forge.markdown import block, inline, marker, prose, prose_line
 from codeconvoy.workers.git.forge.protocol import ForgeComment
@@ -33,6 +33,13 @@ _PHASES = {
     TicketPhase.DROPPED: ("Dropped", "To continue, add the label again while the issue is open."),
 }
 """The headline and the next step."""
+_MERGE_STEPS = {
+    TicketMerging.ON_APPROVAL: (
+        "To have it merged, approve it, or comment `/convoy merge` on the pull request. "
+        "Or ask for a change with `/convoy TEXT`."
+    ),
+    TicketMerging.QUEUED: "Nothing: it is tested and merged in its turn.",
+}
 _NOTICES = {
     NoticeKind.UNTRUSTED: ("The label has started nothing", f"Somebody with write access can {_RELABEL}."),
     NoticeKind.REFUSED: ("The work can't start", f"Correct that, then {_RELABEL}."),
@@ -69,6 +76,8 @@ def receipt_text(digest: str, shown_event: int) -> str:
 
 def status_text(status: TicketStatus) -> str:
     headline, next_step = _PHASES[status.phase]
+    if status.phase is TicketPhase.PROPOSED:
+        next_step = _MERGE_STEPS.get(status.merging, next_step)
     detail = f" ({prose_line(status.detail, _LINE_CHARS)})" if status.detail else ""
     budget = f" of {dollars(status.budget_usd)}" if status.budget_usd else ""
     rows = {

@@ -12,9 +12,10 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import status_of
 from codeconvoy.schemas.group.life import plan_group
 from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.pull_records import PullStage
+from codeconvoy.schemas.pull_request.merge_waits import awaits_queue
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.ticket.life import TargetAction
-from codeconvoy.schemas.ticket.seen import TicketRecord
+from codeconvoy.schemas.ticket.seen import TicketMerging, TicketRecord
 from codeconvoy.schemas.ticket_records import TicketIssue
 
 
@@ -35,18 +36,28 @@ class TicketBacklog:
             target = self.group.targets[name]
             stage = PullStage.UNKNOWN if target.present_pull else None
             phrase = ""
+            merging = TicketMerging.BY_PEOPLE
             if target.present_pull and (pull := self.pulls.get(target.present_pull.url)):
                 stage = pull.report.stage
                 phrase = "" if stage is PullStage.UNKNOWN else status_of(pull).phrase
+                merging = _choose_merging(pull)
             if target.issue is not None:
-                record = TicketRecord(target=target, step=step, pull_stage=stage, pull_phrase=phrase)
+                record = TicketRecord(
+                    target=target, step=step, pull_stage=stage, pull_phrase=phrase, merging=merging
+                )
                 records[target.issue.name] = record
         return records
 
     def is_busy(self, now: int) -> bool:
         """Return whether a ticket will change without a person."""
-        is_ci_due = any(awaits_ci(pull, now) for pull in self.pulls.values())
-        return is_ci_due or any(record.step.is_busy for record in self.records.values())
+        is_pull_busy = any(awaits_ci(pull, now) or awaits_queue(pull, now) for pull in self.pulls.values())
+        return is_pull_busy or any(record.step.is_busy for record in self.records.values())
+
+
+def _choose_merging(pull: PullRecord) -> TicketMerging:
+    if pull.report.is_queued:
+        return TicketMerging.QUEUED
+    return TicketMerging.ON_APPROVAL if pull.merges else TicketMerging.BY_PEOPLE
 
 
 class TicketLog(Protocol):

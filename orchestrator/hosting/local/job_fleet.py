@@ -50,6 +50,7 @@ from codeconvoy.orchestrator.job_file.loading import roles_asked, roles_called
 from codeconvoy.orchestrator.job_file.model_checks import require_model
 from codeconvoy.schemas.budget import limits_money
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.group.command import ci_of
 from codeconvoy.schemas.job.state import RUNNER_ROLE, SERVICE_ROLES, JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import CODING_AGENT, Role
@@ -57,6 +58,7 @@ from codeconvoy.workers.coding.programs.subscriptions import NOTICE, warn_of_log
 from codeconvoy.workers.git.clones import find_clone
 
 _NAMED_DIFFERENCES = 8
+UNSEEN_APPROVALS = "Approvals are seen only while a fleet runs. To keep one after this command: convoy up"
 MOCK_WARNING = (
     "Warning: this job runs on a mock broker, which forgets everything when it stops. "
     "Only the branch will remain: `convoy why` and `convoy retry` will not work afterwards."
@@ -216,6 +218,7 @@ async def submit_job(
     await check_partitions(fleet.bus, fleet.topics)
     await record_pushed(fleet, job_preview.spec)
     await report_costs(fleet, job_preview.spec, on_note, is_own_fleet=is_starting)
+    report_merging(job_preview.spec, on_note, is_own_fleet=is_starting)
     await read_through_outage(lambda: report_pool(fleet, job_preview.spec, on_note))
     if not is_starting:  # a fleet on demand has compared its fingerprint
         await report_outdated_shares(fleet, job_preview.spec, on_note)
@@ -229,6 +232,17 @@ async def report_costs(fleet: Fleet, spec: JobSpec, on_note: OnNote, *, is_own_f
     ceilings = await FleetCeilings(fleet).ceilings(are_needed=False)
     for warning in ceilings.warnings_for(spec.budget):
         on_note(f"Warning: {warning}")
+
+
+def report_merging(spec: JobSpec, on_note: OnNote, *, is_own_fleet: bool) -> None:
+    """Explain what follows a pull request with `--merge`."""
+    if (ci := ci_of(spec)) is None or not ci.merge:
+        return
+    on_note(
+        "Once a person approves a pull request, or comments `/convoy merge`, the fleet tests and merges it."
+    )
+    if is_own_fleet:
+        on_note(UNSEEN_APPROVALS)
 
 
 async def report_pool(fleet: Fleet, spec: JobSpec, on_note: OnNote) -> None:

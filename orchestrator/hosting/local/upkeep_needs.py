@@ -9,6 +9,7 @@ from codeconvoy.orchestrator.actions.pull_requests.wishes import current_records
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.poll_marks import was_polled
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.pull_request.merge_waits import awaits_queue
 from codeconvoy.schemas.pull_request.record import PullRecord
 
 LOOK_MS = 900_000
@@ -22,6 +23,7 @@ class UpkeepNeeds:
     def __init__(self, started_at: int) -> None:
         self._started_at = started_at
         self._behind_since: int | None = None
+        self._records: list[PullRecord] = []
         self.roles_by_fix: dict[str, set[str]] = {}
         """The roles of each open job that fixes a pull request, except those reported as unavailable."""
 
@@ -34,6 +36,8 @@ class UpkeepNeeds:
         return set().union(*self.roles_by_fix.values())
 
     def keeps_fleet(self, now: int) -> bool:
+        if any(awaits_queue(record, now) for record in self._records):  # each git worker comes with a runner
+            return True
         return self.has_fixes or (self._behind_since is not None and now < self._behind_since + LOOK_MS)
 
     async def refresh(self, fleet: Fleet, *, is_exact: bool = False) -> None:
@@ -47,6 +51,7 @@ class UpkeepNeeds:
         polled = [await was_polled(fleet, record, self._started_at) for record in records if record.upkeep]
         if is_exact:
             records = list((await current_records(fleet, [record.workspace for record in records])).values())
+        self._records = records
         # A fix goes on after its pull request has ended, and then no open record names it.
         fixes = {*self.roles_by_fix, *(job.job_id for record in records for job in running_fixes(record))}
         had_fixes = self.has_fixes

@@ -1,8 +1,7 @@
 """`convoy pr merge` and `convoy pr close`: list the pull requests, ask, and act."""
 
 import os
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from functools import partial
 
 import msgspec
@@ -16,14 +15,20 @@ from codeconvoy.orchestrator.actions.pull_requests.wishes import (
 )
 from codeconvoy.orchestrator.client.fix_request import workspace_of_pull
 from codeconvoy.orchestrator.client.groups import GroupSteering
+from codeconvoy.orchestrator.client.merge_command import FleetMergeWork, MergeCommand
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.ui.cli.common import Output, is_interactive, print_json, print_note
 from codeconvoy.orchestrator.ui.cli.connecting import stored_fleet, with_fleet
 from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
-from codeconvoy.orchestrator.upkeep.pull_requests.ending import ListedPull, PullEnding
-from codeconvoy.orchestrator.upkeep.pull_requests.fleet_work import FleetPullWork
+from codeconvoy.orchestrator.upkeep.pull_requests.ending import (
+    EndOutcome,
+    LeftOut,
+    ListedPull,
+    PullEnd,
+    PullEnding,
+)
 from codeconvoy.orchestrator.views.groups.group import TargetRow, view_group
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus, status_of
@@ -69,24 +74,31 @@ def _end_pull_of_job(job: str, wanted: PullRequestState, output: Output, *, is_c
     async def look(fleet: Fleet) -> ListedPull:
         return await _ending(fleet, wanted).look(await _read_record(fleet, job))
 
-    async def end(fleet: Fleet) -> str:
+    async def end(fleet: Fleet) -> EndOutcome:
         if wanted is PullRequestState.CLOSED:
             await cancel_upkeeps(fleet, [listed.record.workspace], _CLOSING)
-        return await _ending(fleet, wanted).end(listed, note)
+        outcomes = list[EndOutcome]()
+        await _end_all(
+            fleet, wanted, [listed], lambda _, text: note(text), lambda _, one: outcomes.append(one)
+        )
+        [ended] = outcomes
+        if isinstance(ended, LeftOut) and ended.error:
+            raise ended.error
+        return ended
 
     listed = with_fleet(look)
     note = partial(_note, f"#{listed.pull.number}")
-    reason = "" if listed.pull.state is wanted else listed.obstacle
+    outcome = PullEnd(wanted.value) if listed.pull.state is wanted else LeftOut(listed.obstacle)
     if not listed.obstacle:
         note(_describe(listed))
         if not is_confirmed:
             _confirm(wanted, 1)
-        reason = with_fleet(end)
-    note(f"not {wanted}: {reason}" if reason else wanted)
+        outcome = with_fleet(end)
+    note(f"not {wanted}: {outcome.reason}" if isinstance(outcome, LeftOut) else outcome)
     status = with_fleet(partial(_refresh, job=job))
     if output is Output.JSON:
         print_json(msgspec.to_builtins(status))
-    if reason:
+    if isinstance(outcome, LeftOut):
         raise typer.Exit(1)
 
 
@@ -106,7 +118,25 @@ async def _refresh(fleet: Fleet, job: str) -> PullStatus:
 
 
 def _ending(fleet: Fleet, wanted: PullRequestState) -> PullEnding:
-    return PullEnding(FleetPullWork(fleet, os.environ), wanted, fleet.now)
+    return PullEnding(FleetMergeWork(fleet, os.environ), wanted, fleet.now)
+
+
+async def _end_all(
+    fleet: Fleet,
+    wanted: PullRequestState,
+    pulls: Sequence[ListedPull],
+    on_note: Callable[[ListedPull, str], None],
+    on_end: Callable[[ListedPull, EndOutcome], None],
+) -> None:
+    if wanted is PullRequestState.MERGED:
+        await MergeCommand(FleetMergeWork(fleet, os.environ), fleet.now, on_note, on_end).run(pulls)
+        return
+    ending = _ending(fleet, wanted)
+    for listed in pulls:
+        try:
+            on_end(listed, await ending.close(listed))
+        except (BadInput, Unavailable) as error:
+            on_end(listed, LeftOut.of(error))
 
 
 def _describe(listed: ListedPull) -> str:
@@ -152,8 +182,10 @@ class EndingCommand:
             elif (record := pulls.get(row.pull_request)) is None:
                 self._leave_out(row, f"the fleet has no record of it: convoy pr fix {row.pull_request}")
             else:
-                with self._reporting(row):
+                try:
                     self._add(row, await ending.look(record))
+                except (BadInput, Unavailable) as error:
+                    self._leave_out(row, LeftOut.of(error).reason)
 
     def ask(self) -> None:
         if self._listed or not self._is_merge:
@@ -166,16 +198,27 @@ class EndingCommand:
         )
 
     async def end_listed(self, steering: GroupSteering) -> None:
-        ending = _ending(steering.fleet, self._wanted)
         # A target may have been dropped, or have got a job, while the question was open.
         rows = {row.target: row for row in view_group(*await steering.read_with_pulls()).targets}
+        allowed = []
         for row, listed in self._listed:
-            with self._reporting(row):
-                note = partial(_note, row.name)
-                if reason := self._objection_to(rows[row.target]) or await ending.end(listed, note):
-                    self._leave_out(row, reason)
-                else:
-                    print_note(f"{row.name}: {self._wanted}")
+            if reason := self._objection_to(rows[row.target]):
+                self._leave_out(row, reason)
+            else:
+                allowed.append(listed)
+        await _end_all(steering.fleet, self._wanted, allowed, self._print_note, self._print_end)
+
+    def _find_row(self, listed: ListedPull) -> TargetRow:
+        return next(row for row, other in self._listed if other is listed)
+
+    def _print_note(self, listed: ListedPull, text: str) -> None:
+        _note(self._find_row(listed).name, text)
+
+    def _print_end(self, listed: ListedPull, outcome: EndOutcome) -> None:
+        if isinstance(outcome, LeftOut):
+            self._leave_out(self._find_row(listed), outcome.reason)
+        else:
+            self._print_note(listed, outcome)
 
     def _add(self, row: TargetRow, listed: ListedPull) -> None:
         pull = listed.pull
@@ -197,10 +240,3 @@ class EndingCommand:
     def _leave_out(self, row: TargetRow, reason: str) -> None:
         self._group.problems[row.target] = f"not {self._wanted}: {reason}"
         print_note(f"{row.name}: left out: {reason}")
-
-    @contextmanager
-    def _reporting(self, row: TargetRow) -> Iterator[None]:
-        try:
-            yield
-        except (BadInput, Unavailable) as error:
-            self._leave_out(row, f"{error.reason}. {error.remedy}")

@@ -8,6 +8,7 @@ from codeconvoy.orchestrator.client.pull_watch import CiState, follow_ci
 from codeconvoy.orchestrator.client.threads import in_thread
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.hosting.local.job_fleet import UNSEEN_APPROVALS
 from codeconvoy.orchestrator.ui.cli.common import print_note
 from codeconvoy.orchestrator.ui.cli.connecting import terminal_control
 from codeconvoy.orchestrator.views.pull_requests.pull_status import status_of
@@ -80,6 +81,8 @@ async def wait_for_ci(fleet: Fleet, job_id: str, first: CiState, show: ShowJob) 
         raise
     for line in status_of(state.record).further_lines:
         print_note(line)
+    if state.record.merges and state.outcome is PullOutcome.GREEN and terminal_control().starts_workers:
+        print_note(UNSEEN_APPROVALS)
     return state
 
 

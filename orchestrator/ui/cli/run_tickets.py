@@ -21,7 +21,7 @@ from codeconvoy.orchestrator.client.tickets.plan import plan_intake
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import counted, plain
-from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, report_costs
+from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, report_costs, report_merging
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed, check_merge_allowed
 from codeconvoy.orchestrator.ui.cli.common import print_note, stdout
 from codeconvoy.orchestrator.ui.cli.connecting import stored_fleet, terminal_control, with_fleet
@@ -79,6 +79,7 @@ class TicketsCommand:
                 check_ci_allowed(ci_of(spec), allows_ci=fleet.settings.allow_ci)
                 check_merge_allowed(spec, allows_merge=fleet.settings.allow_merge)
                 await report_costs(fleet, spec, self._control.on_note, is_own_fleet=is_own_fleet)
+            report_merging(specs[0], self._control.on_note, is_own_fleet=is_own_fleet)
             steering = self._steering(fleet)
             if group := await steering.find():
                 await steering.switch_merging(group, self._plan.wanted_specs(group))

@@ -121,8 +121,11 @@ class WorkspaceReport:
         when = "when the person who started this work runs `convoy pr fix`"
         if any(upkeep.is_lasting for upkeep in upkeeps):
             when = "while codeconvoy looks after this pull request"
+        merge = ""
+        if jobs and PullRecord(jobs).merges:
+            merge = "**If you approve this or comment `/convoy merge`, codeconvoy tests and merges it.** "
         return (
-            "To ask for a change, comment on a line, or begin a comment with `/convoy`. "
+            f"{merge}To ask for a change, comment on a line, or begin a comment with `/convoy`. "
             f"An agent answers people with write access {when}."
         )
 

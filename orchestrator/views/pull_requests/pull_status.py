@@ -79,6 +79,10 @@ class PullStatus(msgspec.Struct, frozen=True, kw_only=True):
     """Who has to act next, unless it has ended or its state is unknown."""
     remarks: tuple[str, ...] = ()
     """What the person who merges should know, although the pull request does not wait for it."""
+    place: int = 0
+    """Its place among the accepted pull requests of its base, from 1; 0: none. All after the tenth have 11."""
+    is_queued: bool = False
+    """It is accepted, and waits for nothing but the merge queue."""
 
     @property
     def further_lines(self) -> tuple[str, ...]:
@@ -111,6 +115,8 @@ def status_of(record: PullRecord) -> PullStatus:
         turn=_turn_of(record),
         detail=report.detail,
         remarks=report.remarks,
+        place=report.place,
+        is_queued=report.is_queued,
         reported_at=report.at,
         optional_failures=report.optional_failures,
         ci=outcome if record.ci else None,
@@ -121,6 +127,8 @@ def status_of(record: PullRecord) -> PullStatus:
 
 def _turn_of(record: PullRecord) -> PullTurn | None:
     report = record.report
+    if report.is_queued:
+        return PullTurn.FLEET
     match report.stage:
         case PullStage.MERGED | PullStage.CLOSED | PullStage.UNKNOWN if not report.is_refused:
             return None

@@ -1,0 +1,63 @@
+"""Decides for how long a command or a fleet on demand waits for the merge queue."""
+
+from codeconvoy.schemas.pull_records import PullReport, PullStage, RetestOutcome
+from codeconvoy.schemas.pull_request.acceptance import is_accepted, select_valid
+from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.pull_request.retest import describe_retest
+from codeconvoy.schemas.queue_records import Acceptance
+
+STALL_MS = 2 * 3_600_000
+"""A queue that makes no progress for this long probably waits for a person. A lost retest takes one hour."""
+
+
+def awaits_queue(record: PullRecord, now: int) -> bool:
+    """Return whether an accepted pull request is on its way to the merge, and needs only a running fleet."""
+    report = record.report
+    entry = report.memory.entry
+    has_place = record.merges and entry is not None and entry.accepted_at > 0
+    is_under_way = report.is_queued or (has_place and _needs_nobody(record))
+    return is_under_way and now < record.last_report.at + STALL_MS
+
+
+def has_seen(report: PullReport, acceptance: Acceptance) -> bool:
+    """Return whether a report takes a `convoy pr merge` into account."""
+    return any(one.key == acceptance.key for one in report.memory.acceptances)
+
+
+def why_give_up(record: PullRecord, acceptance: Acceptance) -> str:
+    """Return why `convoy pr merge` stops waiting for an unmerged pull request; empty if it goes on."""
+    report = record.report
+    if report.stage is PullStage.CLOSED:
+        return "it was closed"
+    if report.is_refused or (record.running and not record.running.is_update):
+        return report.detail
+    if report.seen is None or record.running:
+        return ""
+    if not has_seen(report, acceptance):
+        has_lapsed = acceptance.key in report.memory.former_acceptances
+        return "its base branch has changed, or this command was suspended. Try again" if has_lapsed else ""
+    if not select_valid([acceptance], report.seen):
+        return "its code has changed since it was listed. Read that, and try again"
+    if not is_accepted(report.memory, report.seen):
+        return "a reviewer has requested changes"
+    if report.is_queued or _needs_nobody(record):
+        return ""
+    return _explain_stop(record, report.seen.head)
+
+
+def _needs_nobody(record: PullRecord) -> bool:
+    report = record.report
+    if report.stage in (PullStage.CONFLICT, PullStage.FIX):
+        return record.upkeep is not None and record.upkeep.is_lasting
+    return report.stage in (PullStage.CI, PullStage.UNKNOWN) and not report.is_refused
+
+
+def _explain_stop(record: PullRecord, head: str) -> str:
+    report = record.report
+    retest = record.retest
+    has_failed = retest is not None and (retest.head, retest.outcome) == (head, RetestOutcome.FAILED)
+    if retest and has_failed and report.stage is PullStage.CONFLICT:
+        # An update runs neither a check that the pull request writes, nor the other folders' in a group.
+        advice = f"convoy update {record.jobs[0].job_id[:8]} or, if that passes, `convoy tell`"
+        return f"{describe_retest(retest, record.link.settings.base)}. To repair it: {advice}"
+    return "; ".join(filter(None, (report.detail, *report.remarks))) or "it is no longer green and finished"

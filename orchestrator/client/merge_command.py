@@ -37,7 +37,7 @@ from codeconvoy.orchestrator.upkeep.pull_requests.polls import PolledFleet
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import MergeAsked
 from codeconvoy.schemas.pull_records import PullObservation, PullRequestState, PullStage, RetestOutcome
-from codeconvoy.schemas.pull_request.merge_waits import STALL_MS, has_seen, why_give_up
+from codeconvoy.schemas.pull_request.merge_waits import STALL_MS, has_seen, is_in_forge_queue, why_give_up
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.pull_request.retest import describe_retest
 from codeconvoy.schemas.queue_records import Acceptance, MergeWish
@@ -201,7 +201,7 @@ class MergeCommand:
         if reason := why_give_up(record, awaited.wish.acceptance):
             return LeftOut(reason)
         if report.at and has_seen(report, awaited.wish.acceptance):
-            if report.seen and report.seen.forge_queue and report.seen.forge_queue.has_pull:
+            if is_in_forge_queue(report):
                 return PullEnd.ENQUEUED
             if report.seen and report.mergeable_base:
                 return await self._merge(awaited.listed, record, report.seen)

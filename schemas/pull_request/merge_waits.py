@@ -24,6 +24,14 @@ def has_seen(report: PullReport, acceptance: Acceptance) -> bool:
     return any(one.key == acceptance.key for one in report.memory.acceptances)
 
 
+def is_in_forge_queue(report: PullReport) -> bool:
+    """Return whether the forge's own queue has a pull request, or the fleet has just added it there."""
+    if report.seen is None or report.seen.forge_queue is None:
+        return False
+    attempt = report.memory.merge_attempt
+    return report.seen.forge_queue.has_pull or (attempt is not None and not attempt.refusal)
+
+
 def why_give_up(record: PullRecord, acceptance: Acceptance) -> str:
     """Return why `convoy pr merge` stops waiting for an unmerged pull request; empty if it goes on."""
     report = record.report

@@ -52,7 +52,7 @@ def _show_queue(situation: PullSituation, step: PullStep) -> PullStep:
         return step
     if not situation.may_be_merged:
         return PullStep(PullStage.REVIEW, describe_wait(situation))
-    again = f"To try again, comment {MERGE_COMMAND}"
+    again = f"To try again, comment {MERGE_COMMAND}" if situation.merges else "Try again"
     if situation.lasting_refusal:
         return PullStep(PullStage.PERSON, f"it can't be merged: {situation.lasting_refusal}. {again}")
     if situation.is_base_red:

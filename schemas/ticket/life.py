@@ -239,6 +239,8 @@ def _follow_command(seen: SeenIssue, record: TicketRecord) -> TicketAction | Non
 def _objection(command: IssueCommand, phase: TicketPhase) -> str:
     if phase is TicketPhase.MERGED:
         return "the work is merged. For more, remove the label and add it again"
+    if command.verb is Verb.MERGE:
+        return "`/convoy merge` counts only on the pull request, where you can read the code"
     if command.verb is not Verb.RETRY and phase in _HALTED:
         return "the work has stopped. To continue it with your text, comment `/convoy retry TEXT`"
     if not command.text and phase not in (*_HALTED, TicketPhase.ASKING, TicketPhase.ANSWERED):

@@ -27,6 +27,7 @@ class Verb(StrEnum):
     GO = "go"
     RETRY = "retry"
     TELL = "tell"
+    MERGE = "merge"
 
 
 class IssueCommand(NamedTuple):

@@ -1,8 +1,6 @@
 """`apply` and `update` judge a result as the gate does, with the settings that the user's branch has now."""
 
-import os
 from functools import partial
-from unittest.mock import AsyncMock
 
 import pytest
 
@@ -10,21 +8,18 @@ from codeconvoy.orchestrator.actions.applying.apply import ApplyOptions, prepare
 from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused, check_here
 from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.upkeep.pull_requests.ending import PullEnding
-from codeconvoy.orchestrator.upkeep.pull_requests.fleet_work import FleetPullWork
-from codeconvoy.orchestrator.upkeep.pull_requests.merge_retest import MergeRetest
 from codeconvoy.orchestrator.upkeep.pull_requests.polls import HostPolls
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GivenSettings, PullRequestSpec
-from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from tests.support.agents.shop_agent import CHECK, FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.github_stub import github_stub
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.goal_jobs import ROLE, goal_ids, goal_jobs
+from tests.support.worlds.merge_command import PolledMergeWork
 
 pytestmark = pytest.mark.journey
 
@@ -323,15 +318,13 @@ def test_the_update_that_apply_names_runs_the_checks_of_all_directories(jobs):
 def test_a_pull_request_is_merged_only_if_it_passes_on_the_present_base(jobs, forge, server):
     job = succeeded(jobs.run("call a", check="sh all.sh", pull_request=PullRequestSpec()))
     head = git(server, "rev-parse", job.published.branch)
-    work = FleetPullWork(jobs.fleet, os.environ)
-    work.has_runner = AsyncMock(return_value=True)
-    ending = PullEnding(work, PullRequestState.MERGED, jobs.fleet.now)
+    work = PolledMergeWork(jobs.fleet)
 
     def record():
         return jobs.wait(work.current(job.spec.workspace))
 
     def merge():
-        return jobs.wait(ending.end(jobs.wait(ending.look(record()))))
+        return try_merge(jobs, job)
 
     def status_after_poll():
         jobs.wait(HostPolls(work, jobs.fleet.now, str).poll([record()]))
@@ -352,9 +345,8 @@ def test_a_pull_request_is_merged_only_if_it_passes_on_the_present_base(jobs, fo
     assert status_after_poll() == "failure"
     push_as_a_colleague(server, {"web/convoy.toml": None})
     assert status_after_poll() == "pending"
-    jobs.wait(MergeRetest(work, record(), jobs.fleet.now, print).verdict_on(head, record().retest.base))
-    assert status_after_poll() == "success"
     assert (merge(), forge.merged_by) == ("", "squash")
+    assert [status["state"] for status in forge.statuses[head]] == ["success"]
     assert (len(jobs.rounds), len(record().jobs)) == (1, 1)
     assert jobs.audit().clean
 
@@ -370,11 +362,8 @@ def test_a_failed_retest_is_repaired_even_if_it_looks_like_a_missing_tool(jobs, 
 
 def try_merge(jobs, job):
     """Return the reason why `convoy pr merge` refuses; empty if it has merged."""
-    work = FleetPullWork(jobs.fleet, os.environ)
-    work.has_runner = AsyncMock(return_value=True)
-    ending = PullEnding(work, PullRequestState.MERGED, jobs.fleet.now)
-    listed = jobs.wait(ending.look(jobs.wait(work.current(job.spec.workspace))))
-    return jobs.wait(ending.end(listed))
+    work = PolledMergeWork(jobs.fleet)
+    return jobs.wait(work.merge(jobs.wait(work.look(job))))
 
 
 @pytest.mark.node

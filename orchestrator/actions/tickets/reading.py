@@ -6,6 +6,7 @@ from dataclasses import replace
 from codeconvoy.orchestrator.actions.pull_requests.addressing import (
     COMMAND,
     is_for_agent,
+    is_merge_command,
     mention_name,
     own_words,
     without_command,
@@ -83,6 +84,8 @@ def _is_own(comment: ForgeComment, own_login: str) -> bool:
 
 
 def _command_of(comment: ForgeComment, name: str) -> IssueCommand:
+    if is_merge_command(comment):
+        return IssueCommand(comment.id, comment.author, Verb.MERGE)
     body = visible_text(comment.body)
     if name:
         body = re.sub(rf"(?i)\A\s*@{re.escape(name)}[,:]?\s+(?:{COMMAND}\s+)?(?=\S)", f"{COMMAND} ", body)

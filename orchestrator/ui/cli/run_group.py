@@ -25,7 +25,7 @@ from codeconvoy.orchestrator.client.target_lists import list_targets
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import counted
-from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, server_lines
+from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, report_merging, server_lines
 from codeconvoy.orchestrator.job_file.group_checks import group_problems
 from codeconvoy.orchestrator.ui.cli.common import Output, print_json, print_note, stdout
 from codeconvoy.orchestrator.ui.cli.connecting import stored_fleet, terminal_control
@@ -146,6 +146,7 @@ class PlannedCommand:
         for job in self.jobs.values():
             async for line in server_lines(steering.fleet, job.spec, is_own_fleet=is_own_fleet):
                 control.on_note(line)
+            report_merging(job.spec, control.on_note, is_own_fleet=is_own_fleet)
         await steering.state(self.jobs, self.limits, self.options)
         if await steering.find() is None:
             raise _none_usable(steering.problems, SEPARATE if SEPARATE in self.options else "--each")

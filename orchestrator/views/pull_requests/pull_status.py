@@ -80,7 +80,7 @@ class PullStatus(msgspec.Struct, frozen=True, kw_only=True):
     remarks: tuple[str, ...] = ()
     """What the person who merges should know, although the pull request does not wait for it."""
     place: int = 0
-    """Its place among the accepted pull requests of its base, from 1; 0: none. All after the tenth have 11."""
+    """Its place among the accepted ones of its base, from 1; 0: none. All after the tenth have 11."""
     is_queued: bool = False
     """It is accepted, and waits for nothing but the merge queue."""
 

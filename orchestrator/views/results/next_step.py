@@ -45,7 +45,7 @@ class StepKind(StrEnum):
     UPDATE = "update"
     """The result no longer fits the user's branch."""
     PULL_REQUEST = "pull_request"
-    """People decide on the forge. There is no command."""
+    """People decide on the forge, or the merge queue has it. There is no command."""
     SWITCH = "switch"
     """The result is for another branch or worktree."""
     APPLY = "apply"

@@ -29,7 +29,9 @@ def with_fact(notes: PullNotes, fact: PullFact | MergeAsked, timestamp: int) -> 
             ended = tuple(dict.fromkeys((*notes.ended_upkeeps, *fact.upkeeps)))
             return notes.updated(ended_upkeeps=ended, is_over=False)
         case MergeAsked():
-            return notes.updated(merge_wish=fact.wish, is_over=False)
+            return notes.updated(
+                merge_wish=fact.wish
+            )  # a withdrawal after the merge must not resume the polls
         case PullReported() if notes.report is None or fact.report.number > notes.report.number:
             return notes.updated(report=fact.report, is_over=fact.report.stage.has_ended)
     return notes

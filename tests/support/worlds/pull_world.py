@@ -74,6 +74,7 @@ class ModelPull:
     number: int = 1
     paths: frozenset = frozenset()
     approvals: tuple = ()
+    writers: tuple = ("ann",)
     forge_queue: object = None
     runs_ci_despite_conflict: bool = True
     _record: PullRecord | None = None
@@ -199,7 +200,7 @@ class ModelPull:
         return "bot"
 
     async def can_write(self, login):
-        return login == "ann"
+        return login in self.writers
 
     async def hunk_of(self, comment):
         return ""

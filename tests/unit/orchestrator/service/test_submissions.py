@@ -321,3 +321,12 @@ def test_an_operator_can_forbid_ci() -> None:
     _, (plain,) = submissions.step(0, Record(TOPICS.submissions, 0, 1, "k", text(pull_request=True)), 0)
     assert b"CONVOY_ALLOW_CI" in refused.value
     assert plain.topic == submit(with_ci).topic == TOPICS.jobs
+
+
+@pytest.mark.parametrize("allows_merge", [False, True])
+@pytest.mark.parametrize("merge", [False, True])
+def test_an_operator_can_forbid_merges(merge, allows_merge) -> None:
+    submissions = Submissions(CODEC, TOPICS, ROLES, allows_merge=allows_merge)
+    job = text(pull_request={"ci": {"merge": merge}})
+    _, (answer,) = submissions.step(0, Record(TOPICS.submissions, 0, 0, "k", job), 0)
+    assert (answer.topic == TOPICS.jobs) is (allows_merge or not merge)

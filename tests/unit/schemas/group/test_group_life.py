@@ -487,6 +487,13 @@ def test_a_waiting_job_begins_with_the_latest_command():
     assert (work.check, work.pull_request) == ("strict", PullRequestSpec())
 
 
+def test_a_waiting_job_loses_the_merge_that_was_turned_off():
+    world = OneJob(replace(SPEC, pull_request=PullRequestSpec(ci=CiSpec(rounds=1, merge=True))))
+    world.say(TargetChanged(merge_switch=CiSpec()))
+    asyncio.run(advance_group(world))
+    assert world.state.spec.pull_request.ci == CiSpec(rounds=1)
+
+
 def test_a_group_leaves_the_index_when_nothing_can_be_done():
     world = OneJob(SPEC)
     world.cancel()

@@ -1,16 +1,12 @@
 """A pull request is tested again when its base moves."""
 
-import asyncio
-from itertools import count
 from unittest.mock import AsyncMock, patch
 
 import pytest
 
-from codeconvoy.orchestrator.upkeep.pull_requests.ending import PullEnding
-from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job_spec import CiSpec
 from codeconvoy.schemas.job_updates import PullOutcome
-from codeconvoy.schemas.pull_records import PullRequestState, PullStage, RetestOutcome, ReviewState
+from codeconvoy.schemas.pull_records import PullStage, RetestOutcome, ReviewState
 from codeconvoy.workers.git.forge.api import ForgeRefusal
 from tests.support.worlds.pull_world import PullWorld
 
@@ -144,17 +140,3 @@ def test_a_refused_status_needs_a_person_only_while_it_is_required(pull):
         assert pull.outcome is PullOutcome.NEEDS_PERSON
     pull.world.wait()
     assert pull.outcome is PullOutcome.GREEN
-
-
-def merge(pull, on_note=lambda note: None):
-    ending = PullEnding(pull.world, PullRequestState.MERGED, count(pull.world.now, 200_000).__next__)
-    return asyncio.run(ending.end(asyncio.run(ending.look(pull.record)), on_note))
-
-
-def test_nothing_is_merged_without_a_verdict_on_the_present_base():
-    pull = green(PullWorld(), ci=None)
-    with pytest.raises(Unavailable, match="no runner"):
-        merge(pull)
-    pull.local_check = RetestOutcome.PASSED
-    assert "has moved during each of 3" in merge(pull, lambda _: setattr(pull, "base", f"{pull.base}+"))
-    assert pull.state is PullRequestState.OPEN

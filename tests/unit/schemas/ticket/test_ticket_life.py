@@ -161,6 +161,7 @@ def test_a_ticket_waits_for_the_merge_of_all_its_blockers(second, action):
         (ticket("working"), RETRY_WITH_TEXT, TellAgent(RETRY_WITH_TEXT)),
         (ASKING, GO, TellAgent(GO)),
         (ASKING, RETRY, ResumeTicket(OF_COMMENT)),
+        (ticket("open"), TELL._replace(verb=Verb.MERGE), "declined-20"),
         (ticket("merged"), TELL, "declined-20"),
         (ticket("failed"), TELL, "declined-20"),
         (ticket("failed"), RETRY_WITH_TEXT, ResumeTicket(OF_COMMENT, RETRY_WITH_TEXT)),

@@ -9,7 +9,8 @@ from codeconvoy.orchestrator.ui.cli import pull_ending
 from codeconvoy.orchestrator.views.groups.group import TargetRow
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.pull_records import PullRequestState, ReviewState
-from tests.support.worlds.pull_world import PullWorld
+from tests.support.models.scripted_provider import virtually
+from tests.support.worlds.merge_command import MergeWorld
 
 MERGED = PullRequestState.MERGED
 CLOSED = PullRequestState.CLOSED
@@ -18,7 +19,7 @@ CLOSED = PullRequestState.CLOSED
 @pytest.fixture
 def pull():
     """A pull request that was ready when the fleet last looked."""
-    opened = PullWorld().open(ci=None)
+    opened = MergeWorld().open(ci=None)
     opened.ci(tests="succeeded")
     opened.world.wait()
     return opened
@@ -29,13 +30,13 @@ def end(pull, monkeypatch):
     def run(wanted, state="open", target=""):
         row = TargetRow(target="shop", name="shop", state=state, pull_request="url")
         monkeypatch.setattr(pull_ending, "view_group", lambda *_: Mock(targets=[row]))
-        monkeypatch.setattr(pull_ending, "FleetPullWork", lambda *_: pull.world)
+        monkeypatch.setattr(pull_ending, "FleetMergeWork", lambda *_: pull.world)
         steering = Mock(read_with_pulls=AsyncMock(return_value=(None, {"url": pull.record})))
         steering.fleet.now = lambda: pull.world.now
         group = Mock(problems={})
         command = pull_ending.EndingCommand(group, wanted, target)
         asyncio.run(command.list_pulls(steering))
-        asyncio.run(command.end_listed(steering))
+        virtually(lambda: command.end_listed(steering))
         return group.problems.get("shop", "")
 
     return run

@@ -14,14 +14,13 @@ from codeconvoy.orchestrator.actions.continuing.update import plan_update
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
 from codeconvoy.orchestrator.actions.pull_requests.joining import last_open_pull
 from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, fetch_tips
-from codeconvoy.orchestrator.upkeep.pull_requests.ending import PullEnding
 from codeconvoy.orchestrator.upkeep.pull_requests.fleet_work import FleetPullWork
 from codeconvoy.orchestrator.upkeep.pull_requests.polls import HostPolls
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import AgentError, BadInput, Outage
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, PullReported
 from codeconvoy.schemas.job_spec import Budget, CiSpec, GroupSpec, PullRequestSpec
-from codeconvoy.schemas.pull_records import PullReport, PullRequestState, PullStage
+from codeconvoy.schemas.pull_records import PullReport, PullStage
 from codeconvoy.workers.agents.contract import Edits, FileEdit
 from codeconvoy.workers.roles.bounds import JobBounds
 from codeconvoy.workers.roles.pools import PoolMap
@@ -31,6 +30,7 @@ from tests.support.servers.forge_stub import Failure, Reply
 from tests.support.servers.github_stub import github_stub
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.daily_jobs import daily_jobs, texts_of
+from tests.support.worlds.merge_command import PolledMergeWork
 
 pytestmark = pytest.mark.node
 PR = {"pull_request": PullRequestSpec()}
@@ -227,6 +227,12 @@ def test_with_ci_finished_work_stays_a_draft(jobs, github):
     assert {link.settings.ci for link in links} == {CiSpec(checks=("test",))}
     assert github.pulls[0]["draft"]
     assert "CI is the last check. Required: test.\n\nNo local check is set." in github.pulls[0]["body"]
+
+
+@pytest.mark.parametrize("merge", [False, True])
+def test_reviewers_learn_that_an_approval_merges(jobs, github, merge):
+    jobs.end_of(jobs.submit("a.txt", pull_request=PullRequestSpec(ci=CiSpec(merge=merge))))
+    assert ("`/convoy merge`" in github.pulls[0]["body"]) is merge
 
 
 def test_ci_without_a_forge_costs_nothing(jobs, github, monkeypatch):
@@ -541,22 +547,18 @@ def test_labels_and_reviewers_outlast_a_failure_after_the_pull_request_was_opene
 
 def test_only_the_listed_commit_is_merged_and_no_rule_is_bypassed(jobs, github, server):
     job = run_presented(jobs, "a.txt")
-    work = FleetPullWork(jobs.fleet.connect(), os.environ)
-    ending = PullEnding(work, PullRequestState.MERGED, lambda: 0)
-    record = jobs.wait(work.current(job.spec.workspace))
-    listed = jobs.wait(ending.look(record))
+    work = PolledMergeWork(jobs.fleet.connect())
+    listed = jobs.wait(work.look(job))
     assert not listed.obstacle
     with patch.object(github, "merge_state", "BLOCKED"):
-        assert "blocked" in jobs.wait(ending.end(listed))
-    with patch.object(github, "has_merge_queue", True):
-        assert "merge queue" in jobs.wait(ending.end(listed))
+        assert "blocked" in jobs.wait(work.merge(listed))
     push_as_a_person(server, job.published.branch, {"theirs.txt": b"theirs"})
     github.statuses[git(server, "rev-parse", job.published.branch)] = [{"context": "t", "state": "success"}]
-    assert "since it was listed" in jobs.wait(ending.end(listed))
+    assert "since it was listed" in jobs.wait(work.merge(listed))
     assert not github.merged_by
 
     github.failures.append(Failure("PUT .*/merge", Reply(502, {}), takes_effect=True))
-    assert not jobs.wait(ending.end(jobs.wait(ending.look(record))))
+    assert not jobs.wait(work.merge(jobs.wait(work.look(job))))
     assert github.merged_by == "squash"
 
 

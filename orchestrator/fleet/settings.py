@@ -298,6 +298,7 @@ class Settings(BaseSettings):
             sandbox=self.sandbox,
             identity=self.identity,
             allow_ci=self.allow_ci,
+            allow_merge=self.allow_merge,
             gate_checks=self.gate_checks,
             grace_seconds=self.grace_seconds,
             ceilings=self.ceilings,

@@ -57,3 +57,4 @@ class WorkerSettings:
     pools: PoolMap = NO_POOLS
     parallel: int = 0
     """The slots of a worker, if that is more than its role has."""
+    allow_merge: bool = True

@@ -301,7 +301,7 @@ class PullRecord:
         """The request whose limits apply: the latest open one."""
         return self.open_upkeeps[-1] if self.open_upkeeps else None
 
-    @property
+    @cached_property
     def ci(self) -> CiSpec | None:
         """The settings of CI as the last check; None if nobody has asked for that."""
         ci = next((upkeep.ci for upkeep in reversed(self._asked) if upkeep.ci), self.link.settings.ci)
@@ -331,7 +331,7 @@ class PullRecord:
             return True
         return any(upkeep.is_lasting for upkeep in self.open_upkeeps)
 
-    @property
+    @cached_property
     def merges(self) -> bool:
         """Whether its submitter wants the fleet to merge it. That ends with the upkeep."""
         return self.ci is not None and self.ci.merge and any(one.is_lasting for one in self.open_upkeeps)

@@ -27,6 +27,7 @@ class Verb(StrEnum):
     GO = "go"
     RETRY = "retry"
     TELL = "tell"
+    MERGE = "merge"
 
 
 class IssueCommand(NamedTuple):
@@ -47,6 +48,14 @@ class OwnComment(NamedTuple):
     """Names its cause. An issue has one comment for each key."""
     event: int = 0
     digest: str = ""
+
+
+class TicketMerging(StrEnum):
+    """How a ticket's open pull request gets merged."""
+
+    BY_PEOPLE = "by_people"
+    ON_APPROVAL = "on_approval"
+    QUEUED = "queued"
 
 
 class BlockerState(StrEnum):
@@ -95,6 +104,7 @@ class TicketRecord:
     step: TargetStep
     pull_stage: PullStage | None = None
     pull_phrase: str = ""
+    merging: TicketMerging = TicketMerging.BY_PEOPLE
     goal: str = ""
     question: AgentQuestion | None = None
     answer: str = ""

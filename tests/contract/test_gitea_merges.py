@@ -162,3 +162,8 @@ def test_a_status_becomes_pending_again_and_changes_its_text(shop):
     for text, outcome in {"a": CiOutcome.SUCCEEDED, "b": CiOutcome.RUNNING, "c": CiOutcome.RUNNING}.items():
         shop.ask("set_status", shop.pull, CommitStatus(commit=shop.pull.commit, outcome=outcome, text=text))
         assert [(one.outcome, one.summary) for one in shop.ask("checks", shop.pull, [])] == [(outcome, text)]
+
+
+def test_an_approval_shows_in_the_list_of_pull_requests(shop):
+    before = shop.ask("pull_versions")[2]
+    until(lambda: shop.review("APPROVED") and shop.ask("pull_versions")[2] != before, "its version changes")

@@ -9,8 +9,8 @@ from tests.support.extended import rotated
 from tests.support.seeds import seeds
 
 SIZES = [
-    5,
-    pytest.param(20, marks=pytest.mark.extended),
+    pytest.param(5, marks=pytest.mark.extended),
+    pytest.param(20, marks=[pytest.mark.extended, pytest.mark.journey]),
     pytest.param(50, marks=[pytest.mark.extended, pytest.mark.journey]),
 ]
 

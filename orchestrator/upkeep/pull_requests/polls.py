@@ -5,6 +5,7 @@ The requests to one host are serial, as GitHub asks of its clients. A slow host 
 
 import asyncio
 import dataclasses
+import logging
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
@@ -12,6 +13,7 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.upkeep.pull_requests.change_lists import ChangeLists
 from codeconvoy.orchestrator.upkeep.pull_requests.visit import PullVisit, PullWork
 from codeconvoy.schemas.errors import BadInput, RateLimited, Unavailable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
@@ -41,6 +43,8 @@ _VISITS_PER_TURN = 10
 _SHARE_OF_TURNS = 8
 """One that holds up others is polled as if at most this many were busy."""
 
+logger = logging.getLogger(__name__)
+
 
 class PolledFleet(PullWork, Protocol):
     """The records of a fleet's pull requests, and their forges."""
@@ -68,6 +72,8 @@ class _LastPoll:
     """The repository, the name and the tip of its base, if that was read."""
     has_base_moved: bool = False
     """The poll of another pull request has shown that."""
+    is_touched: bool = False
+    """The list of its repository has shown a change."""
     turn: QueueTurn | None = None
     wish: str = ""
     """The key of the `convoy pr merge` that was waiting for it."""
@@ -83,6 +89,7 @@ class HostPolls:
         self._last: dict[str, _LastPoll] = {}
         self._records: dict[str, PullRecord] = {}
         self._turns: dict[str, QueueTurn] = {}
+        self._lists = ChangeLists()
         self._rate_limit: Unavailable | None = None
         self._limited_until = 0.0
         self._next_quiet_at = 0
@@ -92,6 +99,7 @@ class HostPolls:
         """Visit the most urgent of the host's open pull requests, if any is due."""
         self._last = {record.workspace: self._last.get(record.workspace, _LastPoll()) for record in records}
         self._plan(records)
+        await self._note_touched(records)
         busy = [record for record in records if not self._can_wait(record)]
         visited = set[str]()
         while len(visited) < _VISITS_PER_TURN:  # each visit may give another one its turn
@@ -106,6 +114,20 @@ class HostPolls:
             await self._poll(due[0])
             requests = 1 if self._last[due[0].workspace].glances else REQUESTS_PER_LOOK
             self._next_quiet_at = self._now() + requests * REQUEST_MS
+
+    async def _note_touched(self, records: Sequence[PullRecord]) -> None:
+        listed = self._lists.take_due(records, self._now(), self._look_seconds)
+        if not listed or self._now() < self._limited_until:
+            return
+        self._next_quiet_at += REQUEST_MS
+        try:
+            async with self._fleet.forge_of(listed[0]) as forge:
+                versions = await forge.pull_versions()
+        except (BadInput, Unavailable) as error:  # the next visit reports it
+            logger.debug("could not list the changed pull requests: %s", error)
+            return
+        for record in self._lists.find_changed(listed, versions):
+            self._last[record.workspace].is_touched = True
 
     def _plan(self, changed: Iterable[PullRecord]) -> None:
         """Take in newer records, and derive the turns. The projection may lag behind the reports."""
@@ -125,7 +147,7 @@ class HostPolls:
         last = self._last[record.workspace]
         if last.has_base_moved and depends_on_base(record, self._turn_of(record)):
             return True
-        if self._read_call(record) not in (None, last.turn):
+        if last.is_touched or self._read_call(record) not in (None, last.turn):
             return True
         return last.retest != record.retest or last.wish != self._read_wish(record)
 
@@ -150,6 +172,7 @@ class HostPolls:
             last.pull = None
         last.retest = record.retest
         last.has_base_moved = False
+        last.is_touched = False
         last.turn = self._read_call(record)
         last.wish = self._read_wish(record)
         if (current := await self._fleet.current(record.workspace)) is None:

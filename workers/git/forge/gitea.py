@@ -1,7 +1,7 @@
 """Gitea. A draft is a pull request whose title begins with `WIP:`, and a reply is a review of its own."""
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from http import HTTPStatus
 from itertools import count
@@ -225,6 +225,10 @@ class GiteaForge(RestForge):
         if any(known.name.lower() == label.lower() for known in labels):
             return True
         return bool(await self.labelled_issues(label))  # the token may be unable to read the organisation
+
+    @override
+    async def pull_versions(self) -> Mapping[int, str]:
+        return await self._read_pull_versions("sort=recentupdate&limit=15")  # it asks git about each
 
     @override
     async def labelled_issues(self, label: str) -> Sequence[ForgeIssue]:

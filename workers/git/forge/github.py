@@ -1,6 +1,6 @@
 """GitHub and GitHub Enterprise. Drafts, resolved threads and the state of reviews need GraphQL."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from http import HTTPStatus
 from typing import Any, NamedTuple
@@ -166,6 +166,10 @@ class GitHubForge(RestForge):
     async def has_label(self, label: str) -> bool:
         labels = await self._api.read_pages(f"{self._path}/labels", LabelJson)
         return any(known.name.lower() == label.lower() for known in labels)
+
+    @override
+    async def pull_versions(self) -> Mapping[int, str]:
+        return await self._read_pull_versions("sort=updated&direction=desc")
 
     @override
     async def labelled_issues(self, label: str) -> Sequence[ForgeIssue]:

@@ -1,7 +1,7 @@
 """The requests and replies that GitHub and Gitea have in common."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from http import HTTPStatus
 from typing import TypeVar
@@ -291,6 +291,10 @@ class RestForge(Forge):
         return [
             pull.convert() for pull in await self._api.read(f"{self._path}/pulls?state=all", list[PullJson])
         ]
+
+    async def _read_pull_versions(self, order: str) -> Mapping[int, str]:
+        pulls = await self._api.read(f"{self._path}/pulls?state=all&{order}", list[PullJson])
+        return {pull.number: f"{pull.updated_at} {pull.comments}" for pull in pulls}
 
     @override
     async def own_login(self) -> str:

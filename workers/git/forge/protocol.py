@@ -1,7 +1,7 @@
 """The interface of a forge. No call uses a token's right to bypass the forge's rules."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import NamedTuple, Protocol
@@ -252,6 +252,10 @@ class Forge(Protocol):
 
     async def recent_pull_requests(self) -> Sequence[PullRequest]:
         """List one page of the pull requests in any state, the newest first."""
+        ...
+
+    async def pull_versions(self) -> Mapping[int, str]:
+        """Return a text that a comment or a review changes, for the pull requests that were touched last."""
         ...
 
     async def create(

@@ -18,7 +18,8 @@ def offer(*pulls, **rules):
     """Return a world and its pull requests, once they are green."""
     world = QueueWorld(**rules)
     offered = [world.offer(**fields) for fields in pulls]
-    wait(world, 13)
+    world.wait(600, step=600)
+    wait(world, 2)
     world.counts.clear()
     return world, *offered
 
@@ -312,3 +313,13 @@ def test_a_waiting_command_gets_the_base_to_merge_into_until_its_time_is_up():
     assert (pull.report.mergeable_base, world.merged, pull.replies) == (world.tip, [], [])
     wait(world, 2)
     assert (pull.report.mergeable_base, pull.report.place) == ("", 0)
+
+
+def test_an_approval_among_many_quiet_ones_is_seen_at_once():
+    world, *pulls = offer(*[{}] * 8)
+    wait(world, 10)
+    world.commit(Work("colleague"))
+    for pull in pulls[4:]:
+        pull.approve()
+    world.wait(20, step=5)
+    assert [pull.report.is_queued for pull in pulls] == [False] * 4 + [True] * 4

@@ -132,6 +132,7 @@ class MergeCommand:
                 await self._advance_all()
         finally:
             renewal.cancel()
+            await asyncio.wait([renewal])
             with suppress(Unavailable, TimeoutError):  # they expire anyway
                 async with asyncio.timeout(_EXIT_SECONDS):
                     await self._write(self._awaited.values(), until=0)

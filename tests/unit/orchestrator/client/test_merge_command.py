@@ -72,7 +72,7 @@ def test_all_are_tested_side_by_side_and_a_failure_stops_no_other(world):
     assert (ends[0], first.state, ends[2], third.state) == ("merged",) * 4
     assert (second.state, second.record.open_wish(world.now)) == ("open", None)
     assert "To repair it: convoy update" in ends[1].reason
-    assert 2 in chains
+    assert 2 in chains, notes
     [waiting, passed] = [text for number, text in notes if number == 1]
     assert ("place 1" in waiting, "passes" in passed) == (True, True)
 
@@ -117,11 +117,12 @@ def test_an_interrupted_command_withdraws_its_wish(world):
 def test_a_later_command_keeps_its_wish(world):
     pull = ready(world, check="pending")
 
-    def take_over(*_):
+    def take_over():
         wish = pull.record.open_wish(world.now)
         pull.note(MergeAsked(wish=replace(wish, acceptance=replace(wish.acceptance, key="later"))))
 
-    assert "another" in merge(pull, on_note=take_over)[0].reason
+    world.meanwhile = take_over
+    assert "another" in merge(pull)[0].reason
     assert pull.record.open_wish(world.now).acceptance.key == "later"
 
 

@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.tickets.comments import status_text
 from codeconvoy.schemas.group.life import Limit, TargetStep, WhoseTurn
 from codeconvoy.schemas.group.record import GroupMember, GroupTarget, MemberPull
 from codeconvoy.schemas.group_records import TargetRequest
@@ -29,6 +30,7 @@ from codeconvoy.schemas.ticket.seen import (
     Labelling,
     OwnComment,
     SeenIssue,
+    TicketMerging,
     TicketRecord,
     Verb,
 )
@@ -240,3 +242,10 @@ def test_the_status_shows_an_edit_a_limit_a_pull_request_and_an_unsent_remark():
 def test_an_issue_shows_the_latest_event_of_its_comments():
     own = (OwnComment(1, STATUS_KEY, 4), OwnComment(2, "quote-4"))
     assert [SeenIssue(is_wanted=True, own=comments).shown_event for comments in ((), own)] == [0, 4]
+
+
+@pytest.mark.parametrize("state", ["open", "working"])
+@pytest.mark.parametrize("merging", TicketMerging)
+def test_the_issue_offers_the_merge_only_while_an_approval_is_missing(state, merging):
+    text = status_text(status_of_ticket(SeenIssue(is_wanted=True), ticket(state, merging=merging)))
+    assert ("/convoy merge" in text) is ((state, merging) == ("open", TicketMerging.ON_APPROVAL))

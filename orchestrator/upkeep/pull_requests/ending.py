@@ -27,7 +27,7 @@ class PullEnd(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class LeftOut:
+class NotEnded:
     """A command has not ended a pull request."""
 
     reason: str
@@ -39,7 +39,7 @@ class LeftOut:
         return cls(f"{error.reason}. {error.remedy}", error)
 
 
-EndOutcome = PullEnd | LeftOut
+EndOutcome = PullEnd | NotEnded
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +83,7 @@ class PullEnding:
                 except (BadInput, Unavailable) as error:  # perhaps only the reply was lost
                     reason = error.reason
                 pull = await forge.pull_request(pull.number)
-        return PullEnd.CLOSED if pull.state is PullRequestState.CLOSED else LeftOut(reason)
+        return PullEnd.CLOSED if pull.state is PullRequestState.CLOSED else NotEnded(reason)
 
     async def _judge(self, forge: Forge, record: PullRecord, pull: PullRequest) -> ListedPull:
         observed = await observe(forge, record, pull, await self.fleet.tips(record))

@@ -5,7 +5,7 @@ from unittest.mock import patch
 
 from codeconvoy.orchestrator.client import merge_command
 from codeconvoy.orchestrator.client.merge_command import FleetMergeWork, MergeCommand
-from codeconvoy.orchestrator.upkeep.pull_requests.ending import LeftOut, PullEnding
+from codeconvoy.orchestrator.upkeep.pull_requests.ending import NotEnded, PullEnding
 from codeconvoy.orchestrator.upkeep.pull_requests.polls import HostPolls
 from codeconvoy.schemas.job_facts import MergeAsked, PullLinked
 from codeconvoy.schemas.pull_records import PullRequestState
@@ -41,7 +41,7 @@ class PolledMergeWork(FleetMergeWork):
                 [listed]
             )
         [outcome] = outcomes
-        return outcome.reason if isinstance(outcome, LeftOut) else ""
+        return outcome.reason if isinstance(outcome, NotEnded) else ""
 
 
 class MergeWorld(PullWorld):

@@ -24,8 +24,8 @@ from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.upkeep.pull_requests.ending import (
     EndOutcome,
-    LeftOut,
     ListedPull,
+    NotEnded,
     PullEnd,
     PullEnding,
 )
@@ -82,23 +82,23 @@ def _end_pull_of_job(job: str, wanted: PullRequestState, output: Output, *, is_c
             fleet, wanted, [listed], lambda _, text: note(text), lambda _, one: outcomes.append(one)
         )
         [ended] = outcomes
-        if isinstance(ended, LeftOut) and ended.error:
+        if isinstance(ended, NotEnded) and ended.error:
             raise ended.error
         return ended
 
     listed = with_fleet(look)
     note = partial(_note, f"#{listed.pull.number}")
-    outcome = PullEnd(wanted.value) if listed.pull.state is wanted else LeftOut(listed.obstacle)
+    outcome = PullEnd(wanted.value) if listed.pull.state is wanted else NotEnded(listed.obstacle)
     if not listed.obstacle:
         note(_describe(listed))
         if not is_confirmed:
             _confirm(wanted, 1)
         outcome = with_fleet(end)
-    note(f"not {wanted}: {outcome.reason}" if isinstance(outcome, LeftOut) else outcome)
+    note(f"not {wanted}: {outcome.reason}" if isinstance(outcome, NotEnded) else outcome)
     status = with_fleet(partial(_refresh, job=job))
     if output is Output.JSON:
         print_json(msgspec.to_builtins(status))
-    if isinstance(outcome, LeftOut):
+    if isinstance(outcome, NotEnded):
         raise typer.Exit(1)
 
 
@@ -136,7 +136,7 @@ async def _end_all(
         try:
             on_end(listed, await ending.close(listed))
         except (BadInput, Unavailable) as error:
-            on_end(listed, LeftOut.of(error))
+            on_end(listed, NotEnded.of(error))
 
 
 def _describe(listed: ListedPull) -> str:
@@ -185,7 +185,7 @@ class EndingCommand:
                 try:
                     self._add(row, await ending.look(record))
                 except (BadInput, Unavailable) as error:
-                    self._leave_out(row, LeftOut.of(error).reason)
+                    self._leave_out(row, NotEnded.of(error).reason)
 
     def ask(self) -> None:
         if self._listed or not self._is_merge:
@@ -215,7 +215,7 @@ class EndingCommand:
         _note(self._find_row(listed).name, text)
 
     def _print_end(self, listed: ListedPull, outcome: EndOutcome) -> None:
-        if isinstance(outcome, LeftOut):
+        if isinstance(outcome, NotEnded):
             self._leave_out(self._find_row(listed), outcome.reason)
         else:
             self._print_note(listed, outcome)

@@ -6,6 +6,7 @@ The requests to one host are serial, as GitHub asks of its clients. A slow host 
 import asyncio
 import dataclasses
 import logging
+import math
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
@@ -224,12 +225,21 @@ class HostPolls:
         seconds = poll_seconds(record, busy * self._look_seconds, now)
         return last.revision != record.revision or self._has_news(record) or now >= last.at + 1000 * seconds
 
-    def _urgency(self, record: PullRecord) -> tuple[bool, int, bool, int, int]:
+    def _urgency(self, record: PullRecord) -> tuple[bool, int, float, bool, int, int]:
         """The chain goes first, in its order, since each member builds on those ahead of it."""
         turn = self._turn_of(record)
         is_awaited = record.upkeep is not None and not record.is_reported
-        last_at = self._last[record.workspace].at
-        return not turn.is_in_chain, len(turn.ahead), not is_awaited, last_at, -record.jobs[-1].submitted_at
+        last = self._last[record.workspace]
+        # Those of one `convoy pr merge` get their places in the order of these visits.
+        wish_rank = math.inf if last.wish == self._read_wish(record) else record.link.number
+        return (
+            not turn.is_in_chain,
+            len(turn.ahead),
+            wish_rank,
+            not is_awaited,
+            last.at,
+            -record.jobs[-1].submitted_at,
+        )
 
     async def _visit(self, record: PullRecord, last: _LastPoll) -> PullReport:
         if record.last_report.stage is PullStage.MERGED:

@@ -707,3 +707,13 @@ def test_the_method_keeps_the_changes_of_merge_commits_and_a_linear_history(stub
     stub.protection = {"required_linear_history": {"enabled": is_linear}}
     ask(stub, lambda forge: forge.merge(pull))
     assert stub.merged_by == used
+
+
+def test_an_unknown_state_is_awaited(stub, monkeypatch):
+    async def sleep(self, seconds):
+        stub.merge_state = "CLEAN"
+
+    monkeypatch.setattr(ForgeApi, "sleep", sleep)
+    pull = opened(stub)
+    stub.merge_state = "UNKNOWN"
+    assert not ask(stub, lambda forge: forge.merge_obstacle(pull))

@@ -5,7 +5,7 @@ from enum import StrEnum
 import msgspec
 
 from codeconvoy.schemas.job_spec import CiSpec
-from codeconvoy.schemas.queue_records import Acceptance, ForgeQueue, MergeAttempt, QueuedHead, QueueEntry
+from codeconvoy.schemas.queue_records import ForgeQueue, MergeAttempt, PullAcceptance, PullEntry, QueuedHead
 
 DEFAULT_UPKEEP_USD = 10.0
 """The budget of a lasting upkeep whose job has none."""
@@ -192,7 +192,7 @@ class PullObservation(_PullRecord, frozen=True, kw_only=True):
     """The forge requires the status of the retest. That is neither in `required` nor in `checks`."""
     is_behind: bool = False
     """The head is known to lack commits of its base."""
-    acceptances: tuple[Acceptance, ...] = ()
+    acceptances: tuple[PullAcceptance, ...] = ()
     """The approvals that are not dismissed, and the bare `/convoy merge` comments, of any head."""
     rejecters: tuple[str, ...] = ()
     """The writers whose request for changes is open, even if they were asked for another review."""
@@ -281,17 +281,17 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     """The reason why the forge has refused it."""
     read_head: str = ""
     """The head at the last look that read reviews and comments."""
-    acceptances: tuple[Acceptance, ...] = ()
+    acceptances: tuple[PullAcceptance, ...] = ()
     """Those of that look, each with a head."""
     former_acceptances: dict[str, str] = {}
     """The heads of those that have been missing from a look, by key."""
-    last_accepted: tuple[Acceptance, ...] = ()
+    last_accepted: tuple[PullAcceptance, ...] = ()
     """Those of the latest accepted head. They stay if the forge dismisses them."""
     first_accepted_at: int = 0
     asked_at: int = 0
     """The time when the latest `/convoy merge` or `convoy pr merge` was first seen."""
     merge_attempt: MergeAttempt | None = None
-    entry: QueueEntry | None = None
+    entry: PullEntry | None = None
     """None if the fleet does not look after it."""
 
 

@@ -9,7 +9,7 @@ class _QueueRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     """Base of these records: immutable, by keyword only."""
 
 
-class Acceptance(_QueueRecord, frozen=True, kw_only=True):
+class PullAcceptance(_QueueRecord, frozen=True, kw_only=True):
     """An approval, a bare `/convoy merge` or a `convoy pr merge`, by a person with write access."""
 
     key: str
@@ -23,7 +23,7 @@ class Acceptance(_QueueRecord, frozen=True, kw_only=True):
 class MergeWish(_QueueRecord, frozen=True, kw_only=True):
     """A run of `convoy pr merge`."""
 
-    acceptance: Acceptance
+    acceptance: PullAcceptance
     base: str
     """The name of the base branch that the user has seen."""
     until: int
@@ -67,7 +67,7 @@ class QueueNeed(StrEnum):
     """The forge's own queue tests and merges it."""
 
 
-class QueueEntry(_QueueRecord, frozen=True, kw_only=True):
+class PullEntry(_QueueRecord, frozen=True, kw_only=True):
     """All that the queue knows of a pull request. A time is 0 if its event does not apply."""
 
     number: int

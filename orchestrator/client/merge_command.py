@@ -40,7 +40,7 @@ from codeconvoy.schemas.pull_records import PullObservation, PullRequestState, P
 from codeconvoy.schemas.pull_request.merge_waits import STALL_MS, has_seen, is_in_forge_queue, why_give_up
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.pull_request.retest import describe_retest
-from codeconvoy.schemas.queue_records import Acceptance, MergeWish
+from codeconvoy.schemas.queue_records import MergeWish, PullAcceptance
 
 WISH_MS = 120_000
 RENEW_SECONDS = 30.0
@@ -146,7 +146,7 @@ class MergeCommand:
             return
         if record.report.stage.has_ended or record.report.is_refused:  # the listing has outdated that
             await self._fleet.request_report(record)
-        acceptance = Acceptance(
+        acceptance = PullAcceptance(
             key=uuid.uuid4().hex, by=listed.login, head=listed.pull.commit, is_command=True
         )
         wish = MergeWish(acceptance=acceptance, base=pull.base, until=0)

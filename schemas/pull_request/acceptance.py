@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.pull_records import PullMemory, PullObservation, PullRequestState, ReviewState
 from codeconvoy.schemas.pull_request.record import PullRecord
-from codeconvoy.schemas.queue_records import Acceptance
+from codeconvoy.schemas.queue_records import PullAcceptance
 
 
 def remember_acceptances(
@@ -47,7 +47,7 @@ def remember_acceptances(
     return replace(memory, read_head=seen.head, acceptances=bound, former_acceptances=former_heads)
 
 
-def select_valid(acceptances: Iterable[Acceptance], seen: PullObservation) -> tuple[Acceptance, ...]:
+def select_valid(acceptances: Iterable[PullAcceptance], seen: PullObservation) -> tuple[PullAcceptance, ...]:
     """Return the acceptances that are about the content of the observed head."""
     return tuple(one for one in acceptances if one.head in (seen.head, *seen.same_work))
 

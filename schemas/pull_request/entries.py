@@ -13,7 +13,7 @@ from codeconvoy.schemas.pull_request.queue import QueueTurn, plan_turns
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.pull_request.situation import PullSituation
 from codeconvoy.schemas.pull_request.steps import PullStep, StartUpdate
-from codeconvoy.schemas.queue_records import QueueEntry, QueueNeed
+from codeconvoy.schemas.queue_records import PullEntry, QueueNeed
 
 MAX_FILES = 1_000
 UNKNOWN_MS = 300_000
@@ -53,7 +53,7 @@ def find_trial(situation: PullSituation) -> str | None:
     return None if entry.is_related_to_all or other.is_related_to_all else other.head
 
 
-def settle_entry(situation: PullSituation, step: PullStep) -> QueueEntry | None:
+def settle_entry(situation: PullSituation, step: PullStep) -> PullEntry | None:
     """Return the entry to record after the last step of a visit. A stuck pull request holds no turn."""
     entry = situation.memory.entry
     if entry is None:
@@ -67,7 +67,7 @@ def settle_entry(situation: PullSituation, step: PullStep) -> QueueEntry | None:
     return entry
 
 
-def read_entry(record: PullRecord, now: int) -> QueueEntry | None:
+def read_entry(record: PullRecord, now: int) -> PullEntry | None:
     """Return the entry as the others see it, without the need if something has outdated that."""
     report = record.last_report
     entry = report.memory.entry
@@ -80,7 +80,7 @@ def read_entry(record: PullRecord, now: int) -> QueueEntry | None:
     return entry
 
 
-def list_others(record: PullRecord, records: Iterable[PullRecord], now: int) -> tuple[QueueEntry, ...]:
+def list_others(record: PullRecord, records: Iterable[PullRecord], now: int) -> tuple[PullEntry, ...]:
     """Return the entries of the other pull requests with the same base."""
     neighbours = (other for other in records if other.forge_repository == record.forge_repository)
     entries = filter(None, (read_entry(other, now) for other in neighbours))
@@ -90,7 +90,7 @@ def list_others(record: PullRecord, records: Iterable[PullRecord], now: int) -> 
 
 def plan_queues(records: Iterable[PullRecord], now: int) -> dict[str, QueueTurn]:
     """Return the turns in all queues by the last reports, for each workspace that is in one."""
-    queues: dict[tuple[str, str], dict[str, QueueEntry]] = {}
+    queues: dict[tuple[str, str], dict[str, PullEntry]] = {}
     for record in records:
         if entry := read_entry(record, now):
             queues.setdefault((record.forge_repository, entry.base), {})[record.workspace] = entry
@@ -101,17 +101,17 @@ def plan_queues(records: Iterable[PullRecord], now: int) -> dict[str, QueueTurn]
     return turns
 
 
-def _pause(entry: QueueEntry) -> QueueEntry:
+def _pause(entry: PullEntry) -> PullEntry:
     return replace(entry, need=QueueNeed.NOTHING, is_ready=False, joined_at=0)
 
 
-def _make_entry(situation: PullSituation, paths: Collection[str], fits: Collection[str]) -> QueueEntry | None:
+def _make_entry(situation: PullSituation, paths: Collection[str], fits: Collection[str]) -> PullEntry | None:
     record = situation.record
     seen = situation.seen
     memory = situation.memory
     if seen.state is not PullRequestState.OPEN or not situation.follows_base:
         return None
-    last = memory.entry or QueueEntry(number=record.link.number, base=record.link.settings.base)
+    last = memory.entry or PullEntry(number=record.link.number, base=record.link.settings.base)
     if record.running:
         return _pause(last)
     is_ready = not why_not_ready(dataclasses.replace(situation, base_tip=""))
@@ -119,7 +119,7 @@ def _make_entry(situation: PullSituation, paths: Collection[str], fits: Collecti
     needs_any_commit = seen.is_only_behind or situation.is_judged_by_ci
     keeps_place = situation.is_accepted or (last.updated_at > 0 and last.accepted_at > 0)
     setback = situation.setback
-    return QueueEntry(
+    return PullEntry(
         number=record.link.number,
         base=record.link.settings.base,
         head=seen.head,

@@ -4,7 +4,7 @@ from codeconvoy.schemas.pull_records import PullReport, PullStage, RetestOutcome
 from codeconvoy.schemas.pull_request.acceptance import is_accepted, select_valid
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.pull_request.retest import describe_retest
-from codeconvoy.schemas.queue_records import Acceptance
+from codeconvoy.schemas.queue_records import PullAcceptance
 
 STALL_MS = 2 * 3_600_000
 """A queue that makes no progress for this long probably waits for a person. A lost retest takes one hour."""
@@ -19,7 +19,7 @@ def awaits_queue(record: PullRecord, now: int) -> bool:
     return is_under_way and now < record.last_report.at + STALL_MS
 
 
-def has_seen(report: PullReport, acceptance: Acceptance) -> bool:
+def has_seen(report: PullReport, acceptance: PullAcceptance) -> bool:
     """Return whether a report takes a `convoy pr merge` into account."""
     return any(one.key == acceptance.key for one in report.memory.acceptances)
 
@@ -32,7 +32,7 @@ def is_in_forge_queue(report: PullReport) -> bool:
     return report.seen.forge_queue.has_pull or (attempt is not None and not attempt.refusal)
 
 
-def why_give_up(record: PullRecord, acceptance: Acceptance) -> str:
+def why_give_up(record: PullRecord, acceptance: PullAcceptance) -> str:
     """Return why `convoy pr merge` stops waiting for an unmerged pull request; empty if it goes on."""
     report = record.report
     if report.stage is PullStage.CLOSED:

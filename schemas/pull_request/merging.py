@@ -12,7 +12,7 @@ from codeconvoy.schemas.pull_request.life import next_step
 from codeconvoy.schemas.pull_request.retest import describe_retest
 from codeconvoy.schemas.pull_request.situation import PullSituation
 from codeconvoy.schemas.pull_request.steps import AskAgain, MergeHead, PostNotice, PullStep
-from codeconvoy.schemas.queue_records import Acceptance, QueueNeed
+from codeconvoy.schemas.queue_records import PullAcceptance, QueueNeed
 
 
 def next_queue_step(situation: PullSituation) -> PullStep:
@@ -84,7 +84,7 @@ def _due_request(situation: PullSituation) -> AskAgain | None:
     return AskAgain(key, logins, lost[0].head, has_changed=not select_valid(lost, seen))
 
 
-def _is_lost(situation: PullSituation, acceptance: Acceptance) -> bool:
+def _is_lost(situation: PullSituation, acceptance: PullAcceptance) -> bool:
     seen = situation.seen
     if acceptance.head == seen.head or acceptance.by in seen.rejecters:
         return False  # a person has ended it
@@ -107,7 +107,7 @@ def _due_notice(situation: PullSituation, step: PullStep) -> PostNotice | None:
     return None
 
 
-def _answer_command(situation: PullSituation, command: Acceptance) -> str:
+def _answer_command(situation: PullSituation, command: PullAcceptance) -> str:
     if not select_valid([command], situation.seen):
         return (
             f"The code changed around the time of that comment. Read it, and comment {MERGE_COMMAND} again."

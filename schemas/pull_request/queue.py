@@ -22,7 +22,7 @@ chain. After the merge of #1, #2 conflicts with the base, and gets its update. M
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from codeconvoy.schemas.queue_records import QueuedHead, QueueEntry, QueueNeed
+from codeconvoy.schemas.queue_records import PullEntry, QueuedHead, QueueNeed
 
 CHAIN_LENGTH = 4
 """A failure of the first one, or a person's own merge, voids at most this many runs."""
@@ -53,7 +53,7 @@ class QueueTurn:
         return self.may_test or self.may_update or self.is_in_chain
 
 
-def plan_turns(entries: Iterable[QueueEntry], now: int) -> dict[int, QueueTurn]:
+def plan_turns(entries: Iterable[PullEntry], now: int) -> dict[int, QueueTurn]:
     """Return the turn of each pull request of one base, by its number."""
     ordered = sorted(entries, key=_rank)
     plan = _QueuePlan(ordered, now)
@@ -68,7 +68,7 @@ def plan_turns(entries: Iterable[QueueEntry], now: int) -> dict[int, QueueTurn]:
     return turns
 
 
-def are_related(entry: QueueEntry, other: QueueEntry) -> bool:
+def are_related(entry: PullEntry, other: PullEntry) -> bool:
     """Return whether the merge of one may outdate the other."""
     return entry.is_related_to_all or other.is_related_to_all or not set(entry.files).isdisjoint(other.files)
 
@@ -76,20 +76,20 @@ def are_related(entry: QueueEntry, other: QueueEntry) -> bool:
 class _QueuePlan:
     """Hands out the turns one after the other, and remembers which are taken."""
 
-    def __init__(self, ordered: Sequence[QueueEntry], now: int) -> None:
-        self.chain: list[QueueEntry] = []
-        self._open: Mapping[int, QueueEntry] = {entry.number: entry for entry in ordered}
+    def __init__(self, ordered: Sequence[PullEntry], now: int) -> None:
+        self.chain: list[PullEntry] = []
+        self._open: Mapping[int, PullEntry] = {entry.number: entry for entry in ordered}
         self._now = now
         self._holders = [entry for entry in ordered if self._holds_turn(entry)]
-        self._next_up: list[QueueEntry] = []
+        self._next_up: list[PullEntry] = []
         self._tested_alone = 0
 
-    def keep_in_chain(self, entry: QueueEntry) -> QueueTurn:
+    def keep_in_chain(self, entry: PullEntry) -> QueueTurn:
         if blocker := self._find_failure_ahead(entry):
             return _wait_for(blocker)
         return self._append(entry)
 
-    def choose_turn(self, entry: QueueEntry) -> QueueTurn:
+    def choose_turn(self, entry: PullEntry) -> QueueTurn:
         match entry.need:
             case QueueNeed.MERGE | QueueNeed.ENQUEUE:
                 return self._join_chain(entry)
@@ -100,7 +100,7 @@ class _QueuePlan:
                 return QueueTurn(may_test=self._tested_alone <= TESTED_ALONE)
         return QueueTurn()
 
-    def _join_chain(self, entry: QueueEntry) -> QueueTurn:
+    def _join_chain(self, entry: PullEntry) -> QueueTurn:
         clashing = (other for other in self._list_rivals(entry) if other.head not in entry.fits)
         if blocker := self._find_failure_ahead(entry) or next(clashing, None):
             return _wait_for(blocker)
@@ -111,14 +111,14 @@ class _QueuePlan:
             return QueueTurn()
         return self._append(entry)
 
-    def _append(self, entry: QueueEntry) -> QueueTurn:
+    def _append(self, entry: PullEntry) -> QueueTurn:
         ahead = tuple(map(_name_head, self.chain))
         self.chain.append(entry)
         if entry.need is QueueNeed.ENQUEUE:
             return QueueTurn(is_in_chain=True)
         return QueueTurn(may_test=True, is_in_chain=True, ahead=ahead)
 
-    def _update(self, entry: QueueEntry) -> QueueTurn:
+    def _update(self, entry: PullEntry) -> QueueTurn:
         if rivals := self._list_rivals(entry):
             if rivals[0] in self.chain:  # its turn is near, so later ones must not keep passing it
                 self._next_up.append(entry)
@@ -129,7 +129,7 @@ class _QueuePlan:
         self._holders.append(entry)
         return QueueTurn(may_update=True)
 
-    def _list_rivals(self, entry: QueueEntry) -> list[QueueEntry]:
+    def _list_rivals(self, entry: PullEntry) -> list[PullEntry]:
         """Return the related pull requests that go first."""
         first = list(self.chain)
         if not self._holds_turn(entry):
@@ -137,43 +137,43 @@ class _QueuePlan:
             first += self._next_up
         return [other for other in first if are_related(entry, other)]
 
-    def _find_failure_ahead(self, entry: QueueEntry) -> QueueEntry | None:
+    def _find_failure_ahead(self, entry: PullEntry) -> PullEntry | None:
         """Return the last of those with which it has failed, unless one has left the chain unmerged."""
         unmerged = [self._open[number] for number in entry.failed_behind if number in self._open]
         if unmerged and all(other in self.chain for other in unmerged):
             return unmerged[-1]
         return None
 
-    def _holds_turn(self, entry: QueueEntry) -> bool:
+    def _holds_turn(self, entry: PullEntry) -> bool:
         is_recent = entry.updated_at > 0 and self._now < entry.updated_at + TURN_MS
         return is_recent and entry.need is not QueueNeed.UPDATE
 
 
-def _gives_way(holder: QueueEntry, entry: QueueEntry) -> bool:
+def _gives_way(holder: PullEntry, entry: PullEntry) -> bool:
     if entry.accepted_at and not holder.accepted_at:
         return True
     waits_for_people = holder.is_ready and holder.need in (QueueNeed.NOTHING, QueueNeed.TEST)
     return waits_for_people and entry.asked_at > holder.updated_at
 
 
-def _is_member(entry: QueueEntry) -> bool:
+def _is_member(entry: PullEntry) -> bool:
     return entry.joined_at > 0 and entry.need in (QueueNeed.MERGE, QueueNeed.ENQUEUE)
 
 
-def _rank(entry: QueueEntry) -> tuple[bool, int, int]:
+def _rank(entry: PullEntry) -> tuple[bool, int, int]:
     return not entry.accepted_at, entry.accepted_at, entry.number
 
 
-def _urgency(entry: QueueEntry) -> tuple[int, bool]:
+def _urgency(entry: PullEntry) -> tuple[int, bool]:
     """Among those that people merge, the one that was last asked for goes first, and drafts go last."""
     if entry.need is QueueNeed.TEST:
         return -entry.asked_at, not entry.is_ready
     return 0, False
 
 
-def _wait_for(blocker: QueueEntry) -> QueueTurn:
+def _wait_for(blocker: PullEntry) -> QueueTurn:
     return QueueTurn(blocker=_name_head(blocker))
 
 
-def _name_head(entry: QueueEntry) -> QueuedHead:
+def _name_head(entry: PullEntry) -> QueuedHead:
     return QueuedHead(number=entry.number, head=entry.head)

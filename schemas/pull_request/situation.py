@@ -23,7 +23,7 @@ from codeconvoy.schemas.pull_request.retest import (
     allows_merge,
     has_verdict,
 )
-from codeconvoy.schemas.queue_records import MergeWish, QueueEntry
+from codeconvoy.schemas.queue_records import MergeWish, PullEntry
 
 REFUSAL_MS = 45_000
 """A forge may lag behind a status or a merge, so a refused one keeps its turn for this long."""
@@ -46,7 +46,7 @@ class PullSituation:
     """The keys of the replies that the forge has just refused."""
     base_tip: str = ""
     """The tip of the base branch; empty if retests are to be left out of the decision."""
-    others: tuple[QueueEntry, ...] = ()
+    others: tuple[PullEntry, ...] = ()
     """The other pull requests in the queue of its base."""
     turn: QueueTurn = _ALONE
     allows_merge: bool = True

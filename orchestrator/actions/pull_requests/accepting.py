@@ -9,7 +9,7 @@ from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.schemas.pull_request.base_status import MERGE_COMMAND
 from codeconvoy.schemas.pull_request.situation import PullSituation
 from codeconvoy.schemas.pull_request.steps import AskAgain
-from codeconvoy.schemas.queue_records import Acceptance
+from codeconvoy.schemas.queue_records import PullAcceptance
 from codeconvoy.workers.git.forge.markdown import block, inline
 from codeconvoy.workers.git.forge.protocol import Forge, ForgeComment, Reviews
 
@@ -20,7 +20,7 @@ _NAME_CHARS = 200
 class WriterOpinions(NamedTuple):
     """What the people with write access think of a pull request."""
 
-    acceptances: tuple[Acceptance, ...] = ()
+    acceptances: tuple[PullAcceptance, ...] = ()
     rejecters: tuple[str, ...] = ()
     uncounted: tuple[str, ...] = ()
     """A line for each approval or command that accepts nothing."""
@@ -34,7 +34,7 @@ async def read_opinions(forge: Forge, reviews: Reviews, comments: Sequence[Forge
     """
     commands = (comment for comment in comments if is_merge_command(comment) and not comment.is_bot)
     given = [*reviews.approvals]
-    given += [Acceptance(key=key_of(comment), by=comment.author, is_command=True) for comment in commands]
+    given += [PullAcceptance(key=key_of(comment), by=comment.author, is_command=True) for comment in commands]
     if not (given or reviews.rejecters):
         return WriterOpinions()
     writers = TrustedUsers(forge, "", ())
@@ -55,8 +55,8 @@ def word_request(situation: PullSituation, request: AskAgain, diff: str | None) 
     people = " ".join(f"@{login}" for login in request.logins)
     base = inline(situation.base_name, _NAME_CHARS)
     ask = "Please approve it again"
-    if situation.merges and not situation.seen.lacks_approvals:
-        ask += f", or comment `{MERGE_COMMAND}`"
+    if all(one.is_command for one in situation.memory.last_accepted) and not situation.seen.lacks_approvals:
+        ask = f"Please comment `{MERGE_COMMAND}` again"
     ask += ". The fleet then merges it." if situation.merges else "."
     if not request.has_changed:
         reason = (

@@ -15,7 +15,7 @@ from codeconvoy.schemas.job.branch.pull_notes import with_request, with_verdict
 from codeconvoy.schemas.job_spec import CiSpec
 from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState, RetestOutcome, ReviewState, Upkeep
 from codeconvoy.schemas.pull_request.retest import STATUS_NAME, reuse_run
-from codeconvoy.schemas.queue_records import Acceptance, ForgeQueue
+from codeconvoy.schemas.queue_records import ForgeQueue, PullAcceptance
 from tests.support.worlds.pull_world import ModelPull, PullWorld
 
 SUITE_SECONDS = 600
@@ -69,7 +69,7 @@ class QueuedPull(ModelPull):
         return run is not None and run.outcome is CiOutcome.SUCCEEDED
 
     def approve(self, by="ann"):
-        self.approvals = (Acceptance(key=f"review-{next(self.world.ids)}", by=by, head=self.head),)
+        self.approvals = (PullAcceptance(key=f"review-{next(self.world.ids)}", by=by, head=self.head),)
         self.review = ReviewState.APPROVED
         self._note_reading()
 

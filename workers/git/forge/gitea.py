@@ -13,7 +13,7 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput, GitUnavailable
 from codeconvoy.schemas.pull_records import ReviewState
-from codeconvoy.schemas.queue_records import Acceptance
+from codeconvoy.schemas.queue_records import PullAcceptance
 from codeconvoy.workers.git.forge.actions_log import job_output
 from codeconvoy.workers.git.forge.api import SERVICE, ForgeRefusal, ignoring_absence, skipping
 from codeconvoy.workers.git.forge.gitea_checks import (
@@ -527,7 +527,7 @@ def _sum_up(reviews: Sequence[_Review], required: int) -> Reviews:
         has_approval=any(review.state == "APPROVED" for review in latest),
         objectors=tuple(review.author for review in latest if review.state == "REQUEST_CHANGES"),
         approvals=tuple(
-            Acceptance(key=str(review.id), by=review.author, head=review.commit_id)
+            PullAcceptance(key=str(review.id), by=review.author, head=review.commit_id)
             for review in verdicts
             if review.state == "APPROVED" and not review.is_by_bot
         ),

@@ -5,7 +5,7 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from codeconvoy.schemas.queue_records import Acceptance, ForgeQueue
+from codeconvoy.schemas.queue_records import ForgeQueue, PullAcceptance
 from codeconvoy.workers.git.forge.github_and_gitea import UserJson
 
 T = TypeVar("T")
@@ -43,14 +43,14 @@ class _Opinion(msgspec.Struct, rename="camel"):
     author: UserJson | None = None
     commit: _Commit | None = None
 
-    def as_acceptance(self) -> Acceptance | None:
+    def as_acceptance(self) -> PullAcceptance | None:
         if self.state != "APPROVED" or self.author is None or self.author.is_bot:
             return None
         if self.commit is None:  # a forced push has removed what was approved
             return None
         # After a merge of the base or a rebase, GitHub can move a review to the new head.
         was_moved = self.commit.committed_date > self.submitted_at
-        return Acceptance(key=self.id, by=self.author.login, head="" if was_moved else self.commit.oid)
+        return PullAcceptance(key=self.id, by=self.author.login, head="" if was_moved else self.commit.oid)
 
 
 class _Removal(msgspec.Struct):
@@ -72,7 +72,7 @@ class ReviewedPull(msgspec.Struct, rename="camel"):
         return [opinion.state for opinion in self.latest_opinionated_reviews.nodes]
 
     @property
-    def approvals(self) -> tuple[Acceptance, ...]:
+    def approvals(self) -> tuple[PullAcceptance, ...]:
         return tuple(filter(None, map(_Opinion.as_acceptance, self.latest_opinionated_reviews.nodes)))
 
     @property

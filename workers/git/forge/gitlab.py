@@ -11,7 +11,7 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput, GitUnavailable
 from codeconvoy.schemas.pull_records import CiOutcome, CommitStatus, PullRequestState
-from codeconvoy.schemas.queue_records import Acceptance, ForgeQueue
+from codeconvoy.schemas.queue_records import ForgeQueue, PullAcceptance
 from codeconvoy.workers.git.forge.api import SERVICE, ForgeApi, ForgeRefusal, ignoring_absence, skipping
 from codeconvoy.workers.git.forge.github_and_gitea import has_bot_name
 from codeconvoy.workers.git.forge.gitlab_issues import GitLabIssues
@@ -465,7 +465,7 @@ class GitLabForge(GitLabIssues):
             approved = _last_events(discussions, _APPROVED, undone_by=_UNAPPROVED)
             rejected = {*objectors, *_last_events(discussions, _REJECTED, undone_by=_APPROVED)}
             acceptances = [
-                Acceptance(key=str(approved[user.username]), by=user.username)
+                PullAcceptance(key=str(approved[user.username]), by=user.username)
                 for user in (approver.user for approver in approvals.approved_by)
                 if user.username in approved.keys() - rejected and not await self._is_bot(user)
             ]

@@ -8,7 +8,7 @@ from typing import NamedTuple, Protocol
 
 from codeconvoy.schemas.pull_records import CiOutcome, CommitStatus, PullRequestState, ReviewState
 from codeconvoy.schemas.pull_request.polling import MIN_SECONDS
-from codeconvoy.schemas.queue_records import Acceptance, ForgeQueue
+from codeconvoy.schemas.queue_records import ForgeQueue, PullAcceptance
 
 MERGE_PAUSES = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0)
 """The seconds between looks while a forge tests a merge, as it does after each commit of the base."""
@@ -132,7 +132,7 @@ class Reviews(NamedTuple):
     """Somebody has approved it, even if the merge needs more."""
     objectors: tuple[str, ...] = ()
     """The reviewers who have requested changes, and have not been asked for another review."""
-    approvals: tuple[Acceptance, ...] = ()
+    approvals: tuple[PullAcceptance, ...] = ()
     """The approval of each person, unless it was dismissed or withdrawn. Write access is not checked."""
     rejecters: tuple[str, ...] = ()
     """The reviewers whose request for changes is open, even if they were asked for another review."""

@@ -15,7 +15,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec, PullRequestSpec
 from codeconvoy.schemas.pull_records import RetestOutcome, ReviewState
 from codeconvoy.schemas.pull_request.merge_waits import STALL_MS
-from codeconvoy.schemas.queue_records import Acceptance
+from codeconvoy.schemas.queue_records import PullAcceptance
 from codeconvoy.schemas.ticket_records import TicketIssue
 from tests.support.worlds.job_world import spec
 from tests.support.worlds.pull_world import TESTS, PullWorld
@@ -37,7 +37,7 @@ def opened(*, is_approved, ci=MERGING, tests="succeeded"):
     pull.ci(tests=tests)
     if is_approved:
         pull.review = ReviewState.APPROVED
-        pull.approvals = (Acceptance(key="review", by="ann", head=pull.head),)
+        pull.approvals = (PullAcceptance(key="review", by="ann", head=pull.head),)
     pull.world.wait(180)
     return pull
 

@@ -7,7 +7,7 @@ import pytest
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus, MergeAsked, UpkeepEnded
 from codeconvoy.schemas.pull_records import CiOutcome, PullStage, ReviewState
-from codeconvoy.schemas.queue_records import Acceptance, ForgeQueue, MergeWish
+from codeconvoy.schemas.queue_records import ForgeQueue, MergeWish, PullAcceptance
 from codeconvoy.workers.git.forge.protocol import CommentKind, ForgeComment
 from tests.support.worlds.queue_world import QueueWorld, Work
 
@@ -307,7 +307,7 @@ def test_if_people_merge_three_are_tested_and_the_others_say_so_once():
 
 def test_a_waiting_command_gets_the_base_to_merge_into_until_its_time_is_up():
     world, pull = offer({"review": ReviewState.NOT_NEEDED}, merges=False)
-    acceptance = Acceptance(key="wish", by="ann", head=pull.head, is_command=True)
+    acceptance = PullAcceptance(key="wish", by="ann", head=pull.head, is_command=True)
     pull.note(MergeAsked(wish=MergeWish(acceptance=acceptance, base="main", until=world.now + 90_000)), 0)
     world.wait(1, step=1)
     assert (pull.report.mergeable_base, world.merged, pull.replies) == (world.tip, [], [])

@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.schemas.pull_request.queue import TURN_MS, plan_turns
-from codeconvoy.schemas.queue_records import QueueEntry, QueueNeed
+from codeconvoy.schemas.queue_records import PullEntry, QueueNeed
 
 NOW = 2 * TURN_MS
 MERGE = {"need": QueueNeed.MERGE, "accepted_at": 5, "is_ready": True}
@@ -16,7 +16,7 @@ SHARED = {"files": (1,)}
 
 
 def plan(entries):
-    numbered = [QueueEntry(number=n, head=f"h{n}", **fields) for n, fields in enumerate(entries, start=1)]
+    numbered = [PullEntry(number=n, head=f"h{n}", **fields) for n, fields in enumerate(entries, start=1)]
     return [turn for _, turn in sorted(plan_turns(reversed(numbered), NOW).items())]
 
 

@@ -314,3 +314,25 @@ def test_each_goal_gets_one_pull_request_however_often_it_is_given(world, tmp_pa
     assert "+modern=1" in world.fleet.convoy("diff", f"ann/{name}:SHOP-7").good().out
     pulls = world.admin("GET", "/repos/root/desk/pulls")
     assert sorted("Closes #1" in pull["body"] for pull in pulls) == [False, False, True]
+
+
+def test_a_restart_with_merge_reaches_the_open_pull_request_of_a_ticket(world, tmp_path):
+    admin = world.admin
+    api = "/repos/root/till"
+    path, text, check = LANGUAGES[2]
+    settings = f'agent = "editor"\ncheck = "{check}"\nbudget = 0\n'
+    url = hosted(admin, tmp_path / "till", {path: text, "convoy.toml": settings})
+    label = admin("POST", f"{api}/labels", name="convoy", color="#00aabb")
+    admin("POST", f"{api}/issues", title="Use the modern name", labels=[label["id"]])
+    command = ("tickets", url, "--once", "--ci-check", "ci")
+    world.fleet.convoy(*command).good()
+    [pull] = until(lambda: admin("GET", f"{api}/pulls"), world.fleet.logs, JOB_SECONDS)
+    head = pull["head"]["sha"]
+    admin("POST", f"{api}/statuses/{head}", context="ci", state="success")
+
+    admin("POST", f"{api}/issues/1/comments", body="/convoy merge")  # no agent may take that for a task
+    world.fleet.convoy(*command, "--merge").good()
+    assert any("only on the pull request" in one["body"] for one in admin("GET", f"{api}/issues/1/comments"))
+    admin("POST", f"{api}/issues/2/comments", body="/convoy merge")
+    until(lambda: admin("GET", f"{api}/pulls/2")["merged"], world.fleet.logs, JOB_SECONDS)
+    assert admin("GET", f"{api}/pulls/2")["head"]["sha"] == head

@@ -107,6 +107,19 @@ def test_every_wait_ends_with_its_reason(world, happen, reason):
     assert pull.record.open_wish(world.now) is None
 
 
+def test_each_merge_renews_the_time_limit(world, monkeypatch):
+    monkeypatch.setattr(merge_command, "STALL_MS", 300_000)
+    pulls = [ready(world, check="pending") for _ in range(2)]
+    began = world.now
+
+    def run_checks():
+        for pull in pulls[: (world.now - began) // 200_000]:
+            pull.end_retest("passed")
+
+    world.meanwhile = run_checks
+    assert merge(*pulls) == [PullEnd.MERGED] * 2
+
+
 def test_an_interrupted_command_withdraws_its_wish(world):
     pull = ready(world, check="pending")
     with pytest.raises(ZeroDivisionError):
@@ -155,6 +168,7 @@ def test_a_change_after_the_report_is_noticed(world, field, value, state, tested
 def test_it_waits_for_an_update_and_merges_only_the_listed_work(world, needs_agent):
     pull = ready(world, TESTS)
     pull.conflicts = True
+    assert any("agent" in remark for remark in look(pull).remarks)
     same_work = () if needs_agent else (pull.head,)
     read_tips = world.tips
 

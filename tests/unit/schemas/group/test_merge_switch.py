@@ -62,7 +62,7 @@ def test_only_the_addition_of_ci_needs_a_job():
 
 def test_a_waiting_job_does_not_hide_the_switch_from_the_pull_request():
     pushed = replace(ENDED, job_id="1", pull=MemberPull("url"), ci=CiSpec(merge=True))
-    target = GroupTarget([ENDED, pushed, replace(ENDED, job_id="2", is_waiting=True)])
+    target = GroupTarget([replace(pushed, job_id="0"), pushed, replace(ENDED, job_id="2", is_waiting=True)])
     assert switch_merging(target, CI).keys() == {"1", "2"}
 
 

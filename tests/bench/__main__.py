@@ -48,6 +48,7 @@ from tests.bench import (
 from tests.bench.figures import Figure, Setting, Wrong, json_line, show
 from tests.bench.real_projects import PROJECTS
 from tests.bench.testbed import BenchTestbed
+from tests.bench.tickets import scenario as tickets
 
 Measure = Callable[[BenchTestbed], Iterator[Figure]]
 
@@ -58,6 +59,7 @@ ALL: Mapping[str, Measure] = {
     "campaign": campaign.measure,
     "groups": groups.measure,
     "pull-requests": pull_requests.measure,
+    "tickets": tickets.measure,
     "backlog": backlog.measure,
     "scaling": scaling.measure,
     "gate-one": gate.measure_one,

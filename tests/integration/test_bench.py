@@ -27,6 +27,7 @@ _LEFT_OUT = {
     "pull-requests",  # it starts a Gitea and a Kafka of its own
     "result-page",
     "standing",
+    "tickets",  # the soak of tickets has the same harness
     "waiting",
 }
 """The real projects and Django need their registries. Most others share a module with one that runs."""

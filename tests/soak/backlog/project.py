@@ -3,12 +3,12 @@
 import re
 import subprocess
 import sys
+from collections.abc import Mapping
 from itertools import count
 from pathlib import Path
 from typing import Any
 
-from codeconvoy.schemas.pull_request.retest import STATUS_NAME
-from tests.soak.backlog.issues import FILES, FINAL_TEXTS
+from tests.soak.backlog.issues import FINAL_TEXTS
 from tests.support.processes.fleets import until
 from tests.support.samples.git_repos import git, repository
 from tests.support.servers.gitea import PAGE_SIZE, Person
@@ -21,76 +21,88 @@ Json = dict[str, Any]
 
 
 class Project:
-    def __init__(self, maintainer: Person, name: str, directory: Path) -> None:
+    def __init__(self, maintainer: Person, name: str, directory: Path, files: Mapping[str, bytes]) -> None:
         self.name = name
         self.api = f"/repos/{name}"
         self._maintainer = maintainer
         self._directory = directory
-        self._clones = count()
+        self._approved: set[int] = set()
         directory.mkdir(parents=True)
         maintainer("POST", "/user/repos", name=name.partition("/")[2], default_branch="main")
         maintainer("PUT", f"{self.api}/collaborators/{FLEET_LOGIN}", permission="write")
         maintainer("POST", f"{self.api}/labels", name=LABEL, color="#000000")
         self.ci = GiteaRunner(maintainer, name, directory / "runner")
-        self._clone = repository(directory / "first", FILES)
-        git(self._clone, "push", "--quiet", maintainer.git_url(name), "main")
-        self._first = git(self._clone, "rev-parse", "HEAD")
-        self._tip = self._first
+        first = repository(directory / "first", files)
+        git(first, "push", "--quiet", maintainer.git_url(name), "main")
+        self._first = git(first, "rev-parse", "HEAD")
         until(lambda: not maintainer("GET", self.api)["empty"], "Gitea has seen the push")
+        maintainer("PATCH", self.api, has_pull_requests=True, default_merge_style="squash")
         maintainer(
             "POST",
             f"{self.api}/branch_protections",
             rule_name="main",
             enable_status_check=True,
-            status_check_contexts=[CHECK_NAME, STATUS_NAME],
+            status_check_contexts=[CHECK_NAME],
+            required_approvals=1,
+            dismiss_stale_approvals=True,
             block_admin_merge_override=True,
         )
 
     def pulls(self, state: str) -> list[Json]:
-        return self._listed(f"pulls?state={state}")
+        return self._listed(f"{self.api}/pulls?state={state}")
 
     def fleet_comments(self, number: int) -> list[str]:
         comments = self._maintainer("GET", f"{self.api}/issues/{number}/comments")
         return [comment["body"] for comment in comments if comment["user"]["login"] == FLEET_LOGIN]
 
-    def is_green(self, pull: Json) -> bool:
-        """Return whether the forge shows everything green for the present base."""
-        if pull["draft"] or not pull["mergeable"]:
-            return False
-        statuses = self._maintainer("GET", f"{self.api}/commits/{pull['head']['sha']}/status")["statuses"]
-        passed = {one["context"]: one["description"] for one in statuses or () if one["status"] == "success"}
-        return CHECK_NAME in passed and self._tip[:12] in passed.get(STATUS_NAME, "")
+    def count_open_issues(self) -> int:
+        return int(self._maintainer("GET", self.api)["open_issues_count"])
 
-    def squash(self, pull: Json) -> bool:
-        """Merge, and check a fresh clone. Return False if Gitea refuses, as while it tests a merge."""
-        path = f"{self.api}/pulls/{pull['number']}/merge"
-        if not self._maintainer.request(
-            "POST", path, Do="squash", head_commit_id=pull["head"]["sha"]
-        ).is_success:
-            return False
-        self._clone = self._directory / f"clone-{next(self._clones)}"
-        git(self._directory, "clone", "--quiet", self._maintainer.git_url(self.name), str(self._clone))
-        self._tip = git(self._clone, "rev-parse", "HEAD")
+    def list_awaiting_review(self) -> list[Json]:
+        """Return the pull requests that are no drafts, and are new or ask for another review.
+
+        They are listed as issues, for which Gitea runs no git.
+        """
+        asking = {pull["id"] for pull in self._listed("/repos/issues/search?type=pulls&review_requested=true")}
+        pulls = self._listed(f"{self.api}/issues?type=pulls")
+        ready = [pull for pull in reversed(pulls) if not pull["pull_request"]["draft"]]
+        return [pull for pull in ready if pull["id"] in asking or pull["id"] not in self._approved]
+
+    def approve(self, pull: Json) -> None:
+        self._maintainer("POST", f"{self.api}/pulls/{pull['number']}/reviews", event="APPROVED")
+        self._approved.add(pull["id"])
+
+    def count_dismissed(self, pull: Json) -> int:
+        reviews = self._listed(f"{self.api}/pulls/{pull['number']}/reviews?")
+        return len([review for review in reviews if review["state"] == "APPROVED" and review["dismissed"]])
+
+    def check_commits(self) -> Path:
+        """Assert that each commit of main passes in a fresh clone, and return that clone."""
+        clone = self._directory / "last"
+        git(self._directory, "clone", "--quiet", self._maintainer.git_url(self.name), str(clone))
         argv = [sys.executable, "-S", "check.py"]
-        done = subprocess.run(
-            argv, cwd=self._clone, capture_output=True, text=True, timeout=WAIT_SECONDS, check=False
-        )
-        assert done.returncode == 0, f"main fails after the merge of {pull['title']!r}: {done.stderr}"
-        return True
+        for commit in git(clone, "rev-list", "--reverse", "HEAD").split():
+            git(clone, "checkout", "--quiet", commit)
+            done = subprocess.run(
+                argv, cwd=clone, capture_output=True, text=True, timeout=WAIT_SECONDS, check=False
+            )
+            assert done.returncode == 0, f"main fails at {git(clone, 'log', '-1', '--oneline')}: {done.stderr}"
+        return clone
 
     def check_files(self) -> None:
-        """Assert that main has all merged work, and nothing else."""
+        """Assert that main has always passed, and has all merged work, and nothing else."""
+        clone = self.check_commits()
         texts = FINAL_TEXTS[self.name]
-        changed = git(self._clone, "diff", "--name-only", self._first).split()
+        changed = git(clone, "diff", "--name-only", self._first).split()
         assert len(changed) == len(texts), f"{self.name} has changes in {changed}"
         for pattern, text in texts.items():
-            found = [file.read_text() for file in self._clone.glob(pattern)]
+            found = [file.read_text() for file in clone.glob(pattern)]
             assert any(text in content for content in found), f"{pattern} lacks {text!r}: {found}"
 
     def _listed(self, path: str) -> list[Json]:
         items: list[Json] = []
         for number in count(1):
-            page = self._maintainer("GET", f"{self.api}/{path}&page={number}")
+            page = self._maintainer("GET", f"{path}&page={number}")
             items += page
             if len(page) < PAGE_SIZE:
                 break

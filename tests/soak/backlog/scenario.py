@@ -175,17 +175,14 @@ def forge_access(account: Person, directory: Path) -> dict[str, str]:
     }
 
 
-def _start(fleet: ProcessFleet, forge: dict[str, str]) -> None:
-    """Start the processes as the chart does: each has only its own secrets."""
+def start_fleet(fleet: ProcessFleet, forge: dict[str, str], agent: str, arguments: str) -> None:
+    """Start the processes as the chart does: each has only its own secrets. `arguments` are the intake's."""
     fleet.launch(*SERVICES)
     fleet.launch("git", **forge)
-    fleet.launch(AGENT, **KEYS)
+    fleet.launch(agent, **KEYS)
     for member in fleet.members.values():
         member.wait_ready()
-    command = (
-        f"tickets {SHOP} {LIBRARY} --label {LABEL} --name {GROUP} --owner {OWNER} "
-        "--ci --budget 300 --max-prs 5 --interval 1 --metrics-port 0"
-    )
+    command = f"tickets {arguments} --label {LABEL} --name {GROUP} --owner {OWNER} --ci --merge --metrics-port 0"
     log = fleet.directory / f"{INTAKE}.log"
     fleet.members[INTAKE] = Member(INTAKE, forked(), command.split(), fleet.environment | forge, log)
     fleet.start(INTAKE)
@@ -210,8 +207,9 @@ def run_backlog(seed: int, _minutes: float, directory: Path, say: Callable[[str]
         ) as fleet,
     ):
         maintainer, outsider, account = map(admin.add_user, ("ann", "eve", FLEET_LOGIN))
-        projects = {name: Project(maintainer, name, directory / name) for name in (SHOP, LIBRARY)}
-        _start(fleet, forge_access(account, directory))
+        projects = {name: Project(maintainer, name, directory / name, issues.FILES) for name in (SHOP, LIBRARY)}
+        arguments = f"{SHOP} {LIBRARY} --budget 300 --max-prs 5 --interval 1"
+        start_fleet(fleet, forge_access(account, directory), AGENT, arguments)
         say("the fleet is polling")
         BacklogSoak(fleet, People(maintainer, outsider, projects, model, seed), model, report, say).run()
     return report

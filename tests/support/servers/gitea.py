@@ -96,14 +96,14 @@ class Person:
 
 
 @contextmanager
-def gitea(*, has_actions: bool = False, request_log: Path | None = None) -> Iterator[Person]:
+def gitea(*, has_actions: bool = False, request_log: Path | None = None, page_size: int = PAGE_SIZE) -> Iterator[Person]:
     """Run a Gitea, and yield its administrator. `request_log` gets its output, with each request."""
     program = find_program("gitea")
     assert program, "gitea is not installed: run `make programs`"
     with TemporaryDirectory(prefix="convoy-gitea-", ignore_cleanup_errors=True) as name:
         home = Path(name)
         port = reserve_port()
-        settings = _SETTINGS.format(port=port, page_size=PAGE_SIZE, has_actions=has_actions)
+        settings = _SETTINGS.format(port=port, page_size=page_size, has_actions=has_actions)
         (home / "app.ini").write_text(settings + _REQUEST_LOG if request_log else settings)
         argv = [
             "env",

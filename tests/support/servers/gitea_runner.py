@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from collections import Counter
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -41,6 +42,8 @@ class GiteaRunner:
         self.cancels = False
         self.results: dict[str, str] = {}
         """The result of the latest run, by commit."""
+        self.runs = Counter[str]()
+        """The number of runs, by ref."""
         checkout.mkdir()
         git(checkout, "init", "--quiet")
         token = owner("POST", f"/repos/{repository}/actions/runners/registration-token")["token"]
@@ -58,6 +61,7 @@ class GiteaRunner:
             self._call("UpdateTask", state={"id": task["id"], "result": f"RESULT_{result}", "stoppedAt": now})
             self._run_numbers[commit] = task["context"]["run_number"]
             self.results[commit] = result
+            self.runs[task["context"]["ref"]] += 1
 
     def press_rerun(self, commit: str) -> None:
         """Repeat a commit's run on its web page, as a person does. This Gitea has no API for that."""

@@ -6,9 +6,9 @@ from codeconvoy.schemas.pull_request.record import PullRecord
 
 REQUEST_MS = 4_000
 """The quiet pull requests of a host share one request in this time: 900 an hour. GitHub allows 5,000."""
-REQUESTS_PER_LOOK = 12
+REQUESTS_PER_LOOK = 14
 GLANCES_PER_LOOK = 10
-"""A glance reads only the pull request itself. A check that is run again does not show there."""
+"""A glance reads only the pull request and its base's tip. A check that is run again does not show there."""
 QUIET_MS = 600_000
 """A pull request is quiet if it has not changed for this long."""
 GREEN_QUIET_MS = 300_000

@@ -12,14 +12,14 @@ import shutil
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from hashlib import sha256
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 from weakref import WeakKeyDictionary
 
 import pygit2
-from pygit2.enums import RepositoryOpenFlag
+from pygit2.enums import ReferenceFilter, RepositoryOpenFlag
 
 from codeconvoy.schemas.errors import (
     AccessDenied,
@@ -39,6 +39,7 @@ from codeconvoy.workers.git.command import (
     init_bare,
     remote_refs,
 )
+from codeconvoy.workers.git.history_cache import is_partial
 from codeconvoy.workers.git.host_reply import HostReply
 from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.listings import forget_listings, share_listing, shared_listing
@@ -70,6 +71,7 @@ _TAKEN = "refs/convoy/taken"
 _LEFT_SECONDS = 60.0
 """The age at which a lock file counts as left by a killed git. git holds its locks only briefly."""
 _MIRRORED = ("refs/heads/", "refs/tags/")
+_WHOLE = "objects/info/convoy-whole"
 _BORROWED = WeakKeyDictionary[pygit2.Repository, set[Path]]()
 
 
@@ -185,6 +187,39 @@ def open_source(repository: str, ref: str, cache: Path, *, spare: Path | None = 
     if commit is None:
         raise BadInput("ref", f"{ref!r} is not a commit of this repository", _similar(repo, ref))
     return Source(repo, commit, location, opened)
+
+
+def open_fetched(repository: str, commits: Sequence[str], cache: Path) -> Source | None:
+    """Open a repository at the first of some commits, without asking a server. None if one may be missing.
+
+    In a mirror, each must be the tip of a branch: a fetch moves that only after all objects have arrived.
+
+    Raises:
+        BadInput: there is no such local repository.
+    """
+    location = locate(repository)
+    if isinstance(location, Local):
+        source = open_source(repository, "HEAD", cache)
+        if is_partial(common_directory(source.repo.path)) or any(one not in source.repo for one in commits):
+            return None
+        return replace(source, commit=commits[0])
+    mirror = mirror_of(location.url, cache)
+    if not _is_whole(mirror):
+        return None
+    try:
+        repo = pygit2.Repository(str(mirror), RepositoryOpenFlag.BARE)
+        tips = {str(branch.target) for branch in repo.references.iterator(ReferenceFilter.BRANCHES)}
+        os.utime(mirror)  # unused mirrors are removed
+    except (ValueError, OSError, pygit2.GitError):  # it was just removed, or a name is not UTF-8
+        return None
+    if all(commit in tips and commit in repo for commit in commits):
+        return Source(repo, commits[0], location, repo)
+    return None
+
+
+def open_commits(repository: str, commits: Sequence[str], cache: Path) -> Source:
+    """Do what `open_source` does for the first commit, but ask no server if all of them have been fetched."""
+    return open_fetched(repository, commits, cache) or open_source(repository, commits[0], cache)
 
 
 def borrow_objects(repo: pygit2.Repository, lender: Path) -> None:
@@ -423,10 +458,13 @@ def remove_mirror(mirror: Path) -> None:
         shutil.rmtree(mirror.rename(mirror.with_name(f"removed-{time.time_ns()}.git")))
 
 
+def _is_whole(mirror: Path) -> bool:
+    return (mirror / _WHOLE).exists() and (mirror / "HEAD").exists()
+
+
 def _make_whole(mirror: Path) -> None:
     """Create a mirror, or replace one that has lost files. A fetch would not bring those back."""
-    oldest = mirror / "objects/info/convoy-whole"
-    if oldest.exists() and (mirror / "HEAD").exists():
+    if _is_whole(mirror):
         return
     if mirror.exists():
         try:
@@ -435,6 +473,7 @@ def _make_whole(mirror: Path) -> None:
             shutil.rmtree(mirror)
     if not mirror.exists():
         init_bare(mirror)
+    oldest = mirror / _WHOLE
     oldest.parent.mkdir(exist_ok=True)
     oldest.touch()
     os.utime(oldest, (0, 0))  # so a cleaner of old files takes this one whenever it takes any

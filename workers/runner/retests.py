@@ -21,7 +21,7 @@ from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.pull_heads import merge_in_order
-from codeconvoy.workers.git.source import fetch_commits, open_source
+from codeconvoy.workers.git.source import fetch_commits, open_commits
 from codeconvoy.workers.project_settings.choice import directory_check
 from codeconvoy.workers.project_settings.files import file_in
 from codeconvoy.workers.redact import Redact
@@ -121,7 +121,7 @@ class Retests:
 
     def _read_merge(self, repository: str, ref: str, retest: Retest) -> SnapshotTree | None:
         """Return the files that the base would have after the merge; None if there is a conflict."""
-        source = open_source(repository, retest.head, self.files.cache)
+        source = open_commits(repository, [retest.head, retest.base, *retest.heads], self.files.cache)
         fetch_commits(source, [retest.base, *retest.heads])
         repo = source.repo
         if retest.base not in repo:

@@ -5,6 +5,7 @@ from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+import pygit2
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.pull_requests.accepting import read_opinions
@@ -15,13 +16,14 @@ from codeconvoy.schemas.pull_records import CiOutcome, OpenRequest, PullObservat
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.pull_request.retest import STATUS_NAME, names_status
 from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.git.forge.api import skipping
 from codeconvoy.workers.git.forge.base_branch import fetch_base
 from codeconvoy.workers.git.forge.protocol import Forge, ForgeCheck, PullRequest
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.listings import sharing_listings
 from codeconvoy.workers.git.merged import conflicting_paths
 from codeconvoy.workers.git.pull_heads import find_same_work, list_changed_paths
-from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.git.source import open_fetched, open_source
 
 MAX_CHECKS = 1_000
 _MAX_COMMENTS = 100
@@ -60,6 +62,22 @@ class ObservedPull:
     paths: frozenset[str] = frozenset()
 
 
+async def read_branch_tip(forge: Forge, name: str) -> str:
+    """Return the tip of a branch by the forge's API; empty if only git can tell."""
+    with skipping("branches", []):
+        return await forge.branch_tip(name)
+    return ""
+
+
+async def read_shown_tips(forge: Forge, pull: PullRequest, branch: str) -> tuple[str, str] | None:
+    """Return the head and the base's tip; None if the pull request lags behind a push, or is from a fork."""
+    if await read_branch_tip(forge, branch) == pull.commit and (
+        base := await read_branch_tip(forge, pull.base)
+    ):
+        return pull.commit, base
+    return None
+
+
 @sharing_listings()
 def fetch_tips(
     workspace: Base,
@@ -69,28 +87,36 @@ def fetch_tips(
     *,
     follows_user: bool,
     plain_merges: Container[str] = (),
+    shown: tuple[str, str] | None = None,
 ) -> ServerTips:
     """Fetch a pull request's branch and its base, and compare them. No ref is written.
+
+    No server is asked if the repository already has the head and the base that the forge has `shown`.
 
     Raises:
         BadInput: the repository or a branch does not exist, or there is no access to it.
         Unavailable: a server can't be reached.
     """
+    if shown and (held := open_fetched(workspace.repository, shown, cache)):
+        return _compare_tips(held.repo, *shown, plain_merges)
     source = open_source(workspace.repository, "HEAD", cache)
     fetched = fetch_base(source, settings, environment, follows_user=follows_user)
     pushed = replace(fetched.wanted, remote=fetched.wanted.fork, base=workspace.branch)
     head = fetch_base(source, pushed, environment, follows_user=follows_user).source.commit
-    base = fetched.source.commit
-    shared = str(source.repo.merge_base(head, base) or "")
+    return _compare_tips(source.repo, head, fetched.source.commit, plain_merges)
+
+
+def _compare_tips(repo: pygit2.Repository, head: str, base: str, plain_merges: Container[str]) -> ServerTips:
+    shared = str(repo.merge_base(head, base) or "")
     tips = ServerTips(
         head,
         base,
-        paths=frozenset(list_changed_paths(source.repo, shared or base, head)),
-        same_work=tuple(find_same_work(source.repo, head, base, plain_merges)),
+        paths=frozenset(list_changed_paths(repo, shared or base, head)),
+        same_work=tuple(find_same_work(repo, head, base, plain_merges)),
     )
-    if contains(source.repo, head, base):
+    if contains(repo, head, base):
         return tips
-    conflicts = bool(conflicting_paths(source.repo, head, base))
+    conflicts = bool(conflicting_paths(repo, head, base))
     return dataclasses.replace(tips, lacks_base=True, conflicts=conflicts, fork_point=shared)
 
 

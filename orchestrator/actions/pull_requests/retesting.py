@@ -15,7 +15,7 @@ from codeconvoy.schemas.pull_records import Retest, RetestOutcome
 from codeconvoy.schemas.pull_request.record import REASON_CHARS
 from codeconvoy.schemas.pull_request.retest import reuse_run
 from codeconvoy.workers.git.pull_heads import merge_in_order, read_tree_id
-from codeconvoy.workers.git.source import Source, open_source
+from codeconvoy.workers.git.source import Source, open_commits
 from codeconvoy.workers.project_settings.choice import directory_check
 from codeconvoy.workers.project_settings.files import SettingsFiles
 from codeconvoy.workers.result.merge_checks import (
@@ -37,7 +37,7 @@ def plan_retest(
         Unavailable: the git server can't be reached.
     """
     try:
-        source = open_source(work.view.base.repository, retest.base, cache)
+        source = open_commits(work.view.base.repository, [retest.base, *retest.heads], cache)
         settings = _read_settings(work, source)
         merged = merge_in_order(source.repo, retest.base, retest.heads)
     except BadInput as error:

@@ -13,7 +13,7 @@ from typing_extensions import override
 
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
 from codeconvoy.orchestrator.actions.pull_requests.fixes import plan_fix, plan_merge, read_work
-from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, fetch_tips
+from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, fetch_tips, read_shown_tips
 from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome, outcome_of
 from codeconvoy.orchestrator.actions.pull_requests.retesting import plan_retest
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -33,9 +33,9 @@ from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.queues import queue_name
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
-from codeconvoy.workers.git.forge.protocol import Forge
+from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
 from codeconvoy.workers.git.pull_heads import diff_since, merge_in_order
-from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.git.source import open_commits
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.runtime.bus.protocol import Producer
 from codeconvoy.workers.runtime.projection.protocol import Jobs, Workspaces
@@ -111,16 +111,18 @@ class FleetPullWork(PolledFleet):
         )
 
     @override
-    async def tips(self, record: PullRecord) -> ServerTips:
+    async def tips(self, record: PullRecord, look: tuple[Forge, PullRequest] | None = None) -> ServerTips:
         fleet = self._fleet
+        workspace = await self._read_base(record)
         return await asyncio.to_thread(
             fetch_tips,
-            await self._read_base(record),
+            workspace,
             record.link.settings,
             fleet.cache,
             self._environment,
             follows_user=fleet.settings.identity.follows_user,
             plain_merges=record.plain_merges,
+            shown=await read_shown_tips(*look, workspace.branch) if look else None,
         )
 
     @override
@@ -179,7 +181,7 @@ class FleetPullWork(PolledFleet):
 
     async def _open_repository(self, record: PullRecord, commit: str) -> pygit2.Repository:
         repository = (await self._read_base(record)).repository
-        return (await asyncio.to_thread(open_source, repository, commit, self._fleet.cache)).repo
+        return (await asyncio.to_thread(open_commits, repository, [commit], self._fleet.cache)).repo
 
     async def _start(self, record: PullRecord, spec: JobSpec) -> None:
         upkeep = record.upkeep

@@ -12,6 +12,7 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.pull_requests.observing import read_branch_tip
 from codeconvoy.orchestrator.upkeep.pull_requests.visit import PullVisit, PullWork
 from codeconvoy.schemas.errors import BadInput, RateLimited, Unavailable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
@@ -72,6 +73,13 @@ class _LastPoll:
     wish: str = ""
     """The key of the `convoy pr merge` that was waiting for it."""
 
+    @property
+    def requests(self) -> int:
+        """The number of requests that it has made to the forge's API."""
+        if not self.glances:
+            return REQUESTS_PER_LOOK
+        return 2 if self.base else 1
+
 
 class HostPolls:
     """The polls of the pull requests on one host."""
@@ -104,7 +112,7 @@ class HostPolls:
         quiet = [record for record in self._records.values() if self._can_wait(record)]
         if self._now() >= self._next_quiet_at and (due := self._due(quiet, len(busy))):
             await self._poll(due[0])
-            requests = 1 if self._last[due[0].workspace].glances else REQUESTS_PER_LOOK
+            requests = self._last[due[0].workspace].requests
             self._next_quiet_at = self._now() + requests * REQUEST_MS
 
     def _plan(self, changed: Iterable[PullRecord]) -> None:
@@ -161,14 +169,15 @@ class HostPolls:
             self._plan(())
             last.turn = self._read_call(current)
 
-    async def _is_unchanged(self, record: PullRecord, pull: PullRequest, last: _LastPoll) -> bool:
-        """Return whether a glance is enough. Not every forge shows a moved base there, so git is asked."""
+    async def _is_unchanged(
+        self, forge: Forge, record: PullRecord, pull: PullRequest, last: _LastPoll
+    ) -> bool:
+        """Return whether a glance is enough. Not every forge shows a moved base there, so its tip is read."""
         if pull != last.pull or last.glances >= GLANCES_PER_LOOK or not may_glance(record, self._now()):
             return False
         if last.base is None:
             return True
-        tips = await self._fleet.tips(record.with_base(pull.base))
-        return last.base == (record.forge_repository, pull.base, tips.base)
+        return last.base == (record.forge_repository, pull.base, await read_branch_tip(forge, pull.base))
 
     def _note_base(self, last: _LastPoll, base: tuple[str, str, str]) -> None:
         """Mark the pull requests that have last seen another tip. After a merge, the tip is empty."""
@@ -218,7 +227,7 @@ class HostPolls:
             async with asyncio.timeout(VISIT_SECONDS), self._fleet.forge_of(record) as forge:
                 self._look_seconds = forge.look_seconds
                 pull = await forge.pull_request(record.link.number)
-                if await self._is_unchanged(record, pull, last):
+                if await self._is_unchanged(forge, record, pull, last):
                     last.glances += 1
                     return record.last_report
                 last.glances = 0

@@ -76,7 +76,8 @@ class PullWork(Protocol):
         """Return a record with all that is on the log, whichever worker has written it."""
         ...
 
-    async def tips(self, record: PullRecord) -> ServerTips: ...
+    async def tips(self, record: PullRecord, look: tuple[Forge, PullRequest] | None = None) -> ServerTips:
+        """Ask the git server. In a `look`, ask the forge's API instead, unless commits have to be fetched."""
 
     async def can_merge(self, record: PullRecord, base: str, heads: Sequence[str]) -> bool:
         """Return whether git merges these heads into a commit without a conflict."""
@@ -243,12 +244,12 @@ class PullVisit:
         record = self._record
         if pull.state is not PullRequestState.OPEN or record.running:
             seen = PullObservation(state=pull.state, head=pull.commit)
-            return ObservedPull(seen, pull, base_tip=await self._tip_during_job(pull))
+            return ObservedPull(seen, pull, base_tip=await self._tip_during_job(forge, pull))
         tips = ServerTips(pull.commit)
         is_attended = record.upkeep or record.ci or record.retest or record.open_wish(self._now())
         if is_attended or pull.needs_update or pull.commit != record.link.commit:
             try:
-                tips = await self._work.tips(record)
+                tips = await self._work.tips(record, (forge, pull))
             except BadInput:  # a merge may just have deleted the branch
                 pull = await forge.pull_request(pull.number)
                 if pull.state is PullRequestState.OPEN:
@@ -256,16 +257,16 @@ class PullVisit:
                 return await self._observe(forge, pull)
         observed = await observe(forge, record, pull, tips)
         if observed.seen.requires_retest and not tips.base:
-            return await observe(forge, record, pull, await self._work.tips(record))
+            return await observe(forge, record, pull, await self._work.tips(record, (forge, pull)))
         return observed
 
-    async def _tip_during_job(self, pull: PullRequest) -> str:
+    async def _tip_during_job(self, forge: Forge, pull: PullRequest) -> str:
         """Read the base's tip if a green status may have to be withdrawn while a job works."""
         shown = self.memory.status
         is_green = shown is not None and (shown.commit, shown.outcome) == (pull.commit, CiOutcome.SUCCEEDED)
         if is_green and pull.state is PullRequestState.OPEN:
             with suppress(BadInput):  # a merge may just have deleted the branch
-                return (await self._work.tips(self._record)).base
+                return (await self._work.tips(self._record, (forge, pull))).base
         return ""
 
     def _has_lost(self, observed: ObservedPull, shown: CommitStatus) -> bool:

@@ -169,6 +169,10 @@ class ModelPull:
         skipped += self.unreadable
         return await self.base_checks("", pull.commit)
 
+    async def branch_tip(self, name):
+        self.world.requests += 1
+        return (await self.world.tips(self.record)).base
+
     async def recent_pull_requests(self):
         return self.recent
 
@@ -294,7 +298,7 @@ class PullWorld:
             pull.note(PullReported(report=report), record.jobs.index(job))
             self.after_effect()
 
-    async def tips(self, record):
+    async def tips(self, record, look=None):
         pull = self.pulls[record.workspace]
         return ServerTips(
             pull.head,

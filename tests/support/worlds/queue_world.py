@@ -215,7 +215,7 @@ class QueueWorld(PullWorld):
             self.passed.add(tree)
         return passes(tree)
 
-    async def tips(self, record):
+    async def tips(self, record, look=None):
         pull = self.pulls[record.workspace]
         same_work = [pull.head]
         while same_work[-1] in record.plain_merges:

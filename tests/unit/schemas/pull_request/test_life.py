@@ -272,7 +272,7 @@ def test_a_status_that_waits_for_a_person_is_passed_over_once_checks_are_named(w
 
 
 def test_a_merge_that_deletes_the_branch_during_a_look_needs_no_person(world, pull):
-    async def tips(record):
+    async def tips(record, look=None):
         pull.state = PullRequestState.MERGED
         raise BadInput("pull_request", "there is no such branch", "Push it first")
 

@@ -116,7 +116,9 @@ def _check_cost(fleet: ProcessFleet, model: FeatureModel) -> float:
 
 def _count_by_ticket(project: Project, timeline: Timeline, order: Sequence[int]) -> dict[str, Counter[int]]:
     """A run of the check counts for that one of its features which was merged last."""
-    checks = Counter(max(find_features(run.kind), key=order.index, default=order[0]) for run in timeline.runs())
+    checks = Counter(
+        max(find_features(run.kind), key=order.index, default=order[0]) for run in timeline.runs()
+    )
     builds = Counter[int]()
     dismissed = Counter[int]()
     for pull in project.pulls("all"):

@@ -1,4 +1,4 @@
-"""A maintainer and an outsider. They use only the forge, and react to what it shows."""
+"""A maintainer and an outsider. They use only the forge, and react to what it shows. Neither merges."""
 
 from collections.abc import Iterator, Mapping
 from random import Random
@@ -25,7 +25,6 @@ class People:
         self._model = model
         self._random = Random(f"people {seed}")
         self._proposed: set[Issue] = set()
-        self._merged: set[Issue] = set()
         self._duties = [self._answer, self._accept, self._withdraw]
 
     def file_issues(self) -> None:
@@ -40,15 +39,18 @@ class People:
 
     def act(self) -> Iterator[str]:
         """Look at the forge once, and yield what has happened."""
-        if issues.BLOCKER not in self._merged:
-            assert not self._model.requests[issues.DEPENDANT], "a dependant has begun before the merge"
+        if self._model.requests[issues.DEPENDANT]:
+            assert not self.projects[issues.LIBRARY].count_open_issues(), "a dependant has begun too early"
         for duty in tuple(self._duties):
             if done := duty():
                 self._duties.remove(duty)
                 yield done
         for project in self.projects.values():
             project.ci.work()
-            pulls = project.pulls("open")
+            opened = {self.issue_of(project, pull) for pull in project.pulls("open")} - self._proposed
+            self._proposed |= opened
+            yield from sorted(f"pull request: {issue.title}" for issue in opened)
+            pulls = project.list_awaiting_review()
             self._random.shuffle(pulls)
             for pull in pulls:
                 yield from self._review(project, pull)
@@ -63,19 +65,15 @@ class People:
 
     def _review(self, project: Project, pull: Json) -> Iterator[str]:
         issue = self.issue_of(project, pull)
-        if issue not in self._proposed:
-            self._proposed.add(issue)
-            yield f"pull request: {issue.title}"
         # Both of a pair must be written on a base that has neither, or they would not collide.
-        lacks_partner = any(issue in pair and not self._proposed.issuperset(pair) for pair in PAIRS)
-        if lacks_partner or not project.is_green(pull):
+        if any(issue in pair and not self._proposed.issuperset(pair) for pair in PAIRS):
             return
         if issue is issues.REJECTED:
             self._maintainer("PATCH", f"{project.api}/pulls/{pull['number']}", state="closed")
             yield f"rejected: {issue.title}"
-        elif project.squash(pull):
-            self._merged.add(issue)
-            yield f"squashed, and a fresh clone passes: {issue.title}"
+        else:
+            project.approve(pull)
+            yield f"approved: {issue.title}"
 
     def _answer(self) -> str:
         if not self._shows(issues.UNCLEAR, issues.QUESTION):

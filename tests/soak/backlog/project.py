@@ -63,7 +63,9 @@ class Project:
 
         They are listed as issues, for which Gitea runs no git.
         """
-        asking = {pull["id"] for pull in self._listed("/repos/issues/search?type=pulls&review_requested=true")}
+        asking = {
+            pull["id"] for pull in self._listed("/repos/issues/search?type=pulls&review_requested=true")
+        }
         pulls = self._listed(f"{self.api}/issues?type=pulls")
         ready = [pull for pull in reversed(pulls) if not pull["pull_request"]["draft"]]
         return [pull for pull in ready if pull["id"] in asking or pull["id"] not in self._approved]
@@ -86,7 +88,9 @@ class Project:
             done = subprocess.run(
                 argv, cwd=clone, capture_output=True, text=True, timeout=WAIT_SECONDS, check=False
             )
-            assert done.returncode == 0, f"main fails at {git(clone, 'log', '-1', '--oneline')}: {done.stderr}"
+            assert done.returncode == 0, (
+                f"main fails at {git(clone, 'log', '-1', '--oneline')}: {done.stderr}"
+            )
         return clone
 
     def check_files(self) -> None:

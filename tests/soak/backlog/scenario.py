@@ -1,6 +1,7 @@
 """Twelve issues go to their end on a real Gitea, with CI and Claude Code, while processes are killed.
 
 A kill follows an event on the forge, not a timer, so a slow machine gets no more of them than a fast one.
+The git worker is also killed as soon as Gitea has logged a merge, so that it can rarely record that.
 """
 
 import re
@@ -9,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from random import Random
+from typing import TextIO
 
 from codeconvoy.schemas.group.record import JobGroup
 from tests.soak.backlog import issues
@@ -33,6 +35,7 @@ KILLED = (INTAKE, INTAKE, "git", AGENT, "orchestrator", "projector", "detector",
 QUIET_POLLS = 20
 LOOK_SECONDS = 2.0
 STANDSTILL_SECONDS = 300.0
+_MERGED = re.compile(r'"POST \S+/merge \S+" 200')
 
 
 class BacklogSoak:
@@ -43,12 +46,14 @@ class BacklogSoak:
         fleet: ProcessFleet,
         people: People,
         model: BacklogModel,
+        requests: TextIO,
         report: Report,
         say: Callable[[str], None],
     ) -> None:
         self._fleet = fleet
         self._people = people
         self._model = model
+        self._requests = requests
         self._report = report
         self._say = say
         self._victims = _draw_victims(Random(f"kills {report.seed}"))
@@ -76,13 +81,23 @@ class BacklogSoak:
             events = list(self._people.act())
             for event in events:
                 self._say(event)
-            time.sleep(LOOK_SECONDS)  # the fleet is in the middle of its reaction then
-            if events:
+            if self._await_merge():
+                self._restart("git", "killed in a merge")
+            if events:  # the fleet is in the middle of its reaction now
                 self._restart(next(self._victims))
                 progressed_at = time.monotonic()
 
-    def _restart(self, name: str) -> None:
-        fault = f"{name} killed"
+    def _await_merge(self) -> bool:
+        """Pause until the next look. Return True at once if Gitea has merged a further pull request."""
+        deadline = time.monotonic() + LOOK_SECONDS
+        while time.monotonic() < deadline:
+            if _MERGED.search(self._requests.read()):
+                return True
+            time.sleep(0.01)
+        return False
+
+    def _restart(self, name: str, how: str = "killed") -> None:
+        fault = f"{name} {how}"
         self._say(fault)
         self._report.last_fault = fault
         self._report.faults[fault] += 1
@@ -182,7 +197,9 @@ def start_fleet(fleet: ProcessFleet, forge: dict[str, str], agent: str, argument
     fleet.launch(agent, **KEYS)
     for member in fleet.members.values():
         member.wait_ready()
-    command = f"tickets {arguments} --label {LABEL} --name {GROUP} --owner {OWNER} --ci --merge --metrics-port 0"
+    command = (
+        f"tickets {arguments} --label {LABEL} --name {GROUP} --owner {OWNER} --ci --merge --metrics-port 0"
+    )
     log = fleet.directory / f"{INTAKE}.log"
     fleet.members[INTAKE] = Member(INTAKE, forked(), command.split(), fleet.environment | forge, log)
     fleet.start(INTAKE)
@@ -195,7 +212,8 @@ def run_backlog(seed: int, _minutes: float, directory: Path, say: Callable[[str]
     say(f"tickets, seed {seed}, in {directory}")
     with (
         own_services(directory) as (kafka, redis),
-        gitea(has_actions=True) as admin,
+        gitea(has_actions=True, request_log=directory / "gitea.log") as admin,
+        (directory / "gitea.log").open() as requests,
         ModelServer(model=model, key=KEY) as server,
         ProcessFleet(
             kafka.bootstrap,
@@ -207,9 +225,12 @@ def run_backlog(seed: int, _minutes: float, directory: Path, say: Callable[[str]
         ) as fleet,
     ):
         maintainer, outsider, account = map(admin.add_user, ("ann", "eve", FLEET_LOGIN))
-        projects = {name: Project(maintainer, name, directory / name, issues.FILES) for name in (SHOP, LIBRARY)}
+        projects = {
+            name: Project(maintainer, name, directory / name, issues.FILES) for name in (SHOP, LIBRARY)
+        }
         arguments = f"{SHOP} {LIBRARY} --budget 300 --max-prs 5 --interval 1"
         start_fleet(fleet, forge_access(account, directory), AGENT, arguments)
         say("the fleet is polling")
-        BacklogSoak(fleet, People(maintainer, outsider, projects, model, seed), model, report, say).run()
+        people = People(maintainer, outsider, projects, model, seed)
+        BacklogSoak(fleet, people, model, requests, report, say).run()
     return report

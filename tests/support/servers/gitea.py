@@ -96,7 +96,9 @@ class Person:
 
 
 @contextmanager
-def gitea(*, has_actions: bool = False, request_log: Path | None = None, page_size: int = PAGE_SIZE) -> Iterator[Person]:
+def gitea(
+    *, has_actions: bool = False, request_log: Path | None = None, page_size: int = PAGE_SIZE
+) -> Iterator[Person]:
     """Run a Gitea, and yield its administrator. `request_log` gets its output, with each request."""
     program = find_program("gitea")
     assert program, "gitea is not installed: run `make programs`"

@@ -74,6 +74,7 @@ class ModelPull:
     number: int = 1
     paths: frozenset = frozenset()
     approvals: tuple = ()
+    writers: tuple = ("ann",)
     forge_queue: object = None
     runs_ci_despite_conflict: bool = True
     _record: PullRecord | None = None
@@ -173,6 +174,11 @@ class ModelPull:
         self.world.requests += 1
         return (await self.world.tips(self.record)).base
 
+    async def pull_versions(self):
+        self.world.requests += 1
+        pulls = self.world.pulls.values()
+        return {pull.number: f"{len(pull.notes)} {pull.review} {pull.state}" for pull in pulls}
+
     async def recent_pull_requests(self):
         return self.recent
 
@@ -203,7 +209,7 @@ class ModelPull:
         return "bot"
 
     async def can_write(self, login):
-        return login == "ann"
+        return login in self.writers
 
     async def hunk_of(self, comment):
         return ""

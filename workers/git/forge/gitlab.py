@@ -1,7 +1,7 @@
 """GitLab. A pull request is a merge request, and a draft is one whose title begins with `Draft:`."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from http import HTTPStatus
 from urllib.parse import quote, urlencode
@@ -230,6 +230,13 @@ class GitLabForge(GitLabIssues):
     async def recent_pull_requests(self) -> Sequence[PullRequest]:
         requests = await self._api.read(f"{self._path}/merge_requests?state=all", list[_MergeRequest])
         return [request.convert() for request in requests]
+
+    @override
+    async def pull_versions(self) -> Mapping[int, str]:
+        path = f"{self._path}/merge_requests?state=all&order_by=updated_at"
+        return {
+            request.iid: request.updated_at for request in await self._api.read(path, list[_MergeRequest])
+        }
 
     @override
     async def create(

@@ -1,0 +1,47 @@
+"""Finds the pull requests that people have touched, with one request for a whole repository.
+
+The polls of a host share a fixed rate, so with fifty open, an approval would wait many minutes for its look.
+This only brings a look forward. If the list fails or misses a change, the polls still find it.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from codeconvoy.schemas.pull_request.record import PullRecord
+
+_LOOKS_PER_LIST = 4
+"""The time between two lists on one host, in multiples of the forge's least time between looks."""
+_FEW = 2
+"""Up to this many in a repository, a list saves nothing."""
+
+
+class ChangeLists:
+    """The last list of each repository on a host. The repositories take turns."""
+
+    def __init__(self) -> None:
+        self._next_at = 0
+        self._listed_at: dict[str, int] = {}
+        self._versions: dict[str, Mapping[int, str]] = {}
+
+    def take_due(self, records: Iterable[PullRecord], now: int, look_seconds: float) -> Sequence[PullRecord]:
+        """Return the records of the repository that is to be listed now, if any."""
+        if now < self._next_at:
+            return ()
+        self._next_at = now + round(1000 * _LOOKS_PER_LIST * look_seconds)
+        by_repository: dict[str, list[PullRecord]] = {}
+        for record in records:
+            if record.upkeep:
+                by_repository.setdefault(record.forge_repository, []).append(record)
+        crowded = [name for name, pulls in by_repository.items() if len(pulls) > _FEW]
+        if not crowded:
+            return ()
+        due = min(crowded, key=lambda name: self._listed_at.get(name, 0))
+        self._listed_at[due] = now
+        return by_repository[due]
+
+    def find_changed(self, records: Sequence[PullRecord], versions: Mapping[int, str]) -> list[PullRecord]:
+        """Return those of one repository's records that a new list shows in another version."""
+        repository = records[0].forge_repository
+        before = self._versions.get(repository, versions)
+        self._versions[repository] = versions
+        changed = {number for number, version in versions.items() if before.get(number) != version}
+        return [record for record in records if record.link.number in changed]

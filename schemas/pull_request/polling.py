@@ -18,6 +18,7 @@ MIN_SECONDS = 2.5
 MAX_SECONDS = 60.0
 """The interval that polls slow down to, unless the host has too many pull requests for it."""
 _SLOWDOWN = 4
+_NEAR_PLACES = 2
 
 
 def is_quiet(record: PullRecord, now: int) -> bool:
@@ -40,6 +41,15 @@ def holds_up_others(record: PullRecord) -> bool:
     if entry is None or not entry.accepted_at:
         return False
     return entry.updated_at > 0 or (entry.joined_at > 0 and report.place == 1)
+
+
+def is_far_back(record: PullRecord, turn: QueueTurn) -> bool:
+    """Return whether it only waits for a distant turn, which brings a look by itself.
+
+    Each merge changes its place, so it would never become quiet.
+    """
+    is_waiting = record.is_reported and record.last_report.is_queued and not turn.is_active
+    return is_waiting and turn.place > _NEAR_PLACES and not _own_interval(record)
 
 
 def depends_on_base(record: PullRecord, turn: QueueTurn) -> bool:

@@ -27,6 +27,7 @@ from codeconvoy.schemas.pull_request.polling import (
     REQUESTS_PER_LOOK,
     depends_on_base,
     holds_up_others,
+    is_far_back,
     is_quiet,
     may_glance,
     poll_seconds,
@@ -41,7 +42,9 @@ VISIT_SECONDS = 900.0
 """The time limit of a visit, which may fetch a repository and several logs."""
 _VISITS_PER_TURN = 10
 """After these, the records are read again, so that a user's request need not wait for all the others."""
-_SHARE_OF_TURNS = 8
+_TURN_MS = 2_000
+"""The same happens after this time, or on a slow forge each step of a queue would wait for ten visits."""
+_SHARE_OF_TURNS = 2
 """One that holds up others is polled as if at most this many were busy."""
 
 logger = logging.getLogger(__name__)
@@ -110,13 +113,17 @@ class HostPolls:
         await self._note_touched(records)
         busy = [record for record in records if not self._can_wait(record)]
         visited = set[str]()
+        began = self._now()
         while len(visited) < _VISITS_PER_TURN:  # each visit may give another one its turn
             rest = [record for record in self._records.values() if record.workspace not in visited]
             due = self._due([record for record in rest if not self._can_wait(record)], len(busy))
             if not due:
                 break
             visited.add(due[0].workspace)
+            went_first = self._goes_first(due[0])
             await self._poll(due[0])
+            if not went_first and self._now() >= began + _TURN_MS:  # so the others get a visit in each turn
+                break
         quiet = [record for record in self._records.values() if self._can_wait(record)]
         if self._now() >= self._next_quiet_at and (due := self._due(quiet, len(busy))):
             await self._poll(due[0])
@@ -216,7 +223,11 @@ class HostPolls:
         last = self._last[record.workspace]
         if not last.at or self._has_news(record) or holds_up_others(record):
             return False
-        return is_quiet(record, self._now())
+        return is_quiet(record, self._now()) or is_far_back(record, self._turn_of(record))
+
+    def _goes_first(self, record: PullRecord) -> bool:
+        turn = self._turn_of(record)
+        return turn.is_in_chain or turn.may_update or holds_up_others(record)
 
     def _due(self, records: Sequence[PullRecord], busy: int) -> list[PullRecord]:
         return sorted((record for record in records if self._is_due(record, busy)), key=self._urgency)
@@ -233,12 +244,13 @@ class HostPolls:
         seconds = poll_seconds(record, busy * self._look_seconds, now)
         return last.revision != record.revision or self._has_news(record) or now >= last.at + 1000 * seconds
 
-    def _urgency(self, record: PullRecord) -> tuple[bool, int, bool, int, int]:
+    def _urgency(self, record: PullRecord) -> tuple[int, ...]:
         """The chain goes first, in its order, since each member builds on those ahead of it."""
         turn = self._turn_of(record)
         is_awaited = record.upkeep is not None and not record.is_reported
         last_at = self._last[record.workspace].at
-        return not turn.is_in_chain, len(turn.ahead), not is_awaited, last_at, -record.jobs[-1].submitted_at
+        in_queue = (not turn.is_in_chain, len(turn.ahead), not self._goes_first(record))
+        return *in_queue, not is_awaited, last_at, -record.jobs[-1].submitted_at
 
     async def _visit(self, record: PullRecord, last: _LastPoll) -> PullReport:
         if record.last_report.stage is PullStage.MERGED:

@@ -14,7 +14,7 @@ from codeconvoy.workers.git.forge.protocol import PullRequest
 from codeconvoy.workers.git.forge.servers import PullRequestServers, open_servers
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.outgoing import check_outgoing
-from codeconvoy.workers.git.publish import branch_tip, move_branch
+from codeconvoy.workers.git.publish import branch_tip, confirm_tip, move_branch
 from codeconvoy.workers.git.remotes import branch_on_server, find_target
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
@@ -111,7 +111,7 @@ class PullRequestRemote(PullRequestServers):
         """Return the tip of the workspace's branch on the server, fetched; None if it is not there."""
         branch = view.base.branch
         if not self.is_local:
-            return await asyncio.to_thread(branch_tip, self.source, branch)
+            return await asyncio.to_thread(confirm_tip, self.source, branch, link_of(view).commit or None)
         if (tip := self.branches.get(branch)) is not None:
             await asyncio.to_thread(self.server.fetch, self.source, branch, tip)
         return tip

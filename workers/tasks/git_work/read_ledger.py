@@ -8,7 +8,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.proposals import ChangesApplied
 from codeconvoy.workers.git.incoming import Lineage
 from codeconvoy.workers.git.pruned import borrow
-from codeconvoy.workers.git.publish import branch_tip
+from codeconvoy.workers.git.publish import branch_tip, confirm_tip
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.result.carrying import KeptChanges, kept_changes
 from codeconvoy.workers.result.directories import latest_by_directory
@@ -68,7 +68,8 @@ async def read_kept_changes(
     """
     ledgers = []
     for one in reversed([view, *await predecessors(access, view)]):
-        tip = await asyncio.to_thread(branch_tip, source, one.base.branch)
+        published = one.published.commit if one.published else None
+        tip = await asyncio.to_thread(confirm_tip, source, one.base.branch, published)
         ledger = await read_ledger(access, one, source, tip)
         if is_continued and one is view and last_reset(ledger.changes):
             ledger = replace(ledger, seen=replace(ledger.seen, is_exhausted=False), is_red_discarded=False)

@@ -78,7 +78,7 @@ class FeatureModel:
     def __call__(self, asked: Asked) -> Said:
         ticket = int(re.findall(r"Customers want feature (\d+)", asked.prompt)[0])
         self.replies[ticket] += 1
-        return Said("\n".join(_list_commands(ticket)), usage=(0, 0, _REPLY_TOKENS))
+        return Said("\n".join(_list_commands(ticket)), usage=(10, 0, _REPLY_TOKENS))
 
 
 def _list_commands(ticket: int) -> list[str]:

@@ -26,8 +26,8 @@ from codeconvoy.orchestrator.fleet.poll_marks import has_poller
 from codeconvoy.orchestrator.fleet.wording import duration
 from codeconvoy.orchestrator.upkeep.pull_requests.ending import (
     EndOutcome,
-    LeftOut,
     ListedPull,
+    NotEnded,
     PullEnd,
     PullEnding,
 )
@@ -40,13 +40,13 @@ from codeconvoy.schemas.pull_records import PullObservation, PullRequestState, P
 from codeconvoy.schemas.pull_request.merge_waits import STALL_MS, has_seen, is_in_forge_queue, why_give_up
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.pull_request.retest import describe_retest
-from codeconvoy.schemas.queue_records import Acceptance, MergeWish
+from codeconvoy.schemas.queue_records import MergeWish, PullAcceptance
 
 WISH_MS = 120_000
 RENEW_SECONDS = 30.0
 NO_RUNNER_MS = 120_000
 _EXIT_SECONDS = 10.0
-_OTHER_BASE = LeftOut("its base branch has changed since it was listed")
+_OTHER_BASE = NotEnded("its base branch has changed since it was listed")
 
 
 class MergeFleet(PolledFleet, Protocol):
@@ -123,7 +123,7 @@ class MergeCommand:
             try:
                 await self._add(listed)
             except (BadInput, Unavailable) as error:
-                self._on_end(listed, LeftOut.of(error))
+                self._on_end(listed, NotEnded.of(error))
         renewal = asyncio.create_task(self._keep_wishes())
         try:
             await self._renew()
@@ -132,6 +132,7 @@ class MergeCommand:
                 await self._advance_all()
         finally:
             renewal.cancel()
+            await asyncio.wait([renewal])
             with suppress(Unavailable, TimeoutError):  # they expire anyway
                 async with asyncio.timeout(_EXIT_SECONDS):
                     await self._write(self._awaited.values(), until=0)
@@ -145,7 +146,7 @@ class MergeCommand:
             return
         if record.report.stage.has_ended or record.report.is_refused:  # the listing has outdated that
             await self._fleet.request_report(record)
-        acceptance = Acceptance(
+        acceptance = PullAcceptance(
             key=uuid.uuid4().hex, by=listed.login, head=listed.pull.commit, is_command=True
         )
         wish = MergeWish(acceptance=acceptance, base=pull.base, until=0)
@@ -174,14 +175,14 @@ class MergeCommand:
             if record := records.get(workspace):  # a Redis that is being refilled lacks some
                 wish = record.jobs[0].notes.merge_wish
                 if wish and wish.acceptance != awaited.wish.acceptance:
-                    self._end(workspace, LeftOut("another `convoy pr merge` has taken it over"))
+                    self._end(workspace, NotEnded("another `convoy pr merge` has taken it over"))
                     continue
                 try:
                     outcome = await self._advance(awaited, record, is_polled=is_polled)
                 except (BadInput, Unavailable) as error:
-                    outcome = LeftOut.of(error)
+                    outcome = NotEnded.of(error)
             if outcome is None and is_stalled:
-                outcome = LeftOut(
+                outcome = NotEnded(
                     f"the queue has not merged it within {duration(STALL_MS / 1000)}. Try again"
                 )
             if outcome is not None:
@@ -199,7 +200,7 @@ class MergeCommand:
         if report.stage is PullStage.MERGED:
             return PullEnd.MERGED
         if reason := why_give_up(record, awaited.wish.acceptance):
-            return LeftOut(reason)
+            return NotEnded(reason)
         if report.at and has_seen(report, awaited.wish.acceptance):
             if is_in_forge_queue(report):
                 return PullEnd.ENQUEUED
@@ -245,7 +246,7 @@ class MergeCommand:
             await self._fleet.request_report(record)
             return None
         if refusal:
-            return LeftOut(refusal)
+            return NotEnded(refusal)
         if seen.forge_queue:
             return PullEnd.ENQUEUED
         if record.retest:

@@ -1,17 +1,23 @@
 """A repeated command turns `--merge` on or off for work that has begun."""
 
+from unittest.mock import Mock
+
 import pytest
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.client.options import pull_request_of
+from codeconvoy.orchestrator.client.tickets.plan import TicketPlan
+from codeconvoy.orchestrator.job_file.pull_request_checks import check_merge_allowed
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import asks_for_same, check_difference, options_of, with_merge_switch
-from codeconvoy.schemas.group.record import GroupMember, GroupTarget, MemberPull, member_of
+from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup, MemberPull, member_of
 from codeconvoy.schemas.group.wishes import switch_merging
 from codeconvoy.schemas.group_records import TargetRequest
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, UpkeepAsked, UpkeepEnded
-from codeconvoy.schemas.job_spec import CiSpec, GroupSpec
+from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, Retry
 from codeconvoy.schemas.pull_records import Upkeep
 from codeconvoy.schemas.pull_request.record import PullRecord, pull_job_of
+from codeconvoy.schemas.ticket_records import TicketIssue
 from tests.support.worlds.job_world import JobWorld, spec
 
 GROUP = GroupSpec(name="types")
@@ -71,3 +77,18 @@ def test_a_later_upkeep_keeps_the_merge_unless_the_job_was_cancelled():
     assert record_of(world).merges
     world.say(UpkeepEnded(upkeeps=(world.state.job_id,)))
     assert not record_of(world).merges
+
+
+def test_an_intake_switches_only_the_tickets_of_its_own_repositories():
+    names = ("acme/shop#1", "acme/api#1")
+    group = JobGroup(
+        [ENDED, *(replace(ENDED, target=name, issue=TicketIssue(name=name, event=1)) for name in names)]
+    )
+    plan = TicketPlan("ann", GROUP, Mock(), {"acme/shop": Mock(spec_set=["spec"])})
+    assert plan.wanted_specs(group).keys() == {"acme/shop#1"}
+
+
+def test_a_forbidden_merge_stops_only_new_work():
+    check_merge_allowed(replace(MERGE, retry=Retry(follow_up="key")), allows_merge=False)
+    with pytest.raises(BadInput, match="CONVOY_ALLOW_MERGE"):
+        check_merge_allowed(MERGE, allows_merge=False)

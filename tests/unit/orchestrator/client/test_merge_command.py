@@ -158,7 +158,7 @@ def test_it_waits_for_an_update_and_merges_only_the_listed_work(world, needs_age
     same_work = () if needs_agent else (pull.head,)
     read_tips = world.tips
 
-    async def tips(record):
+    async def tips(record, look=None):
         return dataclasses.replace(await read_tips(record), same_work=same_work)
 
     world.tips = tips

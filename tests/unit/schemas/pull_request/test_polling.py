@@ -1,19 +1,25 @@
 """Polls of a pull request slow down while nothing changes."""
 
+from unittest.mock import patch
+
 import pytest
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.upkeep.pull_requests.change_lists import ChangeLists
 from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.pull_records import PullReport, PullStage, Upkeep
 from codeconvoy.schemas.pull_request.polling import (
     GREEN_QUIET_MS,
     MAX_SECONDS,
     QUIET_MS,
+    is_far_back,
     is_quiet,
     may_glance,
     poll_seconds,
 )
+from codeconvoy.schemas.pull_request.queue import QueueTurn
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
+from tests.support.worlds.queue_world import QueueWorld, Work
 
 AT = 5_000
 OWN_INTERVAL = Upkeep(id="watch", interval_seconds=1)
@@ -47,3 +53,40 @@ def test_a_glance_is_enough_for_a_quiet_one_that_waits_for_people(pull, ms, quie
 )
 def test_the_interval_grows_within_its_limits_unless_a_user_has_set_one(upkeep, ms, seconds):
     assert poll_seconds(record(upkeep), 3, AT + ms) == seconds
+
+
+@pytest.mark.parametrize(
+    ("pull", "turn", "expected"),
+    [
+        (record(is_queued=True), QueueTurn(place=3), True),
+        (record(is_queued=True), QueueTurn(place=2), False),
+        (record(is_queued=True), QueueTurn(place=3, may_update=True), False),
+        (record(), QueueTurn(place=3), False),
+        (record(is_queued=True, revision="earlier"), QueueTurn(place=3), False),
+        (record(OWN_INTERVAL, is_queued=True), QueueTurn(place=3), False),
+    ],
+)
+def test_only_one_that_waits_for_a_distant_turn_is_far_back(pull, turn, expected):
+    assert is_far_back(pull, turn) == expected
+
+
+def test_on_a_slow_forge_the_updated_one_goes_first_and_the_others_take_turns():
+    world = QueueWorld()
+    *_, updated = [world.offer(line=line) for line in ("", "", "", "log")]
+    world.commit(Work("colleague", "log"))
+    updated.approve()
+    world.wait(2_400, step=120)
+    visited = []
+    forge_of = world.forge_of
+
+    def slowly(record):
+        world.now += 3_000
+        visited.append(record.link.number)
+        return forge_of(record)
+
+    world.forge_of = slowly
+    world.restart()
+    with patch.object(ChangeLists, "take_due", return_value=()):
+        world.wait(120)
+    assert visited[:2] == [4, 1]
+    assert visited.index(4, 1) < visited.index(2)

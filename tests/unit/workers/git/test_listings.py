@@ -1,11 +1,14 @@
 """A step lists a remote's refs once, and again after any sign that they have changed."""
 
+from pathlib import Path
+
+import pygit2
 import pytest
 
 from codeconvoy.workers.git import command, source
 from codeconvoy.workers.git.listings import sharing_listings
 from codeconvoy.workers.git.publish import confirm_tip, move_branch
-from codeconvoy.workers.git.source import Remote, open_source, ref_name, ref_tip
+from codeconvoy.workers.git.source import Remote, open_commits, open_fetched, open_source, ref_name, ref_tip
 from codeconvoy.workers.git.transfer import GitServer
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.git_world import GitWorld
@@ -96,3 +99,24 @@ def test_a_step_never_takes_back_what_another_has_fetched(remote):
         with sharing_listings():
             opened(remote)
         assert opened(remote).commit == newer
+
+
+def test_commits_that_were_fetched_need_no_server(remote, connections):
+    first = opened(remote).commit
+    git(remote, "branch", "other")
+    second = commit(remote, {"b.py": b"b\n"})
+    for expected in (["ls-remote", "fetch"], []):
+        connections.clear()
+        found = open_commits(str(remote), [first, second], remote.parent / "cache")
+        assert (found.commit, second in found.repo, connections) == (first, True, expected)
+
+
+def test_a_commit_whose_files_may_be_missing_does_not_count_as_fetched(remote):
+    cache = remote.parent / "cache"
+    mirror = opened(remote)
+    newer = commit(remote, {"b.py": b"b\n"})
+    mirror.repo.odb.write(*pygit2.Repository(remote).odb.read(newer))  # as a killed fetch leaves it
+    assert open_fetched(str(remote), [newer], cache) is None
+    oldest = min(Path(mirror.repo.path).rglob("*"), key=lambda file: file.stat().st_mtime)
+    oldest.unlink()
+    assert open_fetched(str(remote), [mirror.commit], cache) is None

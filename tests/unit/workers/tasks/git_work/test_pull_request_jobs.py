@@ -426,6 +426,27 @@ def test_the_record_knows_of_work_that_conflicts_with_a_persons_push(jobs, serve
     assert record.unpublished.job_id == job.job_id
 
 
+def test_a_look_asks_git_only_for_what_the_forge_and_the_clone_lack(jobs, github, server):
+    job = jobs.end_of(jobs.submit("a.txt", **PR))
+    work = FleetPullWork(jobs.fleet.connect(), os.environ)
+
+    async def asks_git():
+        record = await work.current(job.spec.workspace)
+        github.requests.clear()
+        async with work.forge_of(record) as forge:
+            pull = dataclasses.replace(await forge.pull_request(1), commit=job.published.commit)
+            tips = await work.tips(record, (forge, pull))
+        assert [tips.head, tips.base] == git(server, "rev-parse", job.published.branch, "main").split()
+        return any("shop.git/" in request for request, *_ in github.requests)
+
+    push_as_a_person(server, "main", {"theirs.txt": b"theirs"})
+    assert [jobs.wait(asks_git()), jobs.wait(asks_git())] == [True, False]
+    github.failures.append(Failure("/git/ref/", Reply(403, {"message": "Resource not accessible"})))
+    assert jobs.wait(asks_git())
+    push_as_a_person(server, job.published.branch, {"b.txt": b"theirs"})  # the pull request lags behind
+    assert jobs.wait(asks_git())
+
+
 def start_fix(jobs, job, **settings):
     """Let a git worker start a fix of a job's pull request. Return the ids of all jobs of that."""
     fleet = jobs.fleet.connect()

@@ -14,6 +14,7 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.pull_requests.observing import read_branch_tip
 from codeconvoy.orchestrator.upkeep.pull_requests.change_lists import ChangeLists
 from codeconvoy.orchestrator.upkeep.pull_requests.visit import PullVisit, PullWork
 from codeconvoy.schemas.errors import BadInput, RateLimited, Unavailable
@@ -27,6 +28,7 @@ from codeconvoy.schemas.pull_request.polling import (
     REQUESTS_PER_LOOK,
     depends_on_base,
     holds_up_others,
+    is_far_back,
     is_quiet,
     may_glance,
     poll_seconds,
@@ -41,7 +43,9 @@ VISIT_SECONDS = 900.0
 """The time limit of a visit, which may fetch a repository and several logs."""
 _VISITS_PER_TURN = 10
 """After these, the records are read again, so that a user's request need not wait for all the others."""
-_SHARE_OF_TURNS = 8
+_TURN_MS = 2_000
+"""The same happens after this time, or on a slow forge each step of a queue would wait for ten visits."""
+_SHARE_OF_TURNS = 2
 """One that holds up others is polled as if at most this many were busy."""
 
 logger = logging.getLogger(__name__)
@@ -79,6 +83,13 @@ class _LastPoll:
     wish: str = ""
     """The key of the `convoy pr merge` that was waiting for it."""
 
+    @property
+    def requests(self) -> int:
+        """The number of requests that it has made to the forge's API."""
+        if not self.glances:
+            return REQUESTS_PER_LOOK
+        return 2 if self.base else 1
+
 
 class HostPolls:
     """The polls of the pull requests on one host."""
@@ -103,17 +114,21 @@ class HostPolls:
         await self._note_touched(records)
         busy = [record for record in records if not self._can_wait(record)]
         visited = set[str]()
+        began = self._now()
         while len(visited) < _VISITS_PER_TURN:  # each visit may give another one its turn
             rest = [record for record in self._records.values() if record.workspace not in visited]
             due = self._due([record for record in rest if not self._can_wait(record)], len(busy))
             if not due:
                 break
             visited.add(due[0].workspace)
+            went_first = self._goes_first(due[0])
             await self._poll(due[0])
+            if not went_first and self._now() >= began + _TURN_MS:  # so the others get a visit in each turn
+                break
         quiet = [record for record in self._records.values() if self._can_wait(record)]
         if self._now() >= self._next_quiet_at and (due := self._due(quiet, len(busy))):
             await self._poll(due[0])
-            requests = 1 if self._last[due[0].workspace].glances else REQUESTS_PER_LOOK
+            requests = self._last[due[0].workspace].requests
             self._next_quiet_at = self._now() + requests * REQUEST_MS
 
     async def _note_touched(self, records: Sequence[PullRecord]) -> None:
@@ -185,14 +200,15 @@ class HostPolls:
             self._plan(())
             last.turn = self._read_call(current)
 
-    async def _is_unchanged(self, record: PullRecord, pull: PullRequest, last: _LastPoll) -> bool:
-        """Return whether a glance is enough. Not every forge shows a moved base there, so git is asked."""
+    async def _is_unchanged(
+        self, forge: Forge, record: PullRecord, pull: PullRequest, last: _LastPoll
+    ) -> bool:
+        """Return whether a glance is enough. Not every forge shows a moved base there, so its tip is read."""
         if pull != last.pull or last.glances >= GLANCES_PER_LOOK or not may_glance(record, self._now()):
             return False
         if last.base is None:
             return True
-        tips = await self._fleet.tips(record.with_base(pull.base))
-        return last.base == (record.forge_repository, pull.base, tips.base)
+        return last.base == (record.forge_repository, pull.base, await read_branch_tip(forge, pull.base))
 
     def _note_base(self, last: _LastPoll, base: tuple[str, str, str]) -> None:
         """Mark the pull requests that have last seen another tip. After a merge, the tip is empty."""
@@ -208,7 +224,11 @@ class HostPolls:
         last = self._last[record.workspace]
         if not last.at or self._has_news(record) or holds_up_others(record):
             return False
-        return is_quiet(record, self._now())
+        return is_quiet(record, self._now()) or is_far_back(record, self._turn_of(record))
+
+    def _goes_first(self, record: PullRecord) -> bool:
+        turn = self._turn_of(record)
+        return turn.is_in_chain or turn.may_update or holds_up_others(record)
 
     def _due(self, records: Sequence[PullRecord], busy: int) -> list[PullRecord]:
         return sorted((record for record in records if self._is_due(record, busy)), key=self._urgency)
@@ -225,7 +245,7 @@ class HostPolls:
         seconds = poll_seconds(record, busy * self._look_seconds, now)
         return last.revision != record.revision or self._has_news(record) or now >= last.at + 1000 * seconds
 
-    def _urgency(self, record: PullRecord) -> tuple[bool, int, float, bool, int, int]:
+    def _urgency(self, record: PullRecord) -> tuple[float, ...]:
         """The chain goes first, in its order, since each member builds on those ahead of it."""
         turn = self._turn_of(record)
         is_awaited = record.upkeep is not None and not record.is_reported
@@ -236,6 +256,7 @@ class HostPolls:
             not turn.is_in_chain,
             len(turn.ahead),
             wish_rank,
+            not self._goes_first(record),
             not is_awaited,
             last.at,
             -record.jobs[-1].submitted_at,
@@ -251,7 +272,7 @@ class HostPolls:
             async with asyncio.timeout(VISIT_SECONDS), self._fleet.forge_of(record) as forge:
                 self._look_seconds = forge.look_seconds
                 pull = await forge.pull_request(record.link.number)
-                if await self._is_unchanged(record, pull, last):
+                if await self._is_unchanged(forge, record, pull, last):
                     last.glances += 1
                     return record.last_report
                 last.glances = 0

@@ -170,6 +170,10 @@ class ModelPull:
         skipped += self.unreadable
         return await self.base_checks("", pull.commit)
 
+    async def branch_tip(self, name):
+        self.world.requests += 1
+        return (await self.world.tips(self.record)).base
+
     async def pull_versions(self):
         self.world.requests += 1
         pulls = self.world.pulls.values()
@@ -300,7 +304,7 @@ class PullWorld:
             pull.note(PullReported(report=report), record.jobs.index(job))
             self.after_effect()
 
-    async def tips(self, record):
+    async def tips(self, record, look=None):
         pull = self.pulls[record.workspace]
         return ServerTips(
             pull.head,

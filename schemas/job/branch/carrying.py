@@ -20,7 +20,7 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.job.branch.gate import check_feedback
 from codeconvoy.schemas.job.state import GIT_ROLE, JobState, Stage, TaskEvent, TaskState, TaskStatus, Unit
-from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job.step import Dispatch, Step
 from codeconvoy.schemas.job_spec import RetriedTask
 from codeconvoy.schemas.reasons import BranchMoved, Reason
 from codeconvoy.schemas.tasks import CarryWork, EditWork
@@ -114,6 +114,8 @@ def _start(step: Step, change: CarriedChange) -> str:
             attachments=author.attachments,
         )
         step.put_task(_for_author(step.tasks[task_id], change))
+        step.take_dispatched(lambda dispatched: dispatched.task_id == task_id)  # it has the job's terms
+        step.commands.append(Dispatch(step.tasks[task_id].task))
     else:
         step.send(
             task_id,

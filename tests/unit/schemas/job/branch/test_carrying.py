@@ -116,6 +116,13 @@ def test_an_author_may_edit_the_protected_files_of_a_change_unless_a_person_made
     assert world.one(EditWork)[0].terms.protect == protected
 
 
+def test_an_author_that_resumes_may_edit_its_protected_files_in_the_first_round():
+    interrupted = RetriedTask(index=0, continues=("draft", "first"), is_carrying=True)
+    world = carrying(FIRST, protect=("a", "c"), retry=Retry(tasks=(interrupted,)))
+    task, _ = world.one(EditWork)
+    assert (task.round, task.terms.protect) == (1, ("c",))
+
+
 def test_work_that_is_in_place_goes_straight_to_its_author():
     world = carrying(kept_change("first", NO_CHANGE, "a", cause="COMMITS", messages=(MESSAGE,)))
     task, work = world.one(EditWork)

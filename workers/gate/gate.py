@@ -154,31 +154,81 @@ class Gate:
     async def land_commit(self, task: Task, merged: MergedCommit) -> None:
         """Land a commit of the user if the head passes with it. Its task has the gate's lane: no step runs.
 
+        If no work has landed yet, finished changes share the commit's run, and don't wait for it.
+
         Raises:
             AgentError: it has not passed. One run is enough for that, since nobody is blamed.
         """
         head = merged.head
-        settings = _settings(head)
         memory = await self._memory_of(head)
         if memory.slowest is None:
             await self._recall_durations(head, task.job_id, memory)
         memory.moves_at_commit = memory.moves
         record = self._writer.record(task, merged.proposed)
-        stack = Stack.on(self._workspaces, head).with_commit(record, merged.blobs)
-        seconds = memory.time_limit(1, settings.seconds, is_slow=False)
+        stack = await Stack.on(self._workspaces, head).with_commit(record, merged.blobs)
+        if stack is None:
+            raise AgentError("it does not fit the present head")
+        run = None
+        if all(change.commit for change in await self._workspaces.changes(head.name)):
+            run = await self._check_commit(task, stack, memory, gives_way=True)
+            if run is None and await self._land_below_queue(task, merged, stack, memory):
+                return
+        run = run or await self._check_commit(task, stack, memory)
+        if run is None or not run.has_passed:
+            raise AgentError("it has not passed the check on the present head")
+        if landed := await _head_after(merged):
+            await self._record_head(landed, run)
+
+    async def _check_commit(
+        self, task: Task, stack: Stack, memory: CheckMemory, *, gives_way: bool = False
+    ) -> CheckRun | None:
+        """Check a stack that begins with a commit. None if it can't land, or `gives_way` to the queue."""
+        head = stack.head
+        settings = _settings(head)
+        size = len(stack.items)
+        queued = replace(stack, items=stack.items[1:])
+        seconds = memory.time_limit(size, settings.seconds, is_slow=False)
         request = CheckRequest(
-            stack, 1, seconds, reuse=Reuse.SAME_TREE, is_fresh=settings.fresh_check, prepare_seconds=seconds
+            stack,
+            size,
+            seconds,
+            reuse=Reuse.SAME_TREE,
+            is_fresh=settings.fresh_check,
+            prepare_seconds=seconds,
         )
 
-        async def is_wanted() -> bool:
-            return await self._is_current(stack, 0) and await is_awaited(self._workspaces, task)
+        async def can_land() -> bool:
+            return await self._is_current(queued, size) and await is_awaited(self._workspaces, task)
 
+        async def is_wanted() -> bool:
+            return not (gives_way and await self._read_queue(head)) and await can_land()
+
+        if not await is_wanted():
+            return None
         run = await run_while(is_wanted, self._checks.run(request, self._step_id(head), ()), math.inf)
-        if run is None or not run.has_passed or not await is_wanted():
-            raise AgentError("it has not passed the check on the present head")
-        answer = await merged.land()
-        if answer is not None and (answer.kind, answer.change) == (AnswerKind.LANDED, head.changes + 1):
-            await self._record_head(replace(head, changes=answer.change), run)
+        return run if await can_land() else None
+
+    async def _land_below_queue(
+        self, task: Task, merged: MergedCommit, alone: Stack, memory: CheckMemory
+    ) -> bool:
+        """Land a commit if it passes with queued changes on top. The next step lands those by that pass."""
+        stack_on = partial(stack_queue, self._files, self._records, limit=memory.batch_size)
+        checked, _ = await stack_on(alone, entries=await self._read_queue(alone.head))
+        queued = checked.items[1:]
+        run = await self._check_commit(task, checked, memory) if queued else None
+        if run is None or not run.has_passed:
+            return False
+        if landed := await _head_after(merged):
+            entries = [item.entry for item in queued]
+            stack, _ = await stack_on(Stack.on(self._workspaces, landed), entries=entries)
+            if [item.changed for item in stack.items] == [item.changed for item in queued]:
+                await self._move_to(stack, memory)
+                memory.add(len(queued), run, run.seconds)
+        return True
+
+    async def _read_queue(self, head: WorkspaceView) -> Sequence[QueueEntry]:
+        now = await self._workspaces.view(head.name)
+        return now.gate.queue if now else ()
 
     async def _expects_more(self, chosen: Sequence[QueueEntry], memory: CheckMemory) -> bool:
         """Return whether a short wait may save a run."""
@@ -208,8 +258,7 @@ class Gate:
         is_open = wait_alone(memory.latest) <= waited < wait_for_others(memory.latest)
         if others or memory.runs_on(1) or not is_open:
             return False
-        now = await self._workspaces.view(head.name)
-        return now is not None and len(now.gate.queue) > 1
+        return len(await self._read_queue(head)) > 1
 
     async def _lacks_only(self, returned: QueueEntry | None, chosen: Sequence[QueueEntry]) -> bool:
         """Return whether a change that was sent back is the last one of the job that has these proposals."""
@@ -343,7 +392,8 @@ class Gate:
         if memory.slowest is None:
             await self._recall_durations(head, chosen[0].job_id, memory)
         limit = max(memory.batch_size, self._width)
-        stack, conflicting = await stack_queue(self._files, self._records, head, limit, chosen)
+        bottom = Stack.on(self._workspaces, head)
+        stack, conflicting = await stack_queue(self._files, self._records, bottom, limit, chosen)
         await self._write(conflicting)
         stack = await self._within_quotas(stack)
         if not stack.items:
@@ -585,8 +635,7 @@ class Gate:
 
     async def _gives_way(self, stack: Stack, memory: CheckMemory) -> bool:
         """Return whether a user's correction would wait behind the proof of the first proposal's blame."""
-        now = await self._workspaces.view(stack.head.name)
-        await follow_authors(self._jobs, now.gate.queue if now else (), memory.backlog)
+        await follow_authors(self._jobs, await self._read_queue(stack.head), memory.backlog)
         return memory.backlog.give_way(stack.items[0].entry)
 
     async def _is_current(self, stack: Stack, size: int) -> bool:
@@ -651,6 +700,14 @@ class Gate:
 
     def _step_id(self, head: WorkspaceView) -> str:
         return ids.derived("step", head.name, head.changes, self._writer.source, self._writer.now())
+
+
+async def _head_after(merged: MergedCommit) -> WorkspaceView | None:
+    """Land a commit. Return the new head, unless that differs from the one that was checked."""
+    answer = await merged.land()
+    if answer is not None and (answer.kind, answer.change) == (AnswerKind.LANDED, merged.head.changes + 1):
+        return replace(merged.head, changes=answer.change)
+    return None
 
 
 def _check_step(head: WorkspaceView) -> str:

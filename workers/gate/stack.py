@@ -71,7 +71,8 @@ class Stack(Workspaces):
 
     async def push(self, item: Stacked) -> "Stack | None":
         """Return the stack with one more proposal; None if the fold would not land it there."""
-        record = item.dequeued(Stamp(head=self.state.changes, batch="", position=1, size=1))
+        stamp = Stamp(head=self.state.changes, batch="", position=1, size=1)
+        record = item.record if item.entry.proposal == NOT_QUEUED else item.dequeued(stamp)
         state, verdict = fold(await self.load(self.state, required_keys(record)), record, IN_GIT)
         if verdict.is_repeat or verdict.answer is None or verdict.answer.kind is not AnswerKind.LANDED:
             return None
@@ -85,8 +86,8 @@ class Stack(Workspaces):
             blobs={**self.blobs, **dict(contents_of(record))},
         )
 
-    def with_commit(self, record: ProposalRecord, blobs: Mapping[str, bytes]) -> "Stack":
-        """Return a stack for the check of a person's commit, which fits the head and is not queued."""
+    async def with_commit(self, record: ProposalRecord, blobs: Mapping[str, bytes]) -> "Stack | None":
+        """Push a person's commit, which is not queued."""
         proposed = record.payload
         assert isinstance(proposed, Proposed), "a commit is proposed as edits"
         entry = QueueEntry(
@@ -96,8 +97,7 @@ class Stack(Workspaces):
             proposal=NOT_QUEUED,
             since=record.timestamp,
         )
-        changed = tuple(Changed(edit.path, edit.base, edit.result) for edit in proposed.edits)
-        return replace(self, items=(Stacked(entry, record, proposed, changed=changed),), blobs=blobs)
+        return await replace(self, blobs=blobs).push(Stacked(entry, record, proposed))
 
     def edited(self, prefix: int) -> Mapping[str, Entry | None]:
         """Return the files that the first proposals change, as they leave them."""

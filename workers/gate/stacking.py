@@ -15,7 +15,7 @@ from codeconvoy.schemas.workspace.landing import moved_files, needs_merge, requi
 from codeconvoy.schemas.workspace.state import QueueEntry
 from codeconvoy.workers.gate.stack import Stack, Stacked
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.runtime.projection.protocol import Records, WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import Records
 from codeconvoy.workers.tasks.merge_work.executor import MergeTasks
 
 MAX_LOOKED_AT = 64
@@ -25,27 +25,26 @@ _FREE = (Strategy.THREE_WAY, Strategy.STRUCTURAL)
 
 
 async def stack_queue(
-    files: FileReader, records: Records, head: WorkspaceView, limit: int, entries: Sequence[QueueEntry]
+    files: FileReader, records: Records, bottom: Stack, limit: int, entries: Sequence[QueueEntry]
 ) -> tuple[Stack, list[ProposalRecord]]:
-    """Stack at most `limit` entries. Also return records that dequeue those which conflict with the head.
+    """Fill a stack up to `limit` items. Also return records that dequeue those which conflict with `bottom`.
 
     A proposal that conflicts only with a stacked one stays queued: its author can't see the other side yet.
 
     Raises:
         Unavailable: a proposal or a content can't be read.
     """
-    empty = Stack.on(files.workspaces, head)
-    stack = empty
+    stack = bottom
     conflicting: list[ProposalRecord] = []
     for entry in entries[:MAX_LOOKED_AT]:
-        record = await records.proposal(head.name, entry.proposal)
+        record = await records.proposal(bottom.head.name, entry.proposal)
         if record is None or not isinstance(record.payload, Proposed):
             raise Unavailable("log", f"the proposal of task {entry.task_id} is gone", "Cancel its job")
         item = Stacked(entry, record, record.payload)
         higher = await _merge_onto(stack, item, files, records)
         if higher is not None:
             stack = higher
-        elif not stack.items or await _merge_onto(empty, item, files, records) is None:
+        elif not stack.items or await _merge_onto(bottom, item, files, records) is None:
             conflicting.append(item.dequeued(None))
         if len(stack.items) == limit:
             break

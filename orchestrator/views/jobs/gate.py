@@ -74,6 +74,8 @@ def _rounded(seconds: float) -> str:
 
 
 def describe_run(job: JobState, run: RunningCheck) -> str:
+    if run.commit and run.tasks[1:]:
+        return f"checking your commit {run.commit[:12]} with {counted(len(run.tasks[1:]), 'change')}"
     if run.commit:
         return f"checking your commit {run.commit[:12]} before the agents get it"
     if not run.tasks:

@@ -1,7 +1,7 @@
 """Takes a new commit of the user's branch in while agents work, if it merges and passes the check.
 
     1. The commit is proposed with `hold`, so it is merged like any other, but does not land.
-    2. With a gate, the check runs on that merge.
+    2. With a gate, the check runs on that merge. If no work has landed yet, queued changes share that run.
     3. The merge is proposed again, and lands.
 
 A change can't be taken back, and a red head would stop the gate. So after any failure the workspace stays as

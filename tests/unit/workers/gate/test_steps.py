@@ -20,6 +20,7 @@ from codeconvoy.workers.checks.runs.outcome import Prerequisite
 from codeconvoy.workers.detector.events import events_of
 from codeconvoy.workers.gate.checker import CheckRequest
 from codeconvoy.workers.gate.evidence import CheckRun
+from codeconvoy.workers.gate.stack import Stack
 from codeconvoy.workers.gate.stacking import stack_queue
 from codeconvoy.workers.runtime.bus.protocol import Record
 from codeconvoy.workers.tasks.task_handler import MAX_QUEUED
@@ -45,7 +46,7 @@ def edited(*numbers: int, to: bytes = b"edit") -> bytes:
 def batch_of(world: GateWorld) -> list[ProposalRecord]:
     head = asyncio.run(world.log.view(NAME))
     assert head is not None
-    stack, _ = asyncio.run(stack_queue(world.files, world.log, head, 8, head.gate.queue))
+    stack, _ = asyncio.run(stack_queue(world.files, world.log, Stack.on(world.log, head), 8, head.gate.queue))
     return stack.batch(len(stack.items), Basis.PASSED)
 
 

@@ -1,4 +1,7 @@
-"""People work on issues at random, while two intakes take turns, meet outages, and are killed."""
+"""People work on issues at random, while two intakes take turns, meet outages, and are killed.
+
+Jobs are models here. `tests/sandbox/test_growing_branches.py` checks the files and commits of real updates.
+"""
 
 import asyncio
 import re
@@ -7,13 +10,15 @@ from random import Random
 import pytest
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.schemas.pull_records import PullRequestState
-from codeconvoy.schemas.ticket.status import FINISHED, phase_of
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.pull_records import PullRequestState, PullStage
+from codeconvoy.schemas.ticket.status import FINISHED, NoticeKind, TicketPhase, phase_of
 from tests.support.extended import rotated
 from tests.support.seeds import seeds
 from tests.support.worlds.ticket_world import ENDS, OUTSIDER, WRITER, TicketWorld
 
 STEPS = 100
+STEPS_BETWEEN_RESTS = 25
 ISSUES = 3
 WRITES = {"start", "apply", "add_issue_comment", "edit_issue_comment", "delete_issue_comment"}
 
@@ -36,6 +41,7 @@ def act_as_person(tracker, random, step):
         lambda: tracker.say(number, f"/convoy wish of {person} {step}", person),
         lambda: tracker.end_pull(number, PullRequestState.MERGED),
         lambda: tracker.end_pull(number, PullRequestState.CLOSED),
+        lambda: tracker.tangled.symmetric_difference_update(tracker.open_pulls(number)),
     )
     random.choice(deeds)()
 
@@ -46,7 +52,7 @@ def has_go_after(tracker, number, key):
 
 
 def check_safety(world):
-    causes = [(job.target, job.issue.progress) for job in world.jobs.members]
+    causes = [(job.target, job.issue.progress) for job in world.jobs.members if not job.is_upkeep]
     assert len(set(causes)) == len(causes), "a label or a comment has started two jobs"
     wishes = [text for text in world.jobs.told if text.startswith("wish")]
     assert len(set(wishes)) == len(wishes)
@@ -66,14 +72,41 @@ def check_safety(world):
             assert is_merged or has_go_after(tracker, issue.number, f"stuck-{job.issue.event}")
 
 
-async def run_with_faults(world, random):
+def move_base(world, random):
+    for name, record in world.jobs.records.items():
+        if phase_of(record) is TicketPhase.PROPOSED and not record.has_open_job and random.random() < 0.3:
+            world.jobs.update(name)
+
+
+def check_rest(world):
+    """Check that dropped work has stopped, and that people know of each pull request that needs them."""
+    for name, record in world.jobs.records.items():
+        tracker = world.trackers[name.partition("#")[0]]
+        issue = tracker.issues[int(record.target.ticket)]
+        posted = "".join(tracker.posted(issue.number))
+        assert posted.count("**codeconvoy:") == 1
+        job = record.target.latest
+        if not (issue.is_open and issue.labels):
+            assert phase_of(record) in FINISHED
+            assert not record.has_open_job, "a dropped ticket is still paid for"
+        elif record.has_open_pull and not record.target.is_dropped:
+            if job.status is JobStatus.FAILED:
+                kind = NoticeKind.QUESTION if job.note else NoticeKind.FAILURE
+                assert posted.count(f" {kind.key(job.job_id)} ") == 1, "the work has stopped unnoticed"
+            elif job.has_succeeded and job.has_changes:
+                assert phase_of(record) is TicketPhase.PROPOSED, "an earlier failure outlasts its repair"
+                if record.pull_stage is PullStage.PERSON and not record.target.current.note:
+                    assert f" {NoticeKind.PULL.key(record.target.current.job_id)} " in posted
+
+
+async def run_with_faults(world, random, steps):
     def strike(request):
         if random.random() < (0.15 if request in WRITES else 0.005):
             raise random.choice((Killed(), Unavailable("network", "it is down", "Wait")))
 
     world.strike = strike
     intakes = [world.new_intake(), world.new_intake()]
-    for step in range(STEPS):
+    for step in steps:
         act_as_person(random.choice((world.shop, world.api)), random, step)
         random.shuffle(intakes)
         try:
@@ -85,9 +118,11 @@ async def run_with_faults(world, random):
         if random.random() < 0.7:
             world.jobs.advance()
         check_safety(world)
+        move_base(world, random)
         for job in world.jobs.members:
             if job.is_working and random.random() < 0.2:
-                world.jobs.finish(job.target, random.choice(("pull", *ENDS)))
+                ends = ("pull", "question", "failure") if job.is_upkeep else ("pull", *ENDS)
+                world.jobs.finish(job.target, random.choice(ends))
     world.strike = lambda request: None
     world.intake = intakes[0]
 
@@ -99,16 +134,13 @@ def test_nothing_is_doubled_and_the_intake_comes_to_rest(seed):
     for tracker in [world.shop, world.api] * ISSUES:
         body = f"Depends-On: acme/api#{random.randint(1, ISSUES)}" if random.random() < 0.3 else ""
         tracker.file(body, author=random.choice((WRITER, WRITER, OUTSIDER)))
-    asyncio.run(run_with_faults(world, random))
-    world.settle()
-    assert not world.settle().problems
-    check_safety(world)
+    for first in range(0, STEPS, STEPS_BETWEEN_RESTS):
+        asyncio.run(run_with_faults(world, random, range(first, first + STEPS_BETWEEN_RESTS)))
+        world.settle()
+        assert not world.settle().problems
+        check_safety(world)
+        check_rest(world)
     assert world.jobs.records
-    for name, record in world.jobs.records.items():
-        tracker = world.trackers[name.partition("#")[0]]
-        issue = tracker.issues[int(record.target.ticket)]
-        assert (issue.is_open and issue.labels) or phase_of(record) in FINISHED
-        assert "".join(tracker.posted(issue.number)).count("**codeconvoy:") == 1
     world.requests.clear()
     for _ in range(5):
         world.intake = world.new_intake()

@@ -60,6 +60,8 @@ class Tracker:
         self.comments = defaultdict(list)
         self.pulls = {}
         self.resolved = set()
+        self.tangled = set()
+        """The pull requests in which a reviewer's push has left a conflict for a person."""
         self.deleted = []
         self._ids = count(1)
 
@@ -174,12 +176,19 @@ class TicketJobs:
             pull = record.target.present_pull if record.has_open_pull else self._open_pull(job)
             self._change(job.job_id, pull=pull)
 
+    def update(self, name):
+        """Start the job with which the fleet mends a pull request's conflict or failure."""
+        job = self._submit(self.records[name].issue)
+        self._change(job.job_id, is_waiting=False, is_upkeep=True, is_follow_up=True)
+
     def report_pulls(self):
         for tracker in self._trackers.values():
             for number, (_, state) in tracker.pulls.items():
                 link = PullRequestLink(number=number, url=f"{tracker.url}/pulls/{number}")
                 job = PullJob(job_id="", workspace="", status=JobStatus.SUCCEEDED, link=link)
                 stage = PullStage.REVIEW if state is PullRequestState.OPEN else PullStage(state)
+                if stage is PullStage.REVIEW and number in tracker.tangled:
+                    stage = PullStage.PERSON
                 report = PullReport(stage=stage, revision=PullRecord([job]).revision)
                 self._pulls[link.url] = PullRecord([replace(job, notes=PullNotes(report=report))])
 

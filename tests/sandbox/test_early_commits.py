@@ -11,7 +11,7 @@ from tests.support.agents.shop_agent import CHECK, FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.daily_jobs import texts_of
-from tests.support.worlds.goal_jobs import goal_jobs
+from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
 
 
 class Coder(ShopAgent):
@@ -97,6 +97,34 @@ def test_a_commit_lands_green_while_no_agent_starts_or_ends(clock, repo, jobs, m
     jobs.memory.pause.release()
     assert result_of(repo, jobs, jobs.wait(jobs.memory.end_of(job_id)))["a.call"] == "sum\n"
     assert len(jobs.rounds) == 1
+    assert not git(repo, "rev-list", "--merges", "--branches")
+
+
+@pytest.mark.parametrize("then", ["apply", "reset", "reset and run", "drop"])
+def test_a_commit_before_all_work_causes_no_merge_and_stays_the_users(repo, jobs, monkeypatch, then):
+    read_tip = ref_watch.read_tip
+
+    def commit_and_read(*arguments):
+        monkeypatch.setattr(ref_watch, "read_tip", read_tip)
+        commit(repo, {"mine": b"1\n"}, "Mine")
+        return read_tip(*arguments)
+
+    monkeypatch.setattr(ref_watch, "read_tip", commit_and_read)
+    job = jobs.run("write a", "write b", parallel=1)
+    result_of(repo, jobs, job)
+    expected = ["write b", "write a", "Mine"]
+    if then.startswith("reset"):
+        git(repo, "reset", "--quiet", "--hard", "HEAD~")
+        expected.remove("Mine")
+    if then == "reset and run":
+        jobs.run("write c")
+        expected.append("write c")
+    if then == "drop":
+        jobs.undo(goal_ids(job)["write a"])
+        expected.remove("write a")
+    jobs.apply()
+    assert sorted(git(repo, "log", "--format=%s", "--min-parents=1").splitlines()) == sorted(expected)
+    assert ("mine" in texts_of(repo, "main")) == ("Mine" in expected)
 
 
 @pytest.mark.parametrize(

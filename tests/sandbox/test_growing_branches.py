@@ -1,5 +1,7 @@
 """An update of a branch that only grows is one merge commit, with every goal and every commit of people."""
 
+from random import Random
+
 import pytest
 
 from codeconvoy.orchestrator.actions.cancel import cancel
@@ -7,6 +9,8 @@ from codeconvoy.orchestrator.actions.continuing.update import update
 from codeconvoy.orchestrator.actions.publishing.publish import publish_work_of
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.gate_records import RED_HEAD
+from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.schemas.results import Asked
@@ -15,7 +19,9 @@ from codeconvoy.workers.git.trees import entry_at
 from codeconvoy.workers.tasks.git_work.moving import plan
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 from tests.support.agents.shop_agent import CHECK, FILES, ShopAgent
+from tests.support.extended import rotated
 from tests.support.samples.git_repos import commit, git, repository
+from tests.support.seeds import seeds
 from tests.support.servers.github_stub import github_stub
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.goal_jobs import ROLE, goal_ids, goal_jobs
@@ -32,11 +38,11 @@ class Agent(ShopAgent):
     """Further requests: `shout X` capitalises a name, and `join X` both signs and calls."""
 
     asks_about = ""
-    """The request that it can't adapt without the user."""
+    """The requests that it can't adapt without the user."""
 
     def __call__(self, task, request, files):
         verb, name = request.split()
-        if task.carried and request == self.asks_about:
+        if task.carried and request in self.asks_about:
             return Asked(question="Who comes first?", is_blocker=True)
         if verb == "shout":
             return {"list": files["list"].replace(name, name.upper())}
@@ -190,12 +196,44 @@ def test_unpushed_commits_and_the_goals_of_a_deleted_local_branch_stay(jobs, ser
     assert texts_of(server, first.published.branch) == expected
 
 
-def test_an_unpushed_commit_that_conflicts_is_not_written_over(jobs, server):
-    commit(jobs.repo, REWORDED)
-    first = jobs.run("write b", **PR)
-    push(server, "main", SIGNED)
-    assert jobs.update(first).status is JobStatus.FAILED
-    assert git(server, "rev-parse", first.published.branch) == first.published.commit
+@pytest.mark.parametrize("fails_first", [False, True])
+def test_an_unpushed_commit_that_conflicts_is_adapted_before_the_goals(jobs, agent, server, fails_first):
+    mine = commit(jobs.repo, {"list": b"names: me\n", "me.call": FILES["api"]}, "join me")
+    first = jobs.run("sign bob", "write b", **PR)
+    branch = first.published.branch
+    tip = first.published.commit
+    for names in ("names: ann", "names: amy ann"):
+        base = push(server, "main", {"list": f"{names}\n".encode(), **RENAMED})
+        if fails_first:
+            agent.gives_up = True
+            jobs.update(first)
+            assert git(server, "rev-parse", branch) == tip
+            agent.gives_up = False
+        updated = succeeded(jobs.update(first))
+        expected = {"api": "sum\n", "b": "b\n", "list": f"{names} me bob\n", "me.call": "sum\n"}
+        assert texts_of(server, branch) == expected
+        assert parents(server, branch) == [tip, base]
+        tip = updated.published.commit
+    assert mine[:12] in jobs.rounds[2].feedback[-1]
+
+
+def test_new_work_between_two_carried_goals_repeats_no_commit(jobs, agent):
+    first = jobs.run("sign bob", "write b", **NAMED)
+    commit(jobs.repo, SIGNED)
+    agent.gives_up = True
+    jobs.run("write c", **NAMED)
+    agent.gives_up = False
+    branch = succeeded(jobs.update(first)).published.branch
+    subjects = git(jobs.repo, "log", "--format=%s", f"main..{branch}").splitlines()
+    assert [subjects.count(goal) for goal in ("sign bob", "write b", "write c")] == [1, 1, 1]
+    assert git(jobs.repo, "rev-list", "--count", "--merges", branch) == "1"
+    jobs.apply()
+    assert texts_of(jobs.repo, "main") == {
+        "api": "total\n",
+        "b": "b\n",
+        "c": "c\n",
+        "list": "names: ann bob\n",
+    }
 
 
 def test_an_update_carries_more_changes_than_one_import_can_list(jobs, server, monkeypatch):
@@ -291,20 +329,108 @@ def test_a_goal_that_is_picked_after_an_update_counts_as_applied(jobs):
     assert "b" in texts_of(jobs.repo, "main")
 
 
-@pytest.mark.parametrize(("place", "status"), [({}, JobStatus.SUCCEEDED), (NAMED, JobStatus.FAILED)])
-def test_a_goal_that_was_blocked_during_an_update_waits_for_the_user(jobs, agent, place, status):
-    first = jobs.run("sign bob", **place)
+def test_a_goal_that_was_blocked_during_an_update_waits_for_the_user(jobs, agent):
+    first = jobs.run("sign bob")
     goal_id = goal_ids(first)["sign bob"]
     commit(jobs.repo, SIGNED)
     agent.asks_about = "sign bob"
     jobs.update(first)
-    later = jobs.run("write c", **place)
-    assert later.status is status, later.reason
+    later = succeeded(jobs.run("write c"))
     assert f"convoy tell {goal_id[:8]}" in later.imported.left_out[0]
     assert [task.goal for task in jobs.rounds[2:]] == ["write c"]
-    if not place:
-        jobs.apply()
+    jobs.apply()
     assert inbox_of(jobs).next_step.command.startswith(f"convoy tell {goal_id[:8]}")
     succeeded(jobs.tell(goal_id, "sign rob"))
     jobs.apply()
     assert texts_of(jobs.repo, "main") == {"api": "total\n", "c": "c\n", "list": "names: ann rob\n"}
+
+
+@pytest.mark.parametrize(("place", "is_answered"), [(NAMED, False), (PR, True)])
+def test_a_branch_that_waits_for_an_answer_refuses_work_at_no_cost(jobs, agent, server, place, is_answered):
+    first = jobs.run("sign bob", "write b", **place)
+    goal_id = goal_ids(first)["sign bob"]
+    commit(jobs.repo, SIGNED)
+    git(jobs.repo, "push", str(server), "main")
+    agent.asks_about = "sign bob"
+    jobs.update(first)
+    other = goal_ids(first)["write b"]
+    for refused in (jobs.run("write c", **place), jobs.update(first), jobs.tell(other, "write d")):
+        assert f"convoy tell {goal_id[:8]}" in refused.refusal.remedy
+    assert len(jobs.rounds) == 3
+    assert inbox_of(jobs).next_step.command.startswith(f"convoy tell {goal_id[:8]}")
+    if is_answered:
+        succeeded(jobs.tell(goal_id, "sign rob"))
+    else:
+        jobs.undo(goal_id)
+    succeeded(jobs.tell(other, "write d"))
+    files = texts_of(jobs.repo, succeeded(jobs.run("write c", **place)).published.branch)
+    assert files.keys() == {*FILES, "b", "c", "d"}
+    assert files["list"] == ("names: ann rob\n" if is_answered else "names: ann\n")
+
+
+def test_two_blocked_goals_are_answered_one_at_a_time(jobs, agent):
+    first = jobs.run("sign bob", "sign cay", parallel=1, **NAMED)
+    commit(jobs.repo, SIGNED)
+    agent.asks_about = "sign bob, sign cay"
+    jobs.update(first)
+    assert jobs.tell(goal_ids(first)["sign bob"], "sign rob").refusal is None
+    succeeded(jobs.tell(goal_ids(first)["sign cay"], "sign kay"))
+    assert texts_of(jobs.repo, first.published.branch)["list"] == "names: ann rob kay\n"
+
+
+EVENTS = ("review", "conflict", "failure", "red base", "drop", "report")
+REPORTED = {
+    "check": 'code=0; { echo "<testsuite>"; for file in api *.call; do [ -e "$file" ] || continue; '
+    """echo "<testcase name='$file'>"; cmp -s "$file" api || { echo "<failure/>"; code=1; }; """
+    'echo "</testcase>"; done; echo "</testsuite>"; } > junit.xml; exit $code',
+    "check_report": "junit.xml",
+}
+
+
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", rotated(seeds(2 ** len(EVENTS)), 2, once_failed=[6, 23]))
+def test_any_update_of_a_pull_request_calls_its_authors_and_is_one_merge(jobs, server, seed):
+    # An odd factor reaches every combination, and gives the first seeds many events.
+    events = {event for bit, event in enumerate(EVENTS) if (23 + seed * 39) >> bit & 1}
+    goals = Random(seed).sample(["join bob", "call cay", "write b"], 3)
+    first = jobs.run(*goals, parallel=1, **PR, **(REPORTED if "report" in events else {}))
+    branch = succeeded(first).published.branch
+    if "review" in events:
+        push(server, branch, REWORDED, "shout bob")
+    if "drop" in events:
+        jobs.undo(goal_ids(first)["call cay"])
+    tip = git(server, "rev-parse", branch)
+    moved = {"news": b"1\n"}
+    at_fault = set()
+    if "conflict" in events:
+        moved |= SIGNED
+        at_fault.add("join bob")
+    if "failure" in events:
+        moved |= RENAMED
+        at_fault |= {"join bob"} if "drop" in events else {"join bob", "call cay"}
+    if "red base" in events:
+        moved["old.call"] = b"typo\n"
+    base = push(server, "main", moved)
+
+    updated = jobs.update(first)
+    checked = last_check(updated)
+    is_called_red = RED_HEAD in updated.reason or bool(checked and checked.is_ref_red)
+    assert is_called_red == ("red base" in events), (events, updated.reason)
+    if "red base" in events:
+        if git(server, "rev-parse", branch) != tip:
+            assert parents(server, branch) == [tip, base]
+            tip = git(server, "rev-parse", branch)
+        base = push(server, "main", {"old.call": None}, "Repair")
+        updated = jobs.update(first)
+    succeeded(updated)
+
+    assert {task.goal for task in jobs.rounds[3:]}.intersection(goals) == at_fault, events
+    expected = texts_of(server, "main")
+    name = "BOB" if "review" in events else "bob"
+    expected |= {"b": "b\n", "bob.call": expected["api"], "list": f"{expected['list'].strip()} {name}\n"}
+    if "drop" not in events:
+        expected["cay.call"] = expected["api"]
+    assert texts_of(server, branch) == expected, events
+    assert parents(server, branch) == [tip, base], events
+    subjects = git(server, "log", "--format=%s", f"main..{branch}").splitlines()
+    assert len(set(subjects)) == len(subjects), events

@@ -62,6 +62,8 @@ class Landed:
     unlisted: Differences = field(default_factory=dict)
     """Files that this commit has changed and that the log can't name."""
     joined: Joined | None = None
+    base: str = ""
+    """See `Trailers.base`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,7 +160,7 @@ class _Writer:
             f"author {_address_of(change.role)} {seconds} +0000\n"
             f"committer {name} <{address}> {seconds} +0000\n"
         ).encode()
-        message = _message(self.workspace, change, landed.joined)
+        message = _message(self.workspace, landed)
         safe_message = defuse(message) if self.rules.defuses else message
         yield from _data(safe_message.encode())
         if number == 1:
@@ -228,7 +230,8 @@ def _subject_and_body(change: Change) -> tuple[str, str]:
     return f"{change.role}: {done}", ""
 
 
-def _message(workspace: str, change: Change, joined: Joined | None) -> str:
+def _message(workspace: str, landed: Landed) -> str:
+    change = landed.change
     subject, body = _subject_and_body(change)
     check_result = "passed" if change.stamp is not None and change.stamp.is_green else ""
     reviewers = [voter if _IDENTITY.fullmatch(voter) else _address_of(voter) for voter in change.reviewed_by]
@@ -243,7 +246,8 @@ def _message(workspace: str, change: Change, joined: Joined | None) -> str:
             role=change.role,
             merged_by=change.merged_by or "",
             check=check_result,
-            includes=joined.includes if joined else (),
+            includes=landed.joined.includes if landed.joined else (),
+            base=landed.base,
         ),
         body,
         reviewers,

@@ -43,6 +43,7 @@ _KEYS = {
     "role": "Convoy-Role",
     "merged_by": "Convoy-Merged-By",
     "check": "Convoy-Check",
+    "base": "Convoy-Base",
 }
 
 
@@ -66,6 +67,8 @@ class Trailers:
     """`passed` on the last commit of a batch: the gate has checked exactly its files."""
     includes: Included = ()
     """The changes in the merge of an update."""
+    base: str = ""
+    """On a result's first commit: the user's commit that it follows, if the workspace began before that."""
 
 
 def one_line(text: str, limit: int) -> str:
@@ -140,6 +143,12 @@ def included_in(commit: pygit2.Commit) -> dict[int, tuple[int, ...]]:
     """Return `Trailers.includes` of the merge of an update; nothing for any other commit."""
     named = parse(text_of(commit))
     return dict(named.includes) if named else {}
+
+
+def base_of(commit: pygit2.Commit) -> str:
+    """Return `Trailers.base`; empty if the commit has none, or a person has given it another parent."""
+    named = parse(text_of(commit))
+    return named.base if named and named.base in map(str, commit.parent_ids) else ""
 
 
 def of_commit(commit: pygit2.Commit) -> Trailers | None:

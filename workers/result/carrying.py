@@ -11,7 +11,7 @@ from codeconvoy.schemas.carried import NO_CHANGE, CarriedChange, CarriedResoluti
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.workers.result.goals import GoalTask, goal_records
 from codeconvoy.workers.result.ledger import ResultLedger
-from codeconvoy.workers.result.resets import Originals, taken_out
+from codeconvoy.workers.result.resets import Originals, taken_out, underlying_changes
 from codeconvoy.workers.runtime.projection.protocol import Change
 
 FileOfChange = tuple[str, int, str]
@@ -86,9 +86,10 @@ def _in_original_order(ledger: ResultLedger, jobs: Sequence[JobState]) -> list[C
     """Return the pending changes that no published reset has replaced.
 
     A copy that was taken out again takes the place of its original, on which later changes may build.
+    All changes build on the underlying commits.
     """
     unsettled = ledger.changes[ledger.published : taken_out(ledger.changes)]
-    places: dict[int, int] = {}
+    places = dict.fromkeys(underlying_changes(ledger.view.base, ledger.changes), 0)
     for copy, (original, *_) in originals_of(ledger.view.name, unsettled, jobs).items():
         places[copy] = places.get(original, original)
     pending = (change for change in ledger.pending if change.number > ledger.replaced)

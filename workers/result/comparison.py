@@ -255,11 +255,15 @@ def _own_commits(
 ) -> set[pygit2.Oid]:
     """Return those of the lacking commits that were made on the result branch.
 
-    The commits of the user's branch reach it as second parents, or were there before the workspace began.
+    The commits of the user's branch reach it as second parents, or were there before its first commit.
     """
     first_parents = walk(repo, result, [base])
     first_parents.simplify_first_parent()
-    on_branch = {commit.id for commit in first_parents}
+    on_branch: set[pygit2.Oid] = set()
+    for commit in first_parents:
+        on_branch.add(commit.id)
+        if trailers.base_of(commit) and change_of(workspace, commit):
+            break
     own: set[pygit2.Oid] = set()
     after_own: set[pygit2.Oid] = set()
     for commit in reversed(list(walk(repo, result, [base]))):

@@ -11,12 +11,16 @@ conflicts with the base, or fails the check with it, it is carried within the wo
 
 A person who pushes while a reset is open builds on the branch, not on the workspace's files. So a *rewind*
 sets these back to the branch, the push lands on that, and another reset follows.
+
+A pull request may also build on *underlying* commits that its base lacks, such as those of a feature branch.
+If they conflict in an update, a rewind goes back to their fork, and they land there like a push.
 """
 
 from collections.abc import Container, Iterator, Mapping, Sequence
 from itertools import groupby
 
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.runtime.projection.protocol import Change
 
 Originals = Mapping[int, tuple[int, ...]]
@@ -48,19 +52,37 @@ def taken_out(changes: Sequence[Change]) -> int:
     return reset.snapshot if reset else 0
 
 
-def split_at_resets(
-    changes: Sequence[Change], copies: Container[int]
-) -> Iterator[tuple[Change | None, Sequence[Change]]]:
-    """Yield each reset with the changes that share its commit, and None with the changes in between.
+def underlying_changes(base: Base, changes: Sequence[Change]) -> set[int]:
+    """Return the numbers of the changes that have turned underlying commits into work on the branch."""
+    bases = former_bases(base, changes)
+    return {one.number for one in changes if one.taken_from == base.branch and one.commit in bases}
 
+
+def former_bases(base: Base, changes: Sequence[Change]) -> list[str]:
+    """Return the commits on which a workspace has built, the latest first."""
+    taken = (one for one in reversed(changes) if one.commit and one.taken_from != base.branch)
+    return [*(one.commit for one in taken if not is_rewind(one)), base.commit]
+
+
+def is_part_of_update(change: Change, copies: Container[int]) -> bool:
+    return bool(change.commit) or change.number in copies
+
+
+def split_at_updates(
+    changes: Sequence[Change], copies: Container[int], base_ref: str | None
+) -> Iterator[tuple[Change | None, Sequence[Change]]]:
+    """Yield each update with the changes that share its commit, and None with the changes in between.
+
+    An update is a reset, or a merge of a pull request's `base_ref` that directly follows other merges.
     New work keeps a commit of its own, also if it has landed between two copies.
     """
     between: list[Change] = []
-    for _, group in groupby(changes, lambda change: bool(change.commit) or change.number in copies):
+    for _, group in groupby(changes, lambda change: is_part_of_update(change, copies)):
         run = list(group)
-        if reset := last_reset(run):
+        is_merge = len(run) > 1 and run[-1].taken_from == base_ref and all(one.commit for one in run)
+        if last_reset(run) or is_merge:
             yield None, between
-            yield reset, run
+            yield last_reset(run) or run[-1], run
             between = []
         else:
             between += run

@@ -63,7 +63,7 @@ _IN_PROGRESS = {
     "BISECT_LOG": "bisect",
 }
 """git's unfinished operations, by their entries in the git directory."""
-_CHECK_TRAILER = re.compile(rb"^Convoy-Check: .*\n", re.MULTILINE)
+_OUTDATED_TRAILERS = re.compile(rb"^Convoy-(?:Check|Base): .*\n", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -248,7 +248,7 @@ class MergeTarget:
             "GIT_AUTHOR_EMAIL": os.fsdecode(commit.author.raw_email),
             "GIT_AUTHOR_DATE": datetime.fromtimestamp(commit.author.time, zone).isoformat(),
         }
-        message = _CHECK_TRAILER.sub(b"", commit.raw_message)  # the gate has checked other files
+        message = _OUTDATED_TRAILERS.sub(b"", commit.raw_message)  # it has other files, and another parent
         return self._commit(str(tree), [parent], message, author)
 
     def _commit(

@@ -108,7 +108,8 @@ def _stopped_job(inbox: "BranchInbox") -> JobState | None:
         return None
     stopped = [goal for goal in inbox.goals if goal.state in (ResultState.STOPPED, ResultState.NEEDS_YOU)]
     asking = [goal for goal in stopped if goal.state is ResultState.NEEDS_YOU and goal.view.is_carried]
-    if asking and inbox.job.published and inbox.job.published.awaits_update:
+    begun = next((view.job for view in reversed(inbox.views) if view.job.refusal is None), inbox.job)
+    if asking and begun.published and begun.published.awaits_update:
         return asking[-1].job  # its branch gets no later work before that answer
     has_stopped = bool(inbox.problem) or any(goal.job is inbox.job for goal in stopped)
     if has_stopped and inbox.job.refusal is None:  # a refused job has left nothing to continue

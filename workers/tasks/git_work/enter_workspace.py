@@ -165,11 +165,11 @@ async def _take_in_ref(
     """
     view = await access.view(task.workspace)
     if may_reset and await _needs_reset(access, task, work, view, source):
-        conflict = await reset_to_base(access, task, source, ref)
+        conflict = await reset_to_base(access, task, source, ref, is_update=work.is_update)
     else:
         conflict = await access.take_in(source, await access.lineage(view, source), source.commit, ref)
         if may_reset and conflict not in ("", STILL_MERGING):
-            conflict = await reset_to_base(access, task, source, ref)
+            conflict = await reset_to_base(access, task, source, ref, is_update=work.is_update)
     _check_merged(view, source, ref, conflict)
 
 
@@ -185,7 +185,8 @@ async def _needs_reset(
         if is_rewind(reset.change):
             return True
         if contains(source.repo, reset.change.commit, source.commit):
-            return False
+            # Without another reset, a copy behind new work would repeat the commit of its original.
+            return reset.lacks_work and reset.has_new_work and not work.is_again
         if reset.lacks_work:  # else the work that is back could fail with it, and count as a red base
             return True
     # Only a gate finds the goal that is at fault.

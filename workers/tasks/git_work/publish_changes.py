@@ -21,6 +21,7 @@ from codeconvoy.workers.git.partial_clones import NotFetched
 from codeconvoy.workers.git.pruned import open_base, restore
 from codeconvoy.workers.git.publish import branch_tip, check_branch, check_not_checked_out, move_branch
 from codeconvoy.workers.git.source import Remote, Source, ref_tip
+from codeconvoy.workers.git.trailers import base_of
 from codeconvoy.workers.git.trees import entry_at
 from codeconvoy.workers.result.included_work import fork_point
 from codeconvoy.workers.result.resets import is_reset, last_reset
@@ -63,15 +64,21 @@ def commit_of(repo: pygit2.Repository, lineage: Lineage, tip: str, number: int) 
     """Return the commit on a branch whose files are exactly those of a snapshot; empty if there is none."""
     if number == 0:
         return lineage.base
-    own = (
-        str(commit.id) for commit in walk(repo, tip, [lineage.base]) if lineage.number_of(commit) == number
-    )
+    own = (commit for held, commit in _snapshots_on(repo, lineage, tip) if held == number)
     commit = next(own, "") if number > lineage.rewritten else ""
     # Commits go on top of a person's rewrite of the branch, even if that was taken in later.
     later = (change.commit for change in lineage.after(number) if change.taken_from)
     if not commit or any(contains(repo, commit, other) for other in later):
         return ""
     return commit
+
+
+def _snapshots_on(repo: pygit2.Repository, lineage: Lineage, tip: str) -> Iterator[tuple[int, str]]:
+    for commit in walk(repo, tip, [lineage.base]):
+        if number := lineage.number_of(commit):
+            yield number, str(commit.id)
+            if base := base_of(commit):
+                yield number - 1, base
 
 
 async def publish_changes(access: WorkspaceAccess, task: Task, work: PublishWork) -> Proposed:
@@ -176,9 +183,8 @@ def _takes_in_ref(view: WorkspaceView, work: PublishWork) -> bool:
     return not (work.is_interim or work.skips_ref or view.gate.queue) and work.pull_request is None
 
 
-def _has_only_followed(lineage: Lineage) -> bool:
+def _has_only_followed(changes: Sequence[Change]) -> bool:
     """Return whether a workspace has taken in commits, and has no work of its own to propose."""
-    changes = lineage.after(0)
     return bool(changes) and all(change.commit for change in changes)
 
 
@@ -200,7 +206,7 @@ async def _publish(
         return None  # another worker has published since the tip was read
     commit, number = await asyncio.to_thread(_start, lineage, source, tip)
     is_first_push = tip is None and number == 0 and isinstance(source.location, Remote)
-    if is_first_push and work.pull_request and _has_only_followed(lineage):
+    if is_first_push and work.pull_request and _has_only_followed(lineage.after(0)):
         link = view.published.pull_request if view.published else None
         return Published(
             branch=view.base.branch,
@@ -220,6 +226,8 @@ async def _publish(
             return None  # another job has just made it
         if until is not None and until < reset.end:  # the check has passed only a part of the work
             until = None
+    if work.is_interim and not number and _has_only_followed(lineage.after(0)[:until]):
+        until = None  # the first work begins on these commits, without a merge
     if until is not None and not (work.is_interim and gate.green is None):
         # A running job does not wait for a user who looks at the branch: it publishes again at its end.
         with suppress(CheckedOut) if work.is_interim else nullcontext():
@@ -281,11 +289,20 @@ class _BranchWriter:
         check_not_checked_out(source, branch)
         paths = {path for change in changes for path, _, _ in change.files}
         sizes = {"convoy.publish.files": len(paths), "convoy.publish.commits": len(changes)}
-        defuses = wanted is not None or bool(view.published and view.published.pull_request)
+        has_pull_request = wanted is not None or bool(view.published and view.published.pull_request)
         originals = self.reset.originals if self.reset else {}
         with access.tracing.span("convoy.publish", sizes):
             commit = await write_changes(
-                access, source, self.lineage, start, changes, tip, ref, originals, defuses=defuses
+                access,
+                source,
+                self.lineage,
+                start,
+                changes,
+                tip,
+                ref,
+                originals,
+                followed=view.base.ref,
+                has_pull_request=has_pull_request,
             )
             if wanted is not None and isinstance(source.location, Remote):  # moving the branch pushes it
                 base = ref_tip(source, view.base.ref) or view.base.commit

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
+from itertools import takewhile
 
 import msgspec
 import pygit2
@@ -14,9 +15,9 @@ from codeconvoy.workers.git.identity import Identity, read_identity
 from codeconvoy.workers.git.incoming import Lineage, contains, incoming
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trees import files_of, hides_files
-from codeconvoy.workers.result.resets import Originals, split_at_resets
+from codeconvoy.workers.result.resets import Originals, is_reset, split_at_updates
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile
-from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
+from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess, differences_to
 
 _MAX_NAMED = 50
 _BATCH = 200
@@ -33,11 +34,13 @@ async def write_changes(
     ref: str | None,
     originals: Originals,
     *,
-    defuses: bool = False,
+    followed: str,
+    has_pull_request: bool,
 ) -> str:
     """Write a commit for each change, and one for a reset with its copies, which are the keys of `originals`.
 
-    The last commit contains the branch's present tip.
+    The last commit contains the branch's present tip. The commits of the ref `followed` that precede all work
+    need no merge: the branch begins on them.
     """
     repo = source.repo
     paths = {path for change in changes for path, _, _ in change.files}
@@ -45,23 +48,26 @@ async def write_changes(
         is_filtered = any(map(attributes.filter_of, paths))
         committed = await _committed_blobs(access, source, lineage) if is_filtered else ()
         hidden = {path for path in paths if hides_files(repo, lineage.base, path)}
-        rules = Rules(attributes, committed, hidden, defuses)
+        rules = Rules(attributes, committed, hidden, defuses=has_pull_request)
         rules.check(changes)
-        commit = start
+        skipped = await asyncio.to_thread(_fast_forwarded, repo, lineage, changes, followed)
+        commit = skipped[-1].commit if skipped else start
+        new_base = commit if skipped else ""
         identity = await asyncio.to_thread(read_identity, access.identity, source)
 
         async def write_each(parent: str, run: Sequence[Change], author: Identity | None) -> str:
             for first in range(0, len(run), _BATCH):
                 batch = run[first : first + _BATCH]
-                parent = await _write_batch(access, source, lineage, parent, batch, rules, author)
+                parent = await _write_batch(access, source, lineage, parent, batch, rules, author, new_base)
             return parent
 
-        for reset, run in split_at_resets(changes, originals):
-            if reset is None:
+        base_ref = followed if has_pull_request else None
+        for update, run in split_at_updates(changes[len(skipped) :], originals, base_ref):
+            if update is None:
                 commit = await write_each(commit, run, identity)
                 continue
             files = await write_each(commit, run, None)  # only for their tree, so they are not signed
-            parent, joined = await asyncio.to_thread(_join, repo, commit, files, reset, run, originals)
+            parent, joined = await asyncio.to_thread(_join, repo, commit, files, update, run, originals)
             commit = await asyncio.to_thread(
                 write_commits, repo, lineage.workspace, parent, [joined], rules, identity
             )
@@ -82,24 +88,44 @@ async def write_changes(
     return commit
 
 
+def _fast_forwarded(
+    repo: pygit2.Repository, lineage: Lineage, changes: Sequence[Change], ref: str
+) -> Sequence[Change]:
+    """Return a workspace's first changes if they only lead to a later commit of `ref`, and work follows."""
+    taken = list(takewhile(lambda change: change.commit, changes))
+    if not 0 < len(taken) < len(changes) or taken[0].number > 1:
+        return ()
+    if any(is_reset(change) or change.taken_from not in ("", ref) for change in taken):
+        return ()
+    last = taken[-1]
+    earlier = (lineage.base, *(change.commit for change in taken))
+    if last.commit not in repo or not all(contains(repo, last.commit, commit) for commit in earlier):
+        return ()
+    if any(map(is_normal, differences_to(repo, lineage, last.number, last.commit))):
+        return ()
+    return taken
+
+
 def _join(
     repo: pygit2.Repository,
     start: str,
     files: str,
-    reset: Change,
+    update: Change,
     run: Sequence[Change],
     originals: Originals,
 ) -> tuple[str, Landed]:
     """Return the first parent and the rest of the one commit that an update adds to the commit `start`."""
     taken = [change for change in run if change.taken_from]
     for change in taken:  # people's pushes stay on the first-parent line, so the base is the second parent
-        if change.taken_from != reset.taken_from and contains(repo, change.commit, start):
+        if change.taken_from != update.taken_from and contains(repo, change.commit, start):
             start = change.commit
     parents = [start]
     for change in reversed(taken):
         if not any(contains(repo, parent, change.commit) for parent in parents):
             parents.append(change.commit)
-    base = next(change for change in reversed(run) if change.commit and change.taken_from == reset.taken_from)
+    base = next(
+        change for change in reversed(run) if change.commit and change.taken_from == update.taken_from
+    )
     last = run[-1]
     merge = msgspec.structs.replace(
         base,
@@ -111,7 +137,8 @@ def _join(
         message=base.message if parents[1:] else f"Adapt to {base.taken_from} at {base.commit[:12]}",
         weakened=tuple(finding for change in run for finding in change.weakened),
     )
-    includes = tuple((change.number, originals.get(change.number, ())) for change in run)
+    replacing = run if is_reset(update) else ()  # a plain merge leaves the earlier commits' edits in place
+    includes = tuple((change.number, originals.get(change.number, ())) for change in replacing)
     tree = str(repo[files].peel(pygit2.Tree).id)
     return start, Landed(merge, {}, joined=Joined(tree, parents[1:], includes))
 
@@ -132,6 +159,7 @@ async def _write_batch(
     changes: Sequence[Change],
     rules: Rules,
     identity: Identity | None,
+    new_base: str,
 ) -> str:
     wanted = [
         SeenFile(path, after, change.number, change.offset)
@@ -146,7 +174,7 @@ async def _write_batch(
             contents[file.change][file.path] = file.content
 
     def write() -> str:
-        landed = []
+        landed: list[Landed] = []
         heads = [parent]
         for change in changes:
             if change.commit and change.commit not in source.repo:
@@ -155,7 +183,8 @@ async def _write_batch(
                 raise GitUnavailable("git repository", reason, remedy)
             differences = incoming(source.repo, change.commit, heads) if change.commit else None
             if differences is None:
-                landed.append(Landed(change, contents[change.number]))
+                base = new_base if parent == new_base and not landed else ""
+                landed.append(Landed(change, contents[change.number], base=base))
                 continue
             unlisted = {path: sides for path, sides in differences.items() if not is_normal(path)}
             landed.append(Landed(change, contents[change.number], change.commit, unlisted))

@@ -4,11 +4,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from codeconvoy.schemas.errors import Paused
+from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.result.carrying import originals_of
-from codeconvoy.workers.result.resets import Originals, is_rewind, last_reset, reset_id
+from codeconvoy.workers.result.resets import Originals, is_part_of_update, is_rewind, last_reset, reset_id
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.tasks.git_work.moving.plan import read_jobs
 from codeconvoy.workers.tasks.git_work.read_ledger import read_kept_changes
@@ -22,6 +23,8 @@ class OpenReset:
     change: Change
     lacks_work: bool
     originals: Originals
+    has_new_work: bool = False
+    """A change that is no copy has landed since."""
 
     @property
     def end(self) -> int:
@@ -53,7 +56,9 @@ async def read_open_reset(access: WorkspaceAccess, task: Task, source: Source) -
         return OpenReset(reset, True, originals)
     base = next(change.commit for change in reversed(changes) if change.taken_from == reset.taken_from)
     kept = await read_kept_changes(access, view, replace(source, commit=base), jobs, is_continued=True)
-    return OpenReset(reset, any(one.workspace == view.name for one in kept.lacking), originals)
+    later = (change for change in changes if change.number > reset.number)
+    has_new_work = not all(is_part_of_update(change, originals) for change in later)
+    return OpenReset(reset, any(one.workspace == view.name for one in kept.lacking), originals, has_new_work)
 
 
 async def wait_for_other_carrier(access: WorkspaceAccess, task: Task, view: WorkspaceView) -> None:
@@ -77,5 +82,5 @@ def _is_carrying(job: JobState, workspace: str, reset: Change) -> bool:
     tasks = [state.task for state in job.tasks.values() if state.status.is_open]
     if any(reset_id(task.task_id, reset.commit, reset.snapshot) == reset.task_id for task in tasks):
         return True
-    has_work = bool(job.following.pending) or any(task.carried for task in tasks)
-    return has_work and job.spec.workspace == workspace
+    # Only the job's end shows whether a goal that it could not carry waits for the user.
+    return job.spec.workspace == workspace and bool(lacking_goals(job))

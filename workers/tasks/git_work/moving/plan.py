@@ -2,13 +2,14 @@
 
 import asyncio
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import accumulate
 
 import msgspec
 
 from codeconvoy.schemas.carried import NO_CHANGE, CarriedChange
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import TaskSpec
@@ -40,7 +41,7 @@ from codeconvoy.workers.result.goals import GoalRecord, authors_of_changes, goal
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.merges import is_displacement
 from codeconvoy.workers.result.passes import awaits_verdict
-from codeconvoy.workers.result.resets import is_rewind, last_reset
+from codeconvoy.workers.result.resets import is_rewind, last_reset, underlying_changes
 from codeconvoy.workers.runtime.projection.job_index import SUMMARY, by_workspace
 from codeconvoy.workers.runtime.projection.job_search import with_families
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
@@ -94,7 +95,11 @@ async def add_carry_plan(
     view: WorkspaceView,
     result: Imported,
 ) -> Imported:
-    """Add to the result of an import what its job has to do for the kept changes."""
+    """Add to the result of an import what its job has to do for the kept changes.
+
+    Raises:
+        BadInput: the job could not publish, since its branch waits for the user's answer.
+    """
     changes = await access.workspaces.changes(view.name, 0, view.changes)
     is_mended = bool(work.check_failure) and view.name == task.workspace
     has_check = bool(work.check or result.other_checks)
@@ -113,7 +118,9 @@ async def add_carry_plan(
     carried.sort(key=lambda change: not change.is_first)
     if is_mended and not carried:  # there is no gate, or the gate has passed what then failed
         carried = await asyncio.to_thread(planner.mend, kept.pending, work.check_failure)
-    waiting = _describe_waiting(task, jobs, changes, carried)
+    waiting = _find_waiting(task, jobs, changes, carried)
+    if result.has_open_reset and not work.is_again:
+        _check_publishable(task, jobs, view, waiting.values())
     carried = [change for change in carried if change.goal_key not in waiting]
     reports = fit_reports([change.report for change in carried])
     carried = [
@@ -127,23 +134,46 @@ async def add_carry_plan(
         carried=tuple(carried[:listed]),
         unlisted=len(carried[listed:]),
         needs_check=needs_check,
-        left_out=(*result.left_out, *waiting.values()),
+        left_out=(*result.left_out, *map(_describe_waiting, waiting.values())),
         has_waiting_goals=bool(waiting),
     )
 
 
-def _describe_waiting(
+def _find_waiting(
     task: Task, jobs: Sequence[JobState], changes: Sequence[Change], carried: Sequence[CarriedChange]
-) -> dict[str, str]:
-    """Return a sentence for each goal that waits for the user, by its id. A later push may be the answer."""
+) -> dict[str, CarriedChange]:
+    """Return a change of each goal that waits for the user, by its id. A later push may be the answer."""
     pushed_at = max((change.number for change in changes if is_rewind(change)), default=0)
-    wanted = {change.goal_key for change in carried}
+    asking = waiting_goals(jobs, task.job_id)
     return {
-        goal_id: f"Not included, since its agent waits for you: “{title_of(state.task.goal)}”. "
-        f'Answer it: convoy tell {goal_id[:8]} "…". Or drop it: convoy undo {goal_id[:8]}'
-        for goal_id, (job, state) in waiting_goals(jobs, task.job_id).items()
-        if goal_id in wanted and job.change >= pushed_at
+        change.goal_key: change
+        for change in carried
+        if change.goal_key in asking and asking[change.goal_key].job.change >= pushed_at
     }
+
+
+def _describe_waiting(change: CarriedChange) -> str:
+    return f"Not included, since its agent waits for you: “{title_of(change.author.goal)}”. {_advise(change)}"
+
+
+def _advise(waiting: CarriedChange) -> str:
+    short = waiting.goal_key[:8]
+    return f'Answer it: convoy tell {short} "…". Or drop it: convoy undo {short}'
+
+
+def _check_publishable(
+    task: Task, jobs: Sequence[JobState], view: WorkspaceView, waiting: Iterable[CarriedChange]
+) -> None:
+    """Refuse a job before it pays an agent, if its branch would lose a goal that waits for the user."""
+    first = next((change for change in waiting if change.workspace == view.name), None)
+    spec = next((job.spec for job in jobs if job.job_id == task.job_id), None)
+    if first is None or spec is None or spec.changes_nothing:
+        return
+    if any(retried.is_carrying for retried in spec.retry.tasks):
+        return  # several goals may wait, and the user answers one at a time
+    title = title_of(first.author.goal)
+    reason = f"{view.base.branch} takes no work while the agent that updates “{title}” waits for you"
+    raise BadInput("branch", reason, _advise(first))
 
 
 async def _wait_for_opener(access: WorkspaceAccess, task: Task, view: WorkspaceView) -> None:
@@ -196,6 +226,8 @@ class _Planner:
         if change.commit:
             goal = f"Keep {change.agent_id}'s commit: {change.summary}"
             held = [self.source.commit, kept.ledger.view.base.commit, *known[:-1]]
+            if change.number in underlying_changes(kept.ledger.view.base, kept.ledger.changes):
+                held = [self.source.commit]
             cause += f"\n\n{describe_pushed_commits(self.source.repo, change.commit, held)}"
         carried = CarriedChange(
             workspace=kept.workspace,

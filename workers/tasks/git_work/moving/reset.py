@@ -7,6 +7,7 @@ import pygit2
 from msgspec.structs import replace
 
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import GitUnavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.tasks import Task
@@ -17,7 +18,14 @@ from codeconvoy.workers.git.pruned import protect
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trees import changed_files
 from codeconvoy.workers.git.trial_merges import merge_commits
-from codeconvoy.workers.result.resets import is_rewind, last_reset, reset_id
+from codeconvoy.workers.result.resets import (
+    former_bases,
+    is_reset,
+    is_rewind,
+    last_reset,
+    reset_id,
+    underlying_changes,
+)
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git_work.moving.open_reset import unpublished_changes
 from codeconvoy.workers.tasks.git_work.result_branch import check_not_reset
@@ -32,7 +40,9 @@ _UNMERGED = replace(PEOPLE, strategies=(Strategy.FIRST_WRITER_WINS,))
 """A merge with a change that has just landed would keep a part of that change."""
 
 
-async def reset_to_base(access: WorkspaceAccess, task: Task, source: Source, ref: str) -> str:
+async def reset_to_base(
+    access: WorkspaceAccess, task: Task, source: Source, ref: str, *, is_update: bool = False
+) -> str:
     """Take in the commit of `source`, and take out all work. Return the reason if that is not possible.
 
     Raises:
@@ -40,41 +50,60 @@ async def reset_to_base(access: WorkspaceAccess, task: Task, source: Source, ref
     """
     view = await access.view(task.workspace)
     lineage = await access.lineage(view, source)
-    base, conflicts = await asyncio.to_thread(_whole_base, source, view, lineage)
-    if conflicts and view.has_pull_request:
-        return f"{conflicts[0]}: the pull request builds on a commit that its base lacks"
     await access.withdraw_conflicts(source, lineage, source.commit)
     await asyncio.to_thread(protect, source, source.commit, access.cache)
+    base = source.commit
+    carried: list[str] = []
+    # A former base that the new one lacks, such as a user's unpushed commit, is nobody's change.
+    for commit in former_bases(view.base, lineage.changes):
+        if commit not in source.repo or any(contains(source.repo, one, commit) for one in (base, *carried)):
+            continue
+        task_id = _underlying_id(source.repo, lineage, commit)
+        answer = (await access.workspaces.round(view.name, task_id)).answer
+        if answer is None or answer.kind is not AnswerKind.LANDED:
+            merged, conflicts = await asyncio.to_thread(_merge_former, source.repo, base, commit)
+            if not (conflicts and view.has_pull_request):
+                base = merged
+                continue
+            if not is_update:  # `source` may be a clone's commit, and `commit` the forge's own base
+                return f"{conflicts[0]}: the pull request builds on a commit that its base lacks"
+            if reason := await _land_underlying(access, task, source, task_id, base, commit):
+                return reason
+        carried.append(commit)
     await _reset(access, task, source, source.commit, base, ref)
     return ""
 
 
-def _whole_base(source: Source, view: WorkspaceView, lineage: Lineage) -> tuple[str, Sequence[str]]:
-    """Merge into the new base the former ones that it lacks, such as a user's unpushed commits.
+def _merge_former(repo: pygit2.Repository, base: str, former: str) -> tuple[str, Sequence[str]]:
+    """Return the merge of two bases, and its conflicting files, which get the version of the new base."""
+    merged = merge_commits(repo, base, former)
+    paths = conflicts_of(merged)
+    for path in paths:
+        del merged.conflicts[path]
+    rest = repo[merged.write_tree(repo)].peel(pygit2.Tree)
+    tree = with_files_of(repo, rest, repo[base].peel(pygit2.Tree), paths)
+    return scratch_commit(repo, tree, [base, former]), paths
 
-    These are nobody's change, so carrying would not bring them back. Return the merge and its conflicting
-    files, which get the version of the new base.
-    """
-    repo = source.repo
-    former = [
-        change.commit
-        for change in lineage.changes
-        if change.commit and change.taken_from != view.base.branch and not is_rewind(change)
-    ]
-    base = source.commit
-    conflicts: list[str] = []
-    for commit in reversed([lineage.base, *former]):
-        if commit not in repo or contains(repo, base, commit):
-            continue
-        merged = merge_commits(repo, base, commit)
-        paths = conflicts_of(merged)
-        for path in paths:
-            del merged.conflicts[path]
-        rest = repo[merged.write_tree(repo)].peel(pygit2.Tree)
-        tree = with_files_of(repo, rest, repo[base].peel(pygit2.Tree), paths)
-        base = scratch_commit(repo, tree, [base, commit])
-        conflicts += paths
-    return base, conflicts
+
+def _underlying_id(repo: pygit2.Repository, lineage: Lineage, commit: str) -> str:
+    """Return the task id under which a former base lands. A reset onto it makes it nobody's change again."""
+    resets = (one for one in lineage.changes if is_reset(one) and not is_rewind(one) and one.commit in repo)
+    onto = (reset.number for reset in resets if contains(repo, reset.commit, commit))
+    return ids.derived("underlying", lineage.workspace, commit, *onto)
+
+
+async def _land_underlying(
+    access: WorkspaceAccess, task: Task, source: Source, task_id: str, base: str, commit: str
+) -> str:
+    """Make a change of what `commit` has and `base` lacks. Return the reason if it has not landed."""
+    fork = source.repo.merge_base(pygit2.Oid(hex=base), pygit2.Oid(hex=commit))
+    if fork is None:
+        return f"it shares no history with commit {commit[:12]}"
+    await _reset(access, task, source, str(fork), str(fork), "")
+    view = await access.view(task.workspace)
+    edited = await asyncio.to_thread(changed_files, source.repo, str(fork), commit)
+    lineage = await access.lineage(view, source)
+    return await access.propose_commit(source, lineage, task_id, edited, commit, view.base.branch)
 
 
 async def tip_before_push(
@@ -87,8 +116,9 @@ async def tip_before_push(
     changes = await unpublished_changes(access, view)
     if (reset := last_reset(changes)) is None:
         return ""
-    pushes = (change.commit for change in reversed(changes) if change.taken_from == view.base.branch)
-    known = next(pushes, published.commit)
+    underlying = underlying_changes(view.base, await access.workspaces.changes(view.name))
+    pushes = (change for change in reversed(changes) if change.taken_from == view.base.branch)
+    known = next((push.commit for push in pushes if push.number not in underlying), published.commit)
     if known == tip or known not in source.repo:
         return ""
     lineage = await access.unpublished(view, source)

@@ -159,6 +159,17 @@ def test_a_branch_of_another_workspace_is_refused(repo: Path, world: GitWorld, n
 # Commits of people ------------------------------------------------------------------------------------
 
 
+def test_commits_to_the_ref_before_all_work_need_no_merge(repo: Path, world: GitWorld) -> None:
+    for name in ("first", "second"):
+        theirs = commit(repo, {name: b"1\n"})
+        world.imported("*.py")
+    world.edit({"a.py": b"1\n"})
+    world.edit({"a.py": b"2\n"})
+    published = world.do(PublishWork(checked=2))[0].result
+    assert git(repo, "rev-parse", "out~2") == theirs == published.checked_commit
+    assert git(repo, "log", "--format=%(trailers:key=Convoy-Base,valueonly)", "out").split() == [theirs]
+
+
 def test_a_commit_to_the_ref_is_taken_in_once_and_published_as_a_merge(repo: Path, world: GitWorld) -> None:
     world.edit({"a.py": b"1\n"})
     theirs = commit(repo, {"text": line(3), "more.py": b"m\n", "docs/b.py": None})

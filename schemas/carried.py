@@ -65,6 +65,8 @@ class CarriedChange(msgspec.Struct, frozen=True, kw_only=True):
     """The author's report on its goal."""
     is_first: bool = False
     """It has to pass the check without the other goals."""
+    may_stack: bool = False
+    """It may be merged onto the changes that wait for the gate, and share their run of the check."""
 
     @property
     def numbers(self) -> tuple[int, ...]:

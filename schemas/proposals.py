@@ -308,6 +308,8 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The author has to confirm a merge of its function or class by a rule that needs a check."""
     merged_on: int = 0
     """The snapshot with which the edits were last merged; 0 if they were not."""
+    is_stacked: bool = False
+    """The edits build on proposals in the gate's queue. They land after those, and are never merged."""
 
     @property
     def last_seen(self) -> int:

@@ -83,6 +83,8 @@ class CarryWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """Merge a kept change into the newest snapshot, and propose it again."""
 
     carried: CarriedChange
+    stacked_on: tuple[int, ...] = ()
+    """The offsets of the queued proposals on which it builds, in their order."""
 
 
 class ReviewWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ReviewWork"):

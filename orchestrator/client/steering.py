@@ -316,11 +316,13 @@ class Steering:
         await wait_for(settled_job, SETTLE_SECONDS)
         return True
 
-    async def undo(self, wanted: str | None, paths: Sequence[str] = (), *, insists: bool = False) -> Undone:
+    async def undo(
+        self, wanted: str | None, paths: Sequence[str] = (), *, keeps_drop: bool = False
+    ) -> Undone:
         job, state = await find_job_or_task(self.fleet.jobs(), wanted)
         if job.ends_as is not None and not job.ended:
             job = await self.wait_for_end(job.job_id)
-        return await undo(self.fleet, job, tuple(paths), state, insists=insists)
+        return await undo(self.fleet, job, tuple(paths), state, keeps_drop=keeps_drop)
 
     async def put_first(self, wanted: str) -> None:
         """Let the next update carry a goal before the others."""

@@ -17,6 +17,7 @@ from collections.abc import Callable
 
 from codeconvoy.schemas import budget
 from codeconvoy.schemas.job.branch import pull_notes
+from codeconvoy.schemas.job.branch.carrying import stack_next
 from codeconvoy.schemas.job.branch.gate import on_queued, publish_landed
 from codeconvoy.schemas.job.campaign.tasks import has_slow_cause, run_campaign
 from codeconvoy.schemas.job.life_cycle.beginning import on_admitted, on_submitted
@@ -28,7 +29,7 @@ from codeconvoy.schemas.job.rounds import on_answered
 from codeconvoy.schemas.job.scheduling.membership import on_group_changed, on_target_changed
 from codeconvoy.schemas.job.scheduling.needs import follow_needs
 from codeconvoy.schemas.job.scheduling.parallel import count_goal_cost, limit_agents
-from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job.steering.conversations import deliver_messages, give_up_questions
 from codeconvoy.schemas.job.steering.stopping import (
     count_call,
@@ -226,6 +227,8 @@ def _on_queued(step: Step, queued: Queued) -> None:
     state = current(step, queued.task_id, queued.round)
     if state is not None:
         on_queued(step, state, queued)
+        if state.status is not TaskStatus.QUEUED:  # the fact is no repeat
+            stack_next(step, queued.task_id)
 
 
 def _on_call(step: Step, fact: CallBegun | CallEnded, timestamp: int) -> None:

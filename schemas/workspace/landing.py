@@ -16,6 +16,8 @@ So every replica, every rebuild and every audit agrees. The rules, in this order
    A merge that its author has to confirm is sent back at once.
 6. With a gate, a proposal joins the queue instead of landing by rule 4. The gate's worker takes it out again:
    with a stamp it lands in its turn, without one rules 3 to 5 apply again, and `CheckFailed` sends it back.
+7. A proposal that is stacked on queued ones need not fit the head to join the queue. If it does not fit
+   exactly when it leaves the queue, it is sent back.
 """
 
 from collections.abc import Iterable, Iterator
@@ -282,6 +284,8 @@ def _on_proposed(
             reason = f"changed since snapshot {proposed.snapshot}: {', '.join(stale[:5])}"
             sent_back = _answer(workspace, AnswerKind.SENT_BACK, reason)
             return _settle(workspace, record, known, msgspec.structs.replace(sent_back, stale=stale))
+        if proposed.is_stacked and needs_merge(workspace, known, proposed):
+            return _on_stacked(workspace, record, known, proposed, offset)
         if not needs_merge(workspace, known, proposed):
             return _accept(workspace, record, known, proposed, offset)
         if proposed.dequeues != NOT_QUEUED:
@@ -289,6 +293,16 @@ def _on_proposed(
         return _on_conflict(workspace, record, known, proposed, offset)
     except BadInput as error:
         return _settle(workspace, record, known, _answer(workspace, AnswerKind.REFUSED, str(error)))
+
+
+def _on_stacked(
+    workspace: Workspace, record: ProposalRecord, known: Round, proposed: Proposed, offset: int
+) -> tuple[Workspace, Verdict]:
+    """Decide a stacked proposal that does not fit the head."""
+    if workspace.gate.queue and known.queued == NOT_QUEUED:
+        return _enqueue(workspace, record, known, offset)
+    answer = _answer(workspace, AnswerKind.SENT_BACK, "the changes before it have not landed as proposed")
+    return _settle(workspace, record, known, answer)
 
 
 def _question(
@@ -338,6 +352,8 @@ def _fits(workspace: Workspace, proposed: Proposed, edit: Edit) -> bool:
     record where they began were decided without that merge.
     """
     entry = workspace.file(edit.path).entry
+    if proposed.is_stacked:  # it may remove what a proposal before it has yet to add
+        return entry == edit.base
     if entry is None and edit.base is not None and proposed.began != UNKNOWN_START:
         strategies = edit.strategies or proposed.terms.strategies
         return edit.result is None and Strategy.THREE_WAY not in strategies
@@ -347,6 +363,8 @@ def _fits(workspace: Workspace, proposed: Proposed, edit: Edit) -> bool:
 def _may_overwrite(workspace: Workspace, known: Round, proposed: Proposed) -> bool:
     merge = proposed.merge
     conflict = known.conflict
+    if proposed.is_stacked:
+        return False
     if merge is None:
         return strategies_of(workspace, proposed)[:1] == (Strategy.LAST_WRITER_WINS,)
     if merge.strategy is not Strategy.LAST_WRITER_WINS:
@@ -379,6 +397,12 @@ def _accept(
     _update_names(MapBuilder(workspace.names), changed, is_in_git=False)
     if known.queued != NOT_QUEUED:  # the gate has found a conflict with an earlier head
         return workspace, IGNORED
+    return _enqueue(workspace, record, known, offset)
+
+
+def _enqueue(
+    workspace: Workspace, record: ProposalRecord, known: Round, offset: int
+) -> tuple[Workspace, Verdict]:
     queued = msgspec.structs.replace(known, queued=offset)
     return _put_round(workspace, record, queued), Verdict(queued=queued)
 

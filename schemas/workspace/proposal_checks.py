@@ -64,8 +64,8 @@ def _check_edit(edit: Edit, proposed: Proposed, workspace: Workspace) -> None:
             raise BadInput(edit.path, "its content is missing", "Send the whole file")
         if content is not None and result.mode is Mode.SYMLINK:
             _check_target(edit.path, content)
-    if proposed.commit:
-        return  # what its parents hold need not be any snapshot
+    if proposed.commit or proposed.is_stacked:
+        return  # what its parents or the queued proposals hold need not be any snapshot
     file = workspace.file(edit.path)
     if file.change <= proposed.snapshot and file.entry not in (base, result):
         reason = f"in snapshot {proposed.snapshot} it did not hold what the edit was made on"

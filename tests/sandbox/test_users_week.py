@@ -30,6 +30,8 @@ def choose_action(user, convoy):
     removals = [user.revert, user.reset, user.delete_work, user.tidy]
     if (result.marks(State.SQUASHED) or result.marks(State.APPLIED)) and user.random.random() < 0.35:
         return user.random.choice(removals)
+    if result.marks(State.DROPPED) and user.random.random() < 0.3:
+        return convoy.restore
     if not result.goals:
         return user.random.choice([convoy.run, convoy.run, convoy.run_while_committing])
     if not result.pending:
@@ -42,6 +44,7 @@ def choose_action(user, convoy):
             user.rebase,
             user.reset,
             user.revert,
+            user.conflict_and_rename,
             user.rename_function,
             user.break_test,
         ],
@@ -67,7 +70,22 @@ def take_step(user, convoy):
     convoy.follow_advice(to_the_end=user.random.random() < (0.5 if user.uncommitted else 0.15))
 
 
-def play_week(directory, seed):
+def take_steps(user, convoy):
+    for _ in range(STEPS):
+        take_step(user, convoy)
+
+
+def choose_among_goals(user, convoy):
+    """Make each kind of choice among goals that share files, which few random weeks would do."""
+    convoy.run(("note", "wire"), least=4, most=4)
+    actions = [convoy.undo, convoy.restore, convoy.apply_alone, user.conflict_and_rename]
+    for action in (convoy.undo, *user.random.sample(actions, len(actions))):
+        print(action.__name__)
+        action()
+        convoy.status()
+
+
+def play_week(directory, seed, play=take_steps):
     repo = repository(directory / "shop", {path: text.encode() for path, text in FILES.items()})
     create_data(repo / ".convoy")
     log = repo / ".convoy" / "log"  # stands for the broker's files, since this fleet is in memory
@@ -77,9 +95,8 @@ def play_week(directory, seed):
     agent = WeekAgent()
     with goal_jobs(repo, agent, "") as jobs:
         convoy = ConvoyUser(user, jobs, agent)
-        for _ in range(STEPS):
-            take_step(user, convoy)
-            assert log.exists()
+        play(user, convoy)
+        assert log.exists()
         convoy.follow_advice(to_the_end=True)
         user.save()
         user.switch()
@@ -91,6 +108,13 @@ def play_week(directory, seed):
 def test_a_week(tmp_path, monkeypatch, seed):
     run_checks_on_host(monkeypatch)
     play_week(tmp_path, seed)
+
+
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", rotated(seeds(WEEKS // 2), 1))
+def test_a_week_of_choices(tmp_path, monkeypatch, seed):
+    run_checks_on_host(monkeypatch)
+    play_week(tmp_path, seed, choose_among_goals)
 
 
 def test_a_week_in_the_sandbox(tmp_path):

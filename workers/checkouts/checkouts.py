@@ -17,6 +17,7 @@ from codeconvoy.workers.runtime.projection.protocol import Change, Workspaces, W
 from codeconvoy.workers.snapshots.draft_rebase import (
     Rebased,
     cherry_pick,
+    edits_between,
     rebase_draft,
     with_known_files,
 )
@@ -147,6 +148,9 @@ class Checkouts:
                 before = await self.snapshots.read(record.workspace, change.number - 1)
                 after = await self.snapshots.read(record.workspace, change.number)
                 held = await asyncio.to_thread(cherry_pick, held, before, after)
+        # Work may have reached the agent during its turn, and have been dropped since.
+        arrived = await asyncio.to_thread(edits_between, held, old)
+        held = with_edits(held, (edit for edit in arrived if edit.before == new.files.get(edit.path)))
         moved = await asyncio.to_thread(with_known_files, rebased.draft, held, new)
         return rebased._replace(draft=moved)
 

@@ -28,6 +28,7 @@ from codeconvoy.schemas.gate_records import (
     GateSettings,
     HeadChecked,
 )
+from codeconvoy.schemas.job.branch.carrying import is_stacking
 from codeconvoy.schemas.job.branch.gate import tasks_on_the_way
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
@@ -78,6 +79,8 @@ MAX_REMEMBERED = 64
 """The number of workspaces whose runs a worker remembers."""
 MAX_WAIT_RUNS = 2
 """The longest wait, in runs, for the last changes of a job while they are checked after their turns."""
+MAX_CARRY_SECONDS = 10.0
+"""The longest wait for the next change that git carries."""
 _WAITS_FOR = {
     Doubt.HEAD: f"it waits, because {RED_HEAD}",
     Doubt.SLOW: "it makes the check slower, so it is checked after the others",
@@ -185,6 +188,8 @@ class Gate:
         now = self._writer.now()
         if len(chosen) >= memory.batch_size or memory.backlog.has_withheld_failure(chosen[0]):
             return False
+        if abs(now - chosen[-1].since) / 1000 < MAX_CARRY_SECONDS and await self._is_stacking(chosen):
+            return True
         patience = wait_for_others(memory.latest)
         has_just_returned = abs(now - memory.returned_at) / 1000 < patience
         if has_just_returned and await self._lacks_only(memory.returned, chosen):
@@ -200,6 +205,13 @@ class Gate:
         if len(chosen) == 1 and memory.last_expected <= chosen[0].since:  # see `_is_joined`
             patience = wait_alone(memory.latest)
         return may_get_more and waited_in_vain < patience
+
+    async def _is_stacking(self, chosen: Sequence[QueueEntry]) -> bool:
+        job_id = chosen[-1].job_id
+        with suppress(TornState):  # a job that is so busy has other agents, which are waited for too
+            job = await self._jobs.job(job_id) if self._jobs and job_id else None
+            return job is not None and is_stacking(job, {entry.task_id for entry in chosen})
+        return False
 
     async def _is_joined(self, head: WorkspaceView, memory: CheckMemory) -> bool:
         """Return whether a second change has come so soon that a single one's first run should restart."""

@@ -58,6 +58,8 @@ async def _merge_onto(stack: Stack, item: Stacked, files: FileReader, records: R
     stack = replace(stack, state=state)
     if not needs_merge(state, state.round(item.entry.task_id), item.proposed):
         return await stack.push(item)
+    if item.proposed.is_stacked:
+        return None
     moved = moved_files(state, item.proposed)
     merger = MergeTasks(replace(files, workspaces=stack), records)
     for strategy in takewhile(_FREE.__contains__, strategies_of(state, item.proposed)):

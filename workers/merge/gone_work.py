@@ -20,6 +20,7 @@ _TOKEN = re.compile(r"\w+|[-+*/%<>=!&|^~?@]+")
 _BRANCHES = frozenset({"if", "elif", "else"})
 """The keywords that comparisons ignore, since they change when two new branches become one statement."""
 _PROSE_SUFFIXES = (".md", ".markdown", ".mdx", ".rst", ".adoc")
+_HEADING = re.compile(rb"^(?:[#=]+ .*|.+\n([-=~^])\1{2,}\r?)\n", re.MULTILINE)
 _NEARBY = 2
 """Edits with up to this many lines between them count as one, since joining often breaks lines anew."""
 _MAX_COMPARISONS = 100_000
@@ -68,6 +69,27 @@ def is_gone(change: TextChange, edited: TextChange, other_files: Iterable[TextCh
     return any(mine.drop(edit, own_code) or mine.revive(edit) for edit in theirs)
 
 
+def shares_only_headings(change: TextChange, edited: TextChange) -> bool:
+    """Return whether a change has removed a document's section, and the agent's own text needs its heading.
+
+    That happens if the user drops the goal that wrote the first entry of a changelog.
+    """
+    if not change.path.lower().endswith(_PROSE_SUFFIXES):
+        return False
+    before, after, now, mine = (
+        Counter(heading[0] for heading in _HEADING.finditer(text)) for text in (*change[1:], *edited[1:])
+    )
+    if after - before or not (before - after) & (mine - now):
+        return False
+    change, edited = (
+        TextChange(path, _HEADING.sub(b"", old), _HEADING.sub(b"", new))
+        for path, old, new in (change, edited)
+    )
+    theirs = _edits(change)
+    removed = _new_lines(map(_reverse, theirs))
+    return bool(removed) and not _new_lines(theirs) and not removed & _new_lines(_edits(edited))
+
+
 class _AgentEdits:
     """An agent's edits of one file."""
 
@@ -95,7 +117,7 @@ class _AgentEdits:
         new = [line for before, after in places for line in (after - before).elements()]
         if (_code(old) - _code(new)) & _code(rewritten) & _added_code(theirs) & own_code:
             return True
-        prose = _prose(theirs.new) - _prose(theirs.old)
+        prose = _added_prose(theirs)
         kept = _prose(new)
         own_words = (Counter(line.prose) & prose for line in rewritten)
         return any(words and 2 * (words - kept).total() >= words.total() for words in own_words)
@@ -105,10 +127,11 @@ class _AgentEdits:
         if not theirs.new:
             pairs = product(theirs.old, self.inserted)
             return any(is_like(old.code or old.prose, new.code or new.prose) for old, new in pairs)
-        removed = _added_code(_reverse(theirs))
-        has_shortened = bool(removed) and not _added_code(theirs)
-        if has_shortened and any(removed <= _added_code(edit) for edit in self._edits_of(theirs.new)):
-            return True
+        for added in (_added_code, _added_prose):
+            removed = added(_reverse(theirs))
+            has_shortened = bool(removed) and not added(theirs)
+            if has_shortened and any(removed <= added(edit) for edit in self._edits_of(theirs.new)):
+                return True
         return not self.inserted.isdisjoint(_new_lines([_reverse(theirs)]))
 
     def _edits_of(self, lines: Iterable[_Line]) -> list[_Edit]:
@@ -155,6 +178,10 @@ def _new_lines(edits: Iterable[_Edit]) -> Counter[_Line]:
 
 def _added_code(edit: _Edit) -> Counter[str]:
     return _code(edit.new) - _code(edit.old)
+
+
+def _added_prose(edit: _Edit) -> Counter[str]:
+    return _prose(edit.new) - _prose(edit.old)
 
 
 def _code(lines: Iterable[_Line]) -> Counter[str]:

@@ -23,12 +23,12 @@ from codeconvoy.workers.merge.file_history import (
     find_renames,
     only_repeats,
 )
-from codeconvoy.workers.merge.gone_work import TextChange, is_gone
+from codeconvoy.workers.merge.gone_work import TextChange, is_gone, shares_only_headings
 from codeconvoy.workers.merge.markers import OTHERS, YOURS, aside_of
 from codeconvoy.workers.merge.regions import BINARY_PROBE
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.standalone import mark_conflicts, merge_files
-from codeconvoy.workers.merge.text_merge import merge_text
+from codeconvoy.workers.merge.text_merge import merge_union
 
 SEEN = "you have removed or moved this work, and it was put back"
 MARKED = "both sides changed the same lines, which are now between conflict markers"
@@ -208,7 +208,12 @@ class _Restorer:
             return set()
         if all(map(self._is_text, (*entries, edited))):
             texts = [self._read(entry) for entry in entries]
-            lacking = find_lacking(texts, self._read(edited), ignores_blank=ignores_blank)
+            own = TextChange(history[-1].path, texts[-1], self._read(edited))
+            lacking = {
+                index
+                for index in find_lacking(texts, own.after, ignores_blank=ignores_blank)
+                if not shares_only_headings(TextChange(own.path, texts[index - 1], texts[index]), own)
+            }
         else:
             blobs = [entry and entry.blob for entry in entries]
             lacking = {index for index in range(1, len(blobs)) if blobs[index] != blobs[index - 1]}
@@ -320,7 +325,7 @@ class _Restorer:
         if not is_text:
             return None
         if path in self._work.unions:
-            return merge_text(sides, "union")
+            return merge_union(sides)
         merged = merge_files(base, ours, theirs, path)
         if merged.refusal:
             return None

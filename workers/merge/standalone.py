@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.merge.text_merge import LABELS, conflict_reason, mark_text, merge_text
+from codeconvoy.workers.merge.text_merge import LABELS, conflict_reason, mark_text
 from codeconvoy.workers.merge.validate import objections
 
 
@@ -52,14 +52,6 @@ def merge_files(
         with_markers = merged if conflicts else mark_conflicts(None, ours, theirs)
         return MergeResult(with_markers, "; ".join(against))
     return MergeResult(merged)
-
-
-def merge_by_rules(path: str, sides: Sides, *, is_checked_later: bool) -> bytes | None:
-    """Return git's merge of a file or, if that conflicts, the merge by structure; None if both fail."""
-    if (merged := merge_text(sides)) is not None:
-        return merged
-    result = _by_structure(path, sides, b"", is_checked_later=is_checked_later)
-    return None if result.refusal else result.content
 
 
 def _by_structure(path: str, sides: Sides, marked: bytes, *, is_checked_later: bool) -> MergeResult:

@@ -3,6 +3,7 @@
 It runs `git merge-file` instead of libgit2, whose import would double the start time of `convoy merge`.
 """
 
+from collections import Counter
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Literal, NamedTuple
@@ -39,6 +40,23 @@ def merge_text(sides: Sides, style: Style = "") -> bytes | None:
     if marked is None or marked.conflicts:
         return None
     return marked.content
+
+
+def merge_union(sides: Sides) -> bytes | None:
+    """Keep the lines of both sides, as `merge=union` does. Return None if they are binary.
+
+    git would also bring back a line that `ours` has removed, such as that of a dropped goal.
+    """
+    if (merged := merge_text(sides, "union")) is None:
+        return None
+    removed = find_removed_lines(sides)
+    return b"".join(line for line in merged.splitlines(keepends=True) if line.rstrip(b"\r\n") not in removed)
+
+
+def find_removed_lines(sides: Sides) -> set[bytes]:
+    """Return the lines that `ours` no longer has anywhere, and that `theirs` has only kept."""
+    base, ours, theirs = (Counter((side or b"").splitlines()) for side in sides)
+    return {line for line in theirs if line.strip() and line not in ours and theirs[line] <= base[line]}
 
 
 def conflict_reason(path: str, sides: Sides) -> str:

@@ -11,7 +11,7 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.workers.merge.object_store import ObjectStore, Tree, entry_of, object_store
 from codeconvoy.workers.merge.regions import BINARY_PROBE
 from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.merge.text_merge import conflict_reason, merge_text
+from codeconvoy.workers.merge.text_merge import conflict_reason, merge_union
 
 _TEXT = frozenset({Mode.FILE, Mode.EXECUTABLE})
 """The modes of files that have lines. A symlink holds only its target, and a submodule has no content."""
@@ -107,7 +107,7 @@ def unite(tree: MergedTree, is_union: Callable[[str], bool]) -> MergedTree:
     merged = list(tree.merged)
     clashes = []
     for clash in tree.clashes:
-        content = merge_text(clash.sides, "union") if clash.sides and is_union(clash.path) else None
+        content = merge_union(clash.sides) if clash.sides and is_union(clash.path) else None
         if clash.sides is None or content is None:
             clashes.append(clash)
             continue

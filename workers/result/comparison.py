@@ -16,7 +16,8 @@ from codeconvoy.schemas.votes import PERSON
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.merged import conflicts_of, is_merged, merge_on
-from codeconvoy.workers.git.picks import base_without, merge_change, scratch_commit, with_files_of
+from codeconvoy.workers.git.picks import merge_change, scratch_commit, with_files_of
+from codeconvoy.workers.git.rebase.commits import base_without
 from codeconvoy.workers.git.trees import changed_paths, entry_at, is_utf8
 from codeconvoy.workers.git.trial_merges import merge_commits
 from codeconvoy.workers.result.merges import is_restoration

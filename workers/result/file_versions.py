@@ -1,29 +1,14 @@
-"""Computes a file without some of its changes.
+"""Reverts changes of a file: work that the user has applied, or that a job's reviewers reject."""
 
-If the user drops work, the other changes are `replayed`, as a rebase would do. That leaves no trace of it,
-such as a heading that a later entry has shared. Work that the user has applied, or that a job's reviewers
-reject, is `reverted` instead.
-"""
-
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
-from itertools import groupby
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
+from codeconvoy.workers.git.rebase.versions import Version
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
-
-MergeText = Callable[[Sides], bytes | None]
-
-
-@dataclass(frozen=True, slots=True)
-class Version:
-    """A version of a file. If it has no entry, the file does not exist."""
-
-    entry: Entry | None
-    content: bytes | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,30 +19,17 @@ class OwnChange:
     after: Version
 
 
-def replayed(versions: Sequence[SeenFile], left_out: Collection[int], merge: MergeText) -> Version | None:
-    """Return a file with all of its changes but some; None if one of the others conflicts then."""
-    before = Version(None)
-    result: Version | None = before
-    for is_left_out, consecutive in groupby(versions, lambda version: version.change in left_out):
-        *_, last = consecutive
-        after = Version(last.entry, last.content)
-        if result is not None and not is_left_out:
-            result = _merge_versions(before, result, after, merge)
-        before = after
-    return result
-
-
 def reverted(now: Version, steps: Sequence[OwnChange]) -> Version | None:
     """Return the file without these ordered steps; None if they can't be separated from other changes."""
     for step in reversed(steps):
-        merged = _merge_versions(step.after, now, step.before, merge_text)
+        merged = _merge_versions(step.after, now, step.before)
         if merged is None:
             return None
         now = merged
     return now
 
 
-def _merge_versions(base: Version, ours: Version, theirs: Version, merge: MergeText) -> Version | None:
+def _merge_versions(base: Version, ours: Version, theirs: Version) -> Version | None:
     if ours.entry == base.entry:
         return theirs
     if theirs.entry in (base.entry, ours.entry):
@@ -66,7 +38,7 @@ def _merge_versions(base: Version, ours: Version, theirs: Version, merge: MergeT
         return None
     if {base.entry.mode, ours.entry.mode, theirs.entry.mode} & {Mode.SYMLINK, Mode.SUBMODULE}:
         return None
-    content = merge(Sides(base.content, ours.content, theirs.content))
+    content = merge_text(Sides(base.content, ours.content, theirs.content))
     if content is None:
         return None
     mode = theirs.entry.mode if ours.entry.mode is base.entry.mode else ours.entry.mode

@@ -122,6 +122,11 @@ def authors_of_changes(jobs: Iterable[JobState]) -> Mapping[str, TaskState]:
     return authors
 
 
+def find_goal_task_ids(authors: Mapping[str, TaskState], goal_id: str) -> set[str]:
+    """Return the task ids that a goal's changes can have, given the result of `authors_of_changes`."""
+    return {task_id for task_id, author in authors.items() if author.task.goal_id == goal_id}
+
+
 def origins_of(view: WorkspaceView, changes: Sequence[Change], jobs: Sequence[JobState]) -> list[JobState]:
     """Return the jobs whose goals are pending in a workspace or were carried into it, the oldest first.
 

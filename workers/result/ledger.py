@@ -91,6 +91,11 @@ class ResultLedger:
         return [one for one in chosen if self.kept_paths(one) != self._left_by(one, self.reverts_of(one))]
 
     @cached_property
+    def open_drops(self) -> Sequence[Change]:
+        """The changes that the user has dropped, and that the files still have."""
+        return [change for change in self.unsettled if not self.kept_paths(change)]
+
+    @cached_property
     def replaced(self) -> int:
         """The last change that a published reset has taken out of the branch."""
         return taken_out(self.changes[: self.published])

@@ -158,7 +158,9 @@ class Handlers:
 
     def _git_tasks(self, describe: Describe) -> Executor:
         access = self._access()
-        return GitTasks(access, access.jobs, os.environ, describe, EarlyCommits(access, self.records))
+        return GitTasks(
+            access, access.jobs, os.environ, describe, EarlyCommits(access, self.records), self.records
+        )
 
     def _runner_tasks(self) -> Executor:
         redact = self._fleet.redact

@@ -8,19 +8,13 @@ from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.workspace.landing import Changed
-from codeconvoy.workers.git.attributes import Attributes, names_above
+from codeconvoy.workers.git.rebase.operation import MergeTerms, NetChange, put_on_base
 from codeconvoy.workers.merge.folder_renames import FolderMoves, SideChanges, find_moves
 from codeconvoy.workers.merge.markers import OTHERS, YOURS, aside_of, has_conflict, original_of
 from codeconvoy.workers.merge.standalone import mark_conflicts
 from codeconvoy.workers.merge.three_way import (
     Clash,
-    MergedTree,
-    merge_by_structure,
-    merge_trees,
-    needed_contents,
-    unite,
 )
-from codeconvoy.workers.merge.validate import objections
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 
@@ -98,20 +92,14 @@ def plan_move(
     on_disk = mine
     mine = moves.applied_to(mine)
     others = moves.applied_to(others)
-    tree = merge_trees(base, others, mine, {blob: read(blob) for blob in needed_contents(base, others, mine)})
-    tree = tree.with_conflicts(moves.conflicts)
-    if tree.clashes:
-        tree = merge_by_structure(_unite(tree, new), is_checked_later=all_rules)
-    move = Move(new, unlisted, followed=moves.targets)
+    terms = MergeTerms(all_rules, lambda path: read(new.files[path].blob) if path in new.files else None)
+    tree, broken = put_on_base(NetChange(base, mine), others, read, terms, moves.conflicts)
+    move = Move(new, unlisted, merged=[*broken], refusals=dict(broken), followed=moves.targets)
     wanted = dict(tree.files)
     for file in tree.merged:
         move.merged.append(file.path)
         new.contents.add(wanted[file.path].blob, file.content)
-        if against := objections(file.path, file.content, file.sides):
-            clash = Clash(file.path, "; ".join(against), file.sides, wanted[file.path].mode)
-            move.refusals[file.path] = clash.reason
-            _resolve(clash, move, wanted, mine)
-        elif file.to_confirm:
+        if file.to_confirm:
             move.to_confirm[file.path] = file.to_confirm
     for clash in tree.clashes:
         _resolve(clash, move, wanted, mine)
@@ -138,15 +126,6 @@ def _follow_folders(
         for side, paths in ((new.files, changed), (edited, edits))
     )
     return find_moves(others, mine, read).without_collisions(new.files.get, edited.get)
-
-
-def _unite(merged: MergedTree, new: SnapshotTree) -> MergedTree:
-    """Merge the files that have `merge=union` in the snapshot's `.gitattributes`."""
-    names = names_above(clash.path for clash in merged.clashes)
-    with Attributes(
-        {name: new.contents.read(new.files[name].blob) for name in names if name in new.files}
-    ) as attributes:
-        return unite(merged, attributes.is_union)
 
 
 def _separate(move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry]) -> None:

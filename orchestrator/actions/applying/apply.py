@@ -57,9 +57,9 @@ from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.git.divergence import Divergence
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.partial_clones import FETCH_REMEDY, fetch_history
-from codeconvoy.workers.git.picks import has_edits, pick, split_at_gap
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.publish import branch_tip
+from codeconvoy.workers.git.rebase.commits import has_edits, pick, split_at_gap
 from codeconvoy.workers.git.source import Local, Source, borrow_objects, locate, ref_tip
 from codeconvoy.workers.result.directories import jobs_in
 from codeconvoy.workers.result.goals import authors_of_changes, origins_of
@@ -223,6 +223,8 @@ class PendingApply:
     """Sentences on follow-ups that are left out. A refusal has them too, since the user may mean those."""
     divergence: Divergence = field(default_factory=Divergence)
     """How the user's branch differs from the remote's, which an update follows."""
+    can_reorder: bool = False
+    """If one goal is applied, whether an update can carry it before the others."""
 
     @property
     def branch(self) -> str:
@@ -393,11 +395,16 @@ class PendingApply:
         merge = self._rebase_if_needed(merge, plan.own, options)
         earlier = self._name_goals(plan.skipped) if plan.skipped else ""
         if merge is None:
-            raise GoalRefused(plan.goal_id, f"{what} builds on lines of other pending work", earlier)
+            raise GoalRefused(
+                plan.goal_id,
+                f"{what} builds on lines of other pending work",
+                earlier,
+                can_adapt=self.can_reorder,
+            )
         try:
             verdict = self._judge(merge, f"{what} alone", options)
         except MergeRefused as refused:
-            raise GoalRefused(plan.goal_id, refused.reason, earlier) from refused
+            raise GoalRefused(plan.goal_id, refused.reason, earlier, can_adapt=self.can_reorder) from refused
         if not self.squash and target.rebase(merge, plan.own):
             return self._finish(ApplyOutcome.MERGED, what, len(plan.own), (), *verdict)
         conflicts = target.squash(merge, _squash_message(self._title, plan.own), plan.own)

@@ -64,12 +64,15 @@ class MergeRefused(ResultRefused):
 
 
 class GoalRefused(BadInput):
-    """A goal conflicts or fails the check without the others. Its agent can repair that."""
+    """A goal conflicts or fails the check without the others."""
 
-    def __init__(self, goal_id: str, reason: str, earlier: str) -> None:
+    def __init__(self, goal_id: str, reason: str, earlier: str, *, can_adapt: bool) -> None:
+        self.can_adapt = can_adapt
         self.goal_id = goal_id[:SHORT_ID]
         order = f"It was made on top of {earlier}, which you can apply first. " if earlier else ""
         adapt = f"To have the agents adapt it, which calls their model: convoy apply {self.goal_id} --adapt"
+        if not can_adapt:
+            adapt = "The goals of a pull request or a named branch keep their order. For all: convoy apply"
         remedy = f"Nothing was changed. {order}{adapt}"
         super().__init__("result", reason, remedy)
 

@@ -37,7 +37,6 @@ from codeconvoy.workers.git.clones import find_clone
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.picks import without_files
 from codeconvoy.workers.result.comparison import change_of
-from codeconvoy.workers.result.goals import authors_of_changes
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.protocol import Change
 
@@ -142,7 +141,7 @@ async def prepare_goal(
         BadInput: it is not ready, or can't be told apart from the other work.
     """
     inbox = await read_inbox_of(fleet, job, directory)
-    goal = next((one for one in inbox.history if one.goal_id == state.task.goal_id), None) if inbox else None
+    goal = inbox.find_goal(state.task.goal_id) if inbox else None
     short = state.task.goal_id[:SHORT_ID]
     if inbox is None or goal is None:
         raise BadInput("job", f"{short!r} is no goal of a result", "`convoy status` lists the goals")
@@ -152,11 +151,19 @@ async def prepare_goal(
         if not (is_pending and await asyncio.to_thread(lambda: again.has_own_edits)):
             return again
     if goal.state is ResultState.DROPPED:
-        raise BadInput("job", f"“{goal.title}” was dropped", f"To get it after all: convoy retry {short}")
+        command = f"convoy retry {short}" if _can_retry(inbox, goal) else f'convoy tell {short} "…"'
+        raise BadInput("job", f"“{goal.title}” was dropped", f"To get it after all: {command}")
     if not is_pending:
         reason = f"“{goal.title}” has no finished work to apply: {goal.detail}"
         raise BadInput("job", reason, "`convoy status` names the next step")
     return await _prepare_alone(fleet, inbox, goal, directory, squash)
+
+
+def _can_retry(inbox: BranchInbox, goal: InboxGoal) -> bool:
+    """Return whether `convoy retry` restores a dropped goal, or continues its unfinished work."""
+    if drop := inbox.find_drop(goal):
+        return not drop.obstacle
+    return any(author.state.status.is_unfinished for author in goal.view.authors)
 
 
 async def _prepare_alone(
@@ -167,9 +174,7 @@ async def _prepare_alone(
     if (part := next((part for part in whole.parts if goal in part.goals), None)) is None:
         raise BadInput("result", f"“{goal.title}” is still to be carried", "Run `convoy update` first")
     ledger = inbox.workspaces[goal.workspace]
-    authors = authors_of_changes(goal.jobs)
-    task_ids = {task_id for task_id, author in authors.items() if author.task.goal_id == goal.goal_id}
-    wanted = {one.number: one for one in ledger.pending if one.task_id in task_ids and not one.commit}
+    wanted = {one.number for one in inbox.list_changes(goal) if ledger.state_of(one).is_pending}
     if any(number > ledger.published for number in wanted):
         remedy = f"Wait for its job: convoy watch {goal.job.job_id[:SHORT_ID]}"
         raise BadInput("job", f"“{goal.title}” is not on the result branch yet", remedy)
@@ -183,7 +188,7 @@ async def _prepare_alone(
     skipped = [commit for commit in kept[: kept.index(commits[-1])] if commit not in commits]
     plan = replace(pending.plan, new=commits, own=commits, undoes=(), other_jobs=(), extras=())
     plan = replace(plan, must_pick=True, goal_id=goal.goal_id, skipped=skipped)
-    return replace(pending, plan=plan, notes=(), title=goal.title)
+    return replace(pending, plan=plan, notes=(), title=goal.title, can_reorder=inbox.can_reorder(goal))
 
 
 async def _prepare_again(fleet: Fleet, inbox: BranchInbox, goal: InboxGoal, directory: Path) -> PendingApply:

@@ -20,7 +20,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.branch.carrying import has_all_goals
 from codeconvoy.schemas.job.cost import on_account_of
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job.steering.follow_up import with_free_choice, with_tasks
+from codeconvoy.schemas.job.steering.follow_up import is_replaceable, with_free_choice, with_tasks
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobMode, JobSpec, Retry
 from codeconvoy.schemas.pull_records import RetestOutcome
@@ -117,11 +117,6 @@ def _has_passed(
     if latest.imported is None or latest.status is not JobStatus.SUCCEEDED:
         return not others
     return all(check in (view.base.gate or latest.imported).other_checks for check in others)
-
-
-def is_replaceable(job: JobState, jobs: Sequence[JobState]) -> bool:
-    """Return whether the work of a job may move to another workspace, since the user has named none."""
-    return job.spec is not None and not (job.spec.branch or with_free_choice(job, job.spec, jobs).workspace)
 
 
 def _has_worked_on(job: JobState, view: WorkspaceView) -> bool:

@@ -2,12 +2,10 @@
 
 from collections.abc import Iterable
 
-from codeconvoy.orchestrator.actions.continuing.update import is_replaceable
 from codeconvoy.orchestrator.fleet.client_records import write_workspace_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
-from codeconvoy.orchestrator.views.results.job_result import read_goal_changes
 from codeconvoy.schemas.choices import GoalChoice
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -25,7 +23,7 @@ class GoalNeeded(BadInput):
             "Undo the work that needs it first, or have its agents adapt it, which calls their model: "
             f"convoy undo {self.goal_id} --adapt"
         )
-        super().__init__("TASK", f"its changes stay: {cause}", remedy)
+        super().__init__("goal", f"its changes stay: {cause}", remedy)
 
 
 async def record_choice(fleet: Fleet, workspace: str, choice: GoalChoice, changes: Iterable[Change]) -> None:
@@ -41,27 +39,15 @@ async def take_back_drop(fleet: Fleet, job: JobState, state: TaskState) -> bool:
     Raises:
         BadInput: the result that it was dropped from has been applied or replaced, or can't be rebuilt.
     """
-    changes = await read_goal_changes(fleet, job, state)
-    inbox = await read_inbox_of(fleet, changes.latest) if changes.own else None
-    if inbox is None or changes.workspace is None:
+    inbox = await read_inbox_of(fleet, job)
+    goal = inbox.find_goal(state.task.goal_id) if inbox else None
+    if inbox is None or goal is None or (drop := inbox.find_drop(goal)) is None:
         return False
-    name = changes.workspace.name
-    ledger = inbox.workspaces.get(name)
-    if ledger is None or any(map(ledger.kept_paths, changes.own)):
-        return False
-    if not (dropped := ledger.last_dropped(changes.own)):
-        return False
-    short = state.task.goal_id[:SHORT_ID]
-    remedy = f'Ask its agent for it: convoy tell {short} "…"'
-    if not inbox.is_carried_from(name) or any(map(ledger.is_applied, dropped)):
-        raise BadInput(
-            "TASK", f"{short} was dropped from a result that was applied or replaced since", remedy
-        )
-    is_reverted = not any(change in ledger.unsettled for change in dropped)
-    may_move = is_replaceable(changes.latest, changes.attempts) and not ledger.view.has_pull_request
-    if is_reverted and not (may_move or ledger.pending):  # a reset that changes no file does not land
-        raise BadInput("TASK", f"{short} was the last goal of {ledger.view.base.branch}", remedy)
-    await record_choice(fleet, name, GoalChoice.RESTORE if is_reverted else GoalChoice.AS_LANDED, dropped)
+    if drop.obstacle:
+        short = goal.goal_id[:SHORT_ID]
+        raise BadInput("goal", f"{short} {drop.obstacle}", f'Ask its agent for it: convoy tell {short} "…"')
+    choice = GoalChoice.RESTORE if drop.is_reverted else GoalChoice.AS_LANDED
+    await record_choice(fleet, goal.workspace, choice, drop.changes)
     return True
 
 
@@ -71,9 +57,9 @@ async def put_first(fleet: Fleet, job: JobState, state: TaskState) -> None:
     Raises:
         BadInput: its branch only grows, so that an update would give the goal no commit of its own.
     """
-    changes = await read_goal_changes(fleet, job, state)
-    view = changes.workspace
-    if view is None or view.has_pull_request or not is_replaceable(changes.latest, changes.attempts):
+    inbox = await read_inbox_of(fleet, job)
+    goal = inbox.find_goal(state.task.goal_id) if inbox else None
+    if inbox is None or goal is None or not inbox.can_reorder(goal):
         reason = "the goals of a pull request, a named branch or a named workspace keep their order"
-        raise BadInput("TASK", reason, "Apply or drop the goals before it first")
-    await record_choice(fleet, view.name, GoalChoice.FIRST, changes.own)
+        raise BadInput("goal", reason, "Apply or drop the goals before it first")
+    await record_choice(fleet, goal.workspace, GoalChoice.FIRST, inbox.list_changes(goal))

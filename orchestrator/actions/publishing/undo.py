@@ -2,8 +2,8 @@
 
 1. The drop is recorded first. From then on `convoy apply` does not bring the work, even if this process dies.
 2. The git worker replays the other changes without it, and the gate checks the files once.
-3. If other work needs the goal, the drop is withdrawn, unless the caller insists on it.
-4. A drop that stands ends with an update, whose agents adapt the other work, with a drop of that work, or
+3. If other work needs the goal, the drop is withdrawn, unless the caller keeps it open.
+4. An open drop ends with an update, whose agents adapt the other work, with a drop of that work, or
    when the user takes it back.
 """
 
@@ -68,7 +68,7 @@ async def undo(
     paths: tuple[str, ...],
     state: TaskState | None = None,
     *,
-    insists: bool = False,
+    keeps_drop: bool = False,
 ) -> Undone:
     """Take a job's changes of these files back, of all files if none are named.
 
@@ -76,7 +76,7 @@ async def undo(
     has stopped is also dropped, unless files are named.
 
     Raises:
-        GoalNeeded: other work needs the goal. If the caller `insists`, the drop stands all the same.
+        GoalNeeded: other work needs the goal. With `keeps_drop`, it counts as dropped all the same.
         BadInput: the work has not ended, has not changed one of the files, or can't be taken back.
         Unavailable: no git worker has answered in time.
     """
@@ -86,19 +86,19 @@ async def undo(
         return Undone(job.change, summary, PublishOutcome(), job, is_reverted=False)
     if state is None:
         return await _undo_job(fleet, job, paths)
-    undone = await _undo_goal(fleet, job, paths, state, insists=insists)
+    undone = await _undo_goal(fleet, job, paths, state, keeps_drop=keeps_drop)
     if paths or not undone.is_reverted:
         return undone
-    for holder, standing in await _find_standing_drops(fleet, undone.job):
+    for holder, dropped in await _find_open_drops(fleet, undone.job):
         try:
-            further = await _undo_goal(fleet, holder, (), standing, insists=True)
+            further = await _undo_goal(fleet, holder, (), dropped, keeps_drop=True)
         except GoalNeeded as needed:
             return replace(undone, summary=f"{undone.summary}; other work still needs {needed.goal_id}")
         undone = replace(further, summary=f"{undone.summary}; {further.summary}")
     return undone
 
 
-async def _find_standing_drops(fleet: Fleet, job: JobState) -> list[tuple[JobState, TaskState]]:
+async def _find_open_drops(fleet: Fleet, job: JobState) -> list[tuple[JobState, TaskState]]:
     """Return a task of each dropped goal that the job's workspace still has, the latest goal first."""
     view = await fleet.workspaces().view(job.spec.workspace) if job.spec else None
     if view is None or not view.choices.dropped:
@@ -106,30 +106,31 @@ async def _find_standing_drops(fleet: Fleet, job: JobState) -> list[tuple[JobSta
     ledger = ResultLedger(view, await fleet.workspaces().changes(view.name))
     jobs = {other.job_id: other for other in await jobs_around(fleet.jobs(), job)}
     authors = authors_of_changes(jobs.values())
-    dropped = (change for change in reversed(ledger.unsettled) if not ledger.kept_paths(change))
-    states = filter(None, (authors.get(change.task_id) for change in dropped))
+    states = filter(None, (authors.get(change.task_id) for change in reversed(ledger.open_drops)))
     return list({state.task.goal_id: (jobs[state.task.job_id], state) for state in states}.values())
 
 
 async def _undo_goal(
-    fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskState, *, insists: bool
+    fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskState, *, keeps_drop: bool
 ) -> Undone:
     changes = await read_goal_changes(fleet, job, state)
     short = state.task.goal_id[:SHORT_ID]
     last_job, last = latest_task(await jobs_for_task(fleet.jobs(), state.task.task_id), state.task.task_id)
     members = [member for member in last_job.tasks.values() if member.unit == last.unit]
     if any(member.status.is_open for member in (*changes.goal, *members)):
-        reason = f"the goal of {short} is still in progress"
-        raise BadInput("TASK", reason, f"Stop it first: convoy cancel {short}")
+        reason = f"{short} is still in progress"
+        raise BadInput("goal", reason, f"Stop it first: convoy cancel {short}")
     unfinished = [member for member in members if member.status.is_unfinished and not paths]
     if changes.own:
         job_ids = {member.task.job_id for member in changes.goal}
         owner = [member for member in changes.jobs if member.job_id in job_ids][-1]
         tasks = tuple(dict.fromkeys(change.task_id for change in changes.own))
         try:
-            undone = await _revert(fleet, owner, paths, tasks, goal_id=state.task.goal_id, insists=insists)
+            undone = await _revert(
+                fleet, owner, paths, tasks, goal_id=state.task.goal_id, keeps_drop=keeps_drop
+            )
         except GoalNeeded:
-            await _drop(fleet, last_job, unfinished if insists else ())
+            await _drop(fleet, last_job, unfinished if keeps_drop else ())
             raise
         if not paths and await _has_other_applied_work(fleet, owner, state.task.goal_id, tasks):
             stays = "what you had applied before its follow-up stays: use `git revert` for that"
@@ -139,7 +140,7 @@ async def _undo_goal(
         summary = f"Dropped goal {title}. To continue it after all: convoy retry {short}"
         undone = Undone(last_job.change, summary, PublishOutcome(), last_job, is_reverted=False)
     else:
-        raise BadInput("TASK", f"{short} has changed nothing", "`convoy apply` brings nothing of it anyway")
+        raise BadInput("goal", f"{short} has changed nothing", "`convoy apply` brings nothing of it anyway")
     await _drop(fleet, last_job, unfinished)
     return undone
 
@@ -202,7 +203,7 @@ async def _revert(
     tasks: tuple[str, ...] = (),
     *,
     goal_id: str = "",
-    insists: bool = False,
+    keeps_drop: bool = False,
 ) -> Undone:
     """Take back the changes of these tasks, or else of the whole job."""
     if job.spec is None or not (job.ended or tasks):
@@ -229,10 +230,11 @@ async def _revert(
     pending = [one for one in own if view and not paths and one.number not in view.applied]
     await record_choice(fleet, workspace, GoalChoice.DROP, pending)
     task_id, answer = await _land_revert(fleet, job, work, titles)
-    refusal = _find_refusal(answer, "TASK" if tasks else "job", goal_id if pending == own else "")
-    if refusal is None:  # no revert reaches what a reset has taken out, so its drop has to stand
-        pending = [change for change in pending if change.number > taken_out(changes)]
-    if not (insists and isinstance(refusal, GoalNeeded)):
+    refusal = _find_refusal(answer, "goal" if tasks else "job", goal_id if pending == own else "")
+    if refusal is None:  # no revert reaches what a reset has taken out, so its drop stays recorded
+        last_out = taken_out(changes)
+        pending = [change for change in pending if change.number > last_out]
+    if not (keeps_drop and isinstance(refusal, GoalNeeded)):
         await record_choice(fleet, workspace, GoalChoice.AS_LANDED, pending)
     if refusal is not None:
         raise refusal

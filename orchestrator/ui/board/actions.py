@@ -158,6 +158,12 @@ async def apply_goal(visit: Visit, form: Form) -> ActionResult:
     return await _apply(visit, form, job, [await prepare_goal(visit.fleet, job, state, root)])
 
 
+async def adapt_goal(visit: Visit, form: Form) -> ActionResult:
+    _, state = await visit.task()
+    await visit.control.steering(visit.fleet).put_first(state.task.task_id)
+    return await update_result(visit, form)
+
+
 async def _find_working_tree(visit: Visit, form: Form, job: JobState) -> Path:
     fleet = visit.fleet
     remedy = f"Run `convoy apply {job.job_id[:SHORT_ID]}` in your clone"
@@ -238,7 +244,7 @@ async def drop_goal(visit: Visit, form: Form) -> ActionResult:
     # Dropping a follow-up spares what its goal had finished before.
     wanted = job.job_id if is_fruitless_follow_up(job) and len(job.units) == 1 else state.task.task_id
     try:
-        undone = await visit.control.steering(visit.fleet).undo(wanted, insists=True)
+        undone = await visit.control.steering(visit.fleet).undo(wanted, keeps_drop=True)
     except GoalNeeded as needed:
         message = (
             "It is dropped, but other work needs its changes. Update the result to have agents adapt that "

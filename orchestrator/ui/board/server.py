@@ -77,6 +77,7 @@ ACTIONS: Mapping[str, Action] = {
     "/jobs/{job}/tasks/{task}/drop": actions.drop_goal,
     "/jobs/{job}/tasks/{task}/restore": actions.restore_goal,
     "/jobs/{job}/tasks/{task}/apply": actions.apply_goal,
+    "/jobs/{job}/tasks/{task}/adapt": actions.adapt_goal,
     "/jobs/{job}/tasks/{task}/retry": actions.continue_task,
     "/jobs/{job}/tasks/{task}/vote": actions.vote,
     "/jobs/{job}/tasks/{task}/rescue": actions.rescue_draft,

@@ -12,12 +12,15 @@ from codeconvoy.orchestrator.actions.applying.merge_check import (
     MergeRefused,
     check_here,
 )
+from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli import report
 from codeconvoy.orchestrator.ui.cli.command_text import printed_log
 from codeconvoy.orchestrator.ui.cli.common import Output, print_json, print_note, stdout
 from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fleet
+from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.schemas.errors import BadInput
 
 
 def terminal_options(*, can_ask: bool) -> ApplyOptions:
@@ -34,6 +37,12 @@ def offer_update(refused: MergeRefused) -> NoReturn:
 
         run_update(refused.job_id, None, Output.TEXT)
     raise typer.Exit(status)
+
+
+async def check_adaptable(wanted: str | None, fleet: Fleet) -> None:
+    """Refuse `--adapt` unless a goal is named."""
+    if wanted is None or (await find_job_or_task(fleet.jobs(), wanted))[1] is None:
+        raise BadInput("--adapt", "it needs the id of a goal", "`convoy status` lists the goals")
 
 
 def offer_to_adapt(refused: GoalRefused, output: Output, *, has_consent: bool) -> NoReturn:

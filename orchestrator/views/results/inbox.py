@@ -41,18 +41,30 @@ from codeconvoy.orchestrator.views.titles import first_line, reason_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.steering.follow_up import is_replaceable
 from codeconvoy.schemas.job_facts import ApplyRefused, RefusalCause
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.git.divergence import Divergence
 from codeconvoy.workers.result.carrying import carried_files, originals_of
 from codeconvoy.workers.result.edited_copies import describe_presumed
-from codeconvoy.workers.result.goals import authors_of_changes, latest_tasks
+from codeconvoy.workers.result.goals import authors_of_changes, find_goal_task_ids, latest_tasks
 from codeconvoy.workers.result.identity import BranchFinder
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.resets import last_reset
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.job_search import jobs_around
 from codeconvoy.workers.runtime.projection.protocol import Change
+
+
+@dataclass(frozen=True, slots=True)
+class Drop:
+    """The changes that went when the user dropped a goal."""
+
+    changes: Sequence[Change]
+    is_reverted: bool
+    """False while the workspace's files still have them."""
+    obstacle: str
+    """Why the goal can't be restored, as a phrase that follows its name; empty if it can."""
 
 
 @dataclass(frozen=True)
@@ -298,19 +310,41 @@ class BranchInbox:
                 name = ledger.view.name
         return name
 
+    def find_goal(self, goal_id: str) -> InboxGoal | None:
+        return next((goal for goal in self.history if goal.goal_id == goal_id), None)
+
+    def list_changes(self, goal: InboxGoal) -> list[Change]:
+        """Return a goal's changes in the workspace that holds it."""
+        task_ids = find_goal_task_ids(authors_of_changes(goal.jobs), goal.goal_id)
+        changes = self.workspaces[goal.workspace].changes if goal.workspace in self.workspaces else ()
+        return [change for change in changes if change.task_id in task_ids and not change.commit]
+
+    def can_reorder(self, goal: InboxGoal) -> bool:
+        """Return whether an update gives a goal new commits. A pushed or named branch only grows."""
+        ledger = self.workspaces.get(goal.workspace)
+        if ledger is None or ledger.view.has_pull_request:
+            return False
+        return is_replaceable(goal.jobs[-1], [view.job for view in self.views])
+
+    def find_drop(self, goal: InboxGoal) -> Drop | None:
+        """Return the user's latest drop of a goal; None if it has kept changes, or never had any."""
+        own = self.list_changes(goal)
+        ledger = self.workspaces.get(goal.workspace)
+        if ledger is None or any(map(ledger.kept_paths, own)) or not (dropped := ledger.last_dropped(own)):
+            return None
+        is_reverted = not any(change in ledger.open_drops for change in dropped)
+        obstacle = ""
+        if not self.is_carried_from(goal.workspace) or any(map(ledger.is_applied, dropped)):
+            obstacle = "was dropped from a result that was applied or replaced since"
+        elif is_reverted and not (self.can_reorder(goal) or ledger.pending):
+            # A reset that changes no file does not land.
+            obstacle = f"was the last goal of {ledger.view.base.branch}"
+        return Drop(dropped, is_reverted, obstacle)
+
     def can_restore(self, goal: InboxGoal) -> bool:
         """Return whether a goal has dropped changes that `convoy retry` makes pending again."""
-        ledger = self.workspaces.get(goal.workspace)
-        if ledger is None or goal.state is not ResultState.DROPPED:
-            return False
-        authors = authors_of_changes(goal.jobs)
-        task_ids = {task_id for task_id, author in authors.items() if author.task.goal_id == goal.goal_id}
-        dropped = ledger.last_dropped([change for change in ledger.changes if change.task_id in task_ids])
-        return (
-            bool(dropped)
-            and not any(map(ledger.is_applied, dropped))
-            and self.is_carried_from(goal.workspace)
-        )
+        drop = self.find_drop(goal)
+        return drop is not None and not drop.obstacle
 
     def is_carried_from(self, name: str) -> bool:
         """Return whether an update would find a change that becomes pending in this workspace."""
@@ -330,7 +364,7 @@ class BranchInbox:
     def applied_changes(self, goal_id: str) -> list[tuple[ResultLedger, Change]]:
         """Return all changes of a goal that were ever applied, the oldest first."""
         authors = authors_of_changes(view.job for view in self.views)
-        task_ids = {task_id for task_id, author in authors.items() if author.task.goal_id == goal_id}
+        task_ids = find_goal_task_ids(authors, goal_id)
         for name, ledger in self.workspaces.items():
             # The copies after a reset are parts of a merge, so only their originals have commits.
             if last_reset(ledger.changes):
@@ -341,6 +375,8 @@ class BranchInbox:
             for ledger in self.workspaces.values()
             for change in ledger.changes
             if change.task_id in task_ids and not change.commit and ledger.is_applied(change)
+            # If a reset has left it out, the user's history has its commit, but never had its edits.
+            if change.number not in ledger.view.choices.dropped or ledger.kept_paths(change)
         ]
         # git may find a change both where it was made and where it was carried to. Only the last counts.
         carried = carried_files(authors[task_id] for task_id in task_ids)

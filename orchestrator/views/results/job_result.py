@@ -26,8 +26,9 @@ from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.workers.git.contents import read_contents
+from codeconvoy.workers.git.rebase.versions import Version
 from codeconvoy.workers.merge.object_store import CONTEXT_LINES, object_store
-from codeconvoy.workers.result.file_versions import Version, own_steps, reverted
+from codeconvoy.workers.result.file_versions import own_steps, reverted
 from codeconvoy.workers.result.goals import latest_tasks
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.result.ledger import ResultLedger

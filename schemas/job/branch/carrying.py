@@ -4,12 +4,16 @@ Each change is a task, and each goal a unit. The git worker merges the change, a
 one of the two fails, the task goes to the change's author. Changes of different goals and files form a wave,
 which the gate can check in one run.
 
+If the next change shares a file with the wave, it is *stacked*: merged onto the wave's queued proposals, so
+that the same run covers it. If it does not land there, git tries it again before its author is called.
+
 A goal and its follow-up stay two changes, so that each can be undone. If the first does not fit alone, the
 git worker tries their net change before the author is called. The same holds for the goals that a person has
 resolved together.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
+from itertools import takewhile
 
 from msgspec.structs import replace
 
@@ -21,6 +25,7 @@ from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.job.branch.gate import check_feedback
 from codeconvoy.schemas.job.state import GIT_ROLE, JobState, Stage, TaskEvent, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import RetriedTask
 from codeconvoy.schemas.reasons import BranchMoved, Reason
 from codeconvoy.schemas.tasks import CarryWork, EditWork
@@ -50,6 +55,60 @@ def _first_wave(pending: Sequence[CarriedChange]) -> Iterator[CarriedChange]:
         paths.update(change.paths)
         goals.add(change.goal_key)
         yield change
+
+
+def stack_next(step: Step, task_id: str) -> None:
+    """Merge the next change onto the wave, if a task's proposal was the last one before it to be queued."""
+    following = step.job.following
+    if (
+        task_id not in following.wave
+        or step.job.ends_as is not None
+        or step.job.status is not JobStatus.RUNNING
+    ):
+        return
+    states = list(_open_tasks(step))
+    queued = {state.task.task_id: state.queued for state in takewhile(_is_queued_by_git, states)}
+    if task_id not in queued:
+        return
+    offsets = tuple(sorted(fact.proposal for fact in queued.values() if fact))
+    if rest := states[len(queued) :]:
+        work = rest[0].task.work
+        if rest[0].status is TaskStatus.WAITING and isinstance(work, CarryWork) and work.carried.may_stack:
+            step.resume(_with_work(rest[0], replace(work, stacked_on=offsets)))
+    elif following.pending and _can_stack(step, following.pending[0]):
+        wave = (*following.wave, _start(step, following.pending[0], offsets))
+        step.change(following=following.updated(pending=following.pending[1:], wave=wave))
+
+
+def _is_queued_by_git(state: TaskState) -> bool:
+    return state.status is TaskStatus.QUEUED and isinstance(state.task.work, CarryWork)
+
+
+def _can_stack(step: Step, change: CarriedChange) -> bool:
+    wave = [step.tasks[task_id].task.carried for task_id in step.job.following.wave]
+    if not change.may_stack or len(wave) >= MAX_WAVE or _interrupted(step, change.goal_key):
+        return False
+    return _is_left(step, change) and all(
+        other.goal_key != change.goal_key and other.is_first == change.is_first
+        for other in filter(None, wave)
+    )
+
+
+def is_stacking(job: JobState, queued: Container[str]) -> bool:
+    """Return whether git is about to add a change to those of the `queued` tasks."""
+    wave = [job.tasks[task_id] for task_id in job.following.wave]
+    by_git = [state for state in wave if state.status.is_open and isinstance(state.task.work, CarryWork)]
+    has_more = bool(job.following.pending) or any(state.task.task_id not in queued for state in by_git)
+    # The job and the gate may learn of a proposal in either order.
+    return has_more and any(
+        state.status is TaskStatus.DISPATCHED
+        or (_is_queued_by_git(state) and state.task.task_id not in queued)
+        for state in by_git
+    )
+
+
+def _with_work(state: TaskState, work: CarryWork) -> TaskState:
+    return replace(state, task=replace(state.task, work=work))
 
 
 def _unit_id(step: Step, change: CarriedChange) -> str:
@@ -84,7 +143,7 @@ def _next_version(step: Step, change: CarriedChange) -> CarriedChange | None:
     return replace(change, change=last, earlier=tuple(earlier), revisions=())
 
 
-def _start(step: Step, change: CarriedChange) -> str:
+def _start(step: Step, change: CarriedChange, stacked_on: tuple[int, ...] = ()) -> str:
     unit_id = _unit_id(step, change)
     unit = step.units.get(unit_id) or Unit(unit_id=unit_id, path="", stage=Stage.GENERATE)
     task_id = ids.task_id(step.job.job_id, "carry", GIT_ROLE, "", len(step.tasks))
@@ -119,7 +178,7 @@ def _start(step: Step, change: CarriedChange) -> str:
             task_id,
             GIT_ROLE,
             "",
-            CarryWork(carried=change),
+            CarryWork(carried=change, stacked_on=stacked_on),
             unit=unit_id,
             goal=author.goal,
             attachments=author.attachments,
@@ -159,9 +218,11 @@ def _for_author(state: TaskState, change: CarriedChange) -> TaskState:
 
 
 def needs_author(step: Step, state: TaskState, answer: Answer) -> bool:
-    """Return whether the git worker's round has failed for a reason that only the author can remove."""
+    """Return whether the git worker's round has failed for a reason that `hand_to_author` deals with."""
     work = state.task.work
-    if not isinstance(work, CarryWork) or not work.carried.author.role or step.job.ends_as is not None:
+    if not isinstance(work, CarryWork) or step.job.ends_as is not None:
+        return False
+    if not (work.carried.author.role or work.stacked_on):
         return False
     return answer.kind is not AnswerKind.VOID or not (answer.is_retryable or answer.refusal)
 
@@ -172,13 +233,13 @@ def hand_to_author(step: Step, state: TaskState, answer: Answer) -> None:
     change = task.carried
     assert change is not None, "the task carries a change"
     reason: Reason = check_feedback(answer, is_final=False) if answer.check_output else answer.reason
-    if answer.check_output and not _is_first_open(step, state):
-        step.send_again(state.with_free_round(), reason)
+    if _may_pass_later(step, state, answer):
+        step.send_again(_with_work(state, CarryWork(carried=change)).with_free_round(), reason)
         step.take_dispatched(lambda dispatched: dispatched.task_id == task.task_id)
         step.suspend(step.tasks[task.task_id], TaskEvent.BLOCKED)
         return
     if (version := _next_version(step, change)) is not None:
-        state = replace(state, task=replace(task, work=CarryWork(carried=version)))
+        state = _with_work(state, CarryWork(carried=version))
         step.send_again(state.with_free_round(), reason)
         return
     task = replace(
@@ -192,6 +253,15 @@ def hand_to_author(step: Step, state: TaskState, answer: Answer) -> None:
     extra_rounds = state.extra_rounds.updated(free=task.round)
     state = replace(state, task=task, extra_rounds=extra_rounds, troubles=())
     step.send_again(_for_author(state, change), BranchMoved(change.cause, reason))
+
+
+def _may_pass_later(step: Step, state: TaskState, answer: Answer) -> bool:
+    """Return whether a change may have failed only because those before it had not landed."""
+    work = state.task.work
+    assert isinstance(work, CarryWork), "git has tried the change"
+    if answer.check_output and work.carried.author.role:
+        return not _is_first_open(step, state)
+    return bool(work.stacked_on)
 
 
 def _open_tasks(step: Step) -> Iterator[TaskState]:

@@ -124,6 +124,11 @@ def with_free_choice(job: JobState, spec: JobSpec, jobs: Sequence[JobState] = ()
     return replace(spec, workspace="", retry=retry)
 
 
+def is_replaceable(job: JobState, jobs: Sequence[JobState]) -> bool:
+    """Return whether the work of a job may move to another workspace, since the user has named none."""
+    return job.spec is not None and not (job.spec.branch or with_free_choice(job, job.spec, jobs).workspace)
+
+
 def _attempts(job: JobState, jobs: Sequence[JobState]) -> Iterator[JobState]:
     """Yield a job, the one that it retries, and so on."""
     unseen = {other.job_id: other for other in jobs}

@@ -6,6 +6,8 @@ from functools import partial
 from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused, check_here
 from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
+from codeconvoy.orchestrator.actions.publishing.choices import GoalNeeded
+from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
@@ -27,7 +29,7 @@ from tests.support.week.model import (
 )
 from tests.support.worlds.goal_jobs import goal_ids
 
-VERBS = ("call", "sign", "add")
+VERBS = ("call", "sign", "add", "note", "wire")
 APPLY = "convoy apply"
 UPDATE = "convoy update"
 PATHS = ([APPLY], [UPDATE], [UPDATE, APPLY], [APPLY, UPDATE], [APPLY, UPDATE, APPLY])
@@ -110,8 +112,8 @@ class ConvoyUser:
         )
         return jobs.finish(jobs.wait(plan_retry(jobs.fleet, job)))
 
-    def run(self, verbs=VERBS, most=3):
-        goals = [Goal([self._request(verbs)]) for _ in range(self.random.randint(1, most))]
+    def run(self, verbs=VERBS, most=3, least=1):
+        goals = [Goal([self._request(verbs)]) for _ in range(self.random.randint(least, most))]
         self.result.goals += goals
         texts = [str(goal.requests[0]) for goal in goals]
         fields = tomllib.loads((self.user.here / "convoy.toml").read_text())
@@ -164,15 +166,42 @@ class ConvoyUser:
         goal = self.random.choice(goals)
         print("    goal:", goal.requests[0])
         self.result.record(State.SQUASHED)
+        adapts = self.random.random() < 0.7
+        is_needed = False
         try:
-            self.jobs.undo(goal.goal_id)
-        except BadInput:
-            signed = [request in goal.requests for request in self.result.pending if request.verb == "sign"]
+            self.jobs.undo(goal.goal_id, keeps_drop=adapts)
+        except GoalNeeded:
+            signed = [request in goal.requests for request in self.result.pending if "sign" in request.parts]
             if all(signed) or not any(signed):  # no other goal can have built on its line
                 raise
-        else:
-            for request in goal.requests:
-                request.state = State.DROPPED
+            print("    needed; adapt:", adapts)
+            if not adapts:
+                return
+            is_needed = True
+        for request in goal.requests:
+            request.state = State.DROPPED
+        if is_needed:
+            self.update()
+
+    def restore(self):
+        """Take a drop back. That has to work exactly if the screens offer it."""
+        if not (goals := [goal for goal in self.result.goals if goal.states == {State.DROPPED}]):
+            return
+        goal = self.random.choice(goals)
+        inbox = self.status()
+        is_offered = inbox.can_restore(inbox.find_goal(goal.goal_id))
+        print("    goal:", goal.requests[0], "offered:", is_offered)
+        jobs = self.jobs
+        steering = Steering(jobs.fleet, Settings(cache=jobs.fleet.cache), print)
+        try:
+            successor = jobs.wait(steering.retry(goal.goal_id)).successor
+        except BadInput:
+            assert not is_offered, "the restore was offered, and is refused"
+            return
+        assert is_offered, "the restore works, and was not offered"
+        for request in goal.requests:
+            request.state = State.PENDING
+        self._finish(partial(jobs.finish, successor))
 
     # Applying
 
@@ -187,6 +216,7 @@ class ConvoyUser:
             self.jobs.apply(goal.goal_id, check=check, leaves_conflicts=False)
         except BadInput as refusal:
             print("    refused:", refusal.reason)
+            assert any(request.verb != "note" for request in goal.requests), "a note fits alone"
             assert_same(self.user.files(), before)
             return
         after = self.user.files()
@@ -206,7 +236,7 @@ class ConvoyUser:
         try:
             self._apply_once()
         except BadInput as refusal:
-            is_signed = any(request.verb == "sign" for request in self.result.pending)
+            is_signed = any("sign" in request.parts for request in self.result.pending)
             if not (refusal.field == "repository" and is_signed and "list" in self.user.uncommitted):
                 raise
             self.user.save()

@@ -72,6 +72,10 @@ class GitUser:
         callers = [path.name for path in self.here.glob("*.call") if path.read_text() == name]
         self.write(dict.fromkeys(["api", *callers], f"name{next(self.numbers)}\n"))
 
+    def conflict_and_rename(self):
+        self.conflict()
+        self.rename_function()
+
     def rename_folder(self):
         self.git("mv", library_of(self.files()), f"lib{next(self.numbers)}")
         self.write({})

@@ -29,6 +29,7 @@ def settings_for(script):
 FILES = {
     "api": "total\n",
     "list": "names:\n",
+    "CHANGELOG.md": "# Changes\n\n- The start\n",
     "notes": "notes:\n",
     "lib/index": "the library\n",
     "check.sh": SCRIPT,
@@ -49,12 +50,12 @@ def marks_in(*texts):
 
 
 def marks_of(files):
-    return marks_in(*files, files["list"])
+    return marks_in(*files, files["list"], files["CHANGELOG.md"])
 
 
 def unordered(files):
-    """Agents sign the list in any order."""
-    return files | {"list": sorted(files["list"].split())}
+    """Agents sign the list and extend the changelog in any order."""
+    return files | {path: sorted(files[path].split()) for path in ("list", "CHANGELOG.md")}
 
 
 class State(Enum):
@@ -67,7 +68,10 @@ class State(Enum):
 
 @dataclass
 class Request:
-    """`call` writes a caller, `sign` extends the only line of `list`, and `add` extends the library."""
+    """`call` writes a caller, `sign` extends the only line of `list`, and `add` extends the library.
+
+    `note` adds a line to the changelog. `wire` calls, signs and notes, so it can both conflict and fail.
+    """
 
     verb: str
     mark: str
@@ -81,12 +85,23 @@ class Request:
 
     def needs(self, files):
         """Return the text on which the work depends. While that stays, the work merges and passes."""
-        return {"call": files["api"], "sign": files["list"], "add": ""}[self.verb]
+        return "".join({"call": files["api"], "sign": files["list"]}.get(verb, "") for verb in self.parts)
+
+    @property
+    def parts(self):
+        return ("call", "sign", "note") if self.verb == "wire" else (self.verb,)
 
     def edit(self, files):
-        if self.verb == "call":
+        return {path: text for verb in self.parts for path, text in self._edit_for(verb, files).items()}
+
+    def _edit_for(self, verb, files):
+        if verb == "note":
+            line = f"- Note {self.mark}\n"
+            log = files["CHANGELOG.md"]
+            return {"CHANGELOG.md": log if line in log else log + line}
+        if verb == "call":
             return {f"{self.mark}.call": files["api"]}
-        if self.verb == "add":
+        if verb == "add":
             return {f"{library_of(files)}/{self.mark}": f"{self.mark}\n"}
         return {"list": " ".join(dict.fromkeys([*files["list"].split(), self.mark])) + "\n"}
 

@@ -27,7 +27,7 @@ from codeconvoy.workers.git.forge.api import SERVICE
 from codeconvoy.workers.git.host_pause import HostPause
 from codeconvoy.workers.git.listings import sharing_listings
 from codeconvoy.workers.runtime.projection.job_index import by_host, by_repository
-from codeconvoy.workers.runtime.projection.protocol import Jobs
+from codeconvoy.workers.runtime.projection.protocol import Jobs, Records
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.git_work.early_commits import EarlyCommits
 from codeconvoy.workers.tasks.git_work.import_files import import_files
@@ -50,6 +50,7 @@ class GitTasks(Executor):
         environment: Mapping[str, str] | None = None,
         describe: Describe | None = None,
         commits: EarlyCommits | None = None,
+        records: Records | None = None,
     ) -> None:
         """`environment` names forges and holds their tokens."""
         self._access = access
@@ -57,6 +58,7 @@ class GitTasks(Executor):
         self._environment = environment or {}
         self._describe = describe
         self._commits = commits
+        self._records = records
         self._host_pause = HostPause()
         self._snapshots = Snapshots(FileReader(access.workspaces, access.cache))
 
@@ -70,7 +72,7 @@ class GitTasks(Executor):
                 await self._commits.take_in(task, work.commit, lambda merged: merged.land())
                 return None
             case CarryWork():
-                return await carry_change(self._access.workspaces, self._snapshots, task, work.carried)
+                return await carry_change(self._access.workspaces, self._records, self._snapshots, task, work)
             case RevertWork():
                 return await self._with_remedy(task, revert(self._access, task, work))
             case PublishWork():

@@ -24,6 +24,7 @@ from codeconvoy.orchestrator.actions.applying.selection import apply_together, p
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.cli.applied import (
+    check_adaptable,
     offer_to_adapt,
     offer_update,
     report_applied,
@@ -193,10 +194,14 @@ def apply_job(
     convoy apply 5f0c --squash
     ```
     """
+    if adapt and no_check:
+        raise BadInput("--adapt", "only the check shows whether a goal fits alone", "Leave out --no-check")
     can_ask = output is Output.TEXT and is_attended()
     options = ApplyOptions(check=None) if no_check else terminal_options(can_ask=can_ask or adapt)
     try:
         with stored_fleet():  # the merge is recorded afterwards
+            if adapt:
+                with_fleet(partial(check_adaptable, job))
             parts = with_fleet(lambda fleet: prepare_wanted(fleet, job, Path.cwd(), squash=squash))
             applied = _ask_and_apply(parts, options) if can_ask else _apply_all(parts, options)
             notes = with_fleet(lambda fleet: after_apply(fleet, parts[-1].changes.latest))
@@ -205,7 +210,7 @@ def apply_job(
             raise
         offer_update(refused)
     except GoalRefused as refused:
-        if not (adapt or can_ask):
+        if not (refused.can_adapt and (adapt or can_ask)):
             raise
         offer_to_adapt(refused, output, has_consent=adapt)
     report_applied(replace(applied, notes=applied.notes + notes), output)

@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.actions.publishing.choices import GoalNeeded
 from codeconvoy.orchestrator.client.steering import Undone
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
-from codeconvoy.orchestrator.ui.cli.applied import report_applied, terminal_options
+from codeconvoy.orchestrator.ui.cli.applied import check_adaptable, report_applied, terminal_options
 from codeconvoy.orchestrator.ui.cli.arguments import JobOrTaskId
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
@@ -28,6 +28,7 @@ from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fle
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
+from codeconvoy.schemas.errors import BadInput
 
 
 def undo_job(
@@ -55,11 +56,17 @@ def undo_job(
     convoy undo 5f0c --file src/app.py
     ```
     """
+    if adapt and files:
+        raise BadInput(
+            "--adapt", "agents adapt only to the drop of a whole goal", "Leave out --file or --adapt"
+        )
     control = terminal_control()
     can_ask = output is Output.TEXT and is_attended()
 
     async def work(fleet: Fleet) -> tuple[Undone, PendingApply | None]:
-        undone = await control.steering(fleet).undo(job, files or (), insists=adapt or can_ask)
+        if adapt:
+            await check_adaptable(job, fleet)
+        undone = await control.steering(fleet).undo(job, files or (), keeps_drop=adapt or can_ask)
         if not undone.is_reverted:
             return undone, None
         return undone, await find_applied_work(fleet, undone.job, Path.cwd())
@@ -111,9 +118,11 @@ def _settle(goal_id: str, choice: str, output: Output) -> None:
 
         run_update(goal_id, None, output)
     elif choice == "d":
-        for other in with_fleet(partial(_read_pending_goals, goal_id)):
+        others = with_fleet(partial(_read_pending_goals, goal_id))
+        for other in others:
             print_note(f"  {other.goal_id[:SHORT_ID]}  {other.title}")
-        undo_job(typer.prompt("The id of the goal that goes too", err=True).strip())
+        latest = others[-1].goal_id[:SHORT_ID] if others else None
+        undo_job(typer.prompt("The id of the goal that goes too", latest, err=True).strip())
     else:
         with_fleet(lambda fleet: terminal_control().steering(fleet).keep(goal_id), writes=True)
         print_note("The goal stays.")

@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.admin.audit.report import Check, Report
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.proposals import UNKNOWN_START, Terms
+from codeconvoy.schemas.proposals import UNKNOWN_START, Proposed, StoredResult, Terms
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checks.hooks.runner import HookResult
@@ -375,3 +375,30 @@ def test_a_hook_removes_the_work_of_others_only_after_a_notice(tmp_path):
 def test_a_hook_that_keeps_the_work_of_others_costs_no_turn(tmp_path):
     race = with_hook(Race(tmp_path, {"d/a": THEIRS}), mine(THEIRS))
     assert race.finish("echo 1 > mine")["d/a"] == mine(THEIRS)
+
+
+@pytest.mark.extended
+def test_an_entry_keeps_the_heading_of_a_goal_that_came_and_was_dropped_during_the_turn(tmp_path):
+    log = b"# Log\n\n%s## 1.0\n- The start\n"
+    race = Race(tmp_path, *({"log.md": log % text} for text in (b"", b"## New\n- Add color\n\n", b"")))
+    own = log % b"## New\n- Add size\n\n"
+    assert race.finish(f"printf '{own.decode()}' > log.md")["log.md"] == own
+    assert not race.proposed.result.overlaps
+
+
+@pytest.mark.extended
+def test_a_dropped_line_does_not_return_to_a_union_file_from_memory(tmp_path):
+    race = Race(tmp_path, {"log": b"1\ndropped\n"}, {"log": b"1\n"})
+    assert race.finish(r"printf '1\ndropped\nmine\n' > log")["log"] == b"1\nmine\n"
+
+
+@pytest.mark.extended
+def test_a_retry_in_another_workspace_knows_the_dropped_work_that_had_reached_its_agent(tmp_path):
+    race = Race(tmp_path, {"d/a": THEIRS})
+    proposed = Proposed(snapshot=1, began=0)
+    draft = StoredResult(
+        proposal=race.world.record(proposed, "mine"), session=race.work.run.conversation.read({})
+    )
+    draft = replace(draft, proposal=replace(draft.proposal, workspace="former"))
+    rebased = asyncio.run(race.agent.place.checkouts.rebase(draft, "w", 0))
+    assert {file.path: file.content for file in rebased.draft.session.known} == {"d/a": THEIRS}

@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.workers.merge.gone_work import TextChange, is_gone
+from codeconvoy.workers.merge.gone_work import TextChange, is_gone, shares_only_headings
 
 AROUND = "import os\n\n\n\n{}\n\n\n\nprint(os.name)\n"
 
@@ -32,6 +32,7 @@ KEPT = {
         "# Sorts, and then pages the rows.",
         "# Sorts, filters and pages the rows.",
     ),
+    "words stay removed": ("# By name and color.", "# By name.", "# By name and size."),
     "an argument stays removed": ("f(a, old)", "f(a)", "f(a, new)"),
     "another line in the place of a deleted one": (
         "a()\nlog(secret)\nb()",
@@ -57,6 +58,7 @@ GONE = {
     "both versions of a line": ("old(x)", "new(x)", "old(x)\nnew(x)"),
     "a deleted line": ("a()\nlog(user, secret)\nb()", "a()\nb()", "a()\nlog(user, secret, now)\nb()"),
     "a removed argument": ("f(a, old)", "f(a)", "f(a, old, new)"),
+    "removed words": ("# By name and color.", "# By name.", "# By name, color and size."),
     "a removed negation": ("x = not a", "x = a", "x = not a or b"),
     "an order": ("a()\nb()", "b()\na()", "a()\nb()\n\n\n\nc()"),
 }
@@ -95,3 +97,21 @@ def test_a_document_may_be_reworded_but_a_value_in_it_not_replaced():
         "", "Adds the option `--page` to the list.", "Adds `--page` and `--sort` to the list.", "a.md"
     )
     assert gone("It needs Python 3.9.", "It needs Python 3.11.", "It needs Python 3.12.", "a.md")
+
+
+@pytest.mark.parametrize(
+    ("path", "before", "after", "mine", "expected"),
+    [
+        ("a.md", "# New|- Color", "", "# New|- Size", True),
+        ("a.rst", "New|~~~|- Color", "", "New|~~~|- Size", True),
+        ("a.py", "# New|color", "", "# New|size", False),
+        ("a.md", "# New|- Color", "", "# New|- Color|- Size", False),
+        ("a.md", "# New|- Color", "", "- Size", False),
+        ("a.md", "# New|- Color", "# 2.0", "# New|- Size", False),
+        ("a.md", "# New|- Color", "- Shade", "# New|- Size", False),
+        ("a.md", "# New", "", "# New|- Size", False),
+    ],
+)
+def test_only_the_heading_of_a_removed_section_may_return(path, before, after, mine, expected):
+    before, after, mine = (AROUND.format(text.replace("|", "\n")).encode() for text in (before, after, mine))
+    assert shares_only_headings(TextChange(path, before, after), TextChange(path, after, mine)) is expected

@@ -3,9 +3,9 @@
 import asyncio
 import random
 from contextlib import nullcontext
-from functools import reduce
+from functools import partial, reduce
 from itertools import combinations
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import typer
@@ -16,6 +16,8 @@ from codeconvoy.orchestrator.actions.publishing.choices import GoalNeeded
 from codeconvoy.orchestrator.actions.publishing.publish import publish_work_of
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.ui.board.actions import adapt_goal
+from codeconvoy.orchestrator.ui.cli.commands import result as apply_command
 from codeconvoy.orchestrator.ui.cli.commands import undo as undo_command
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
@@ -63,6 +65,12 @@ def agent(task, request, files):
     if verb == "migrate":
         earlier = [path for path in files if path.endswith(".sql") and path != f"{name}.sql"]
         return {f"{name}.sql": max(earlier, default="names")}
+    if verb == "note and migrate":
+        return agent(task, f"note {name}", files) | agent(task, f"migrate {name}", files)
+    if verb == "note":
+        return {"CHANGELOG.md": add_feature(files, name)["CHANGELOG.md"]}
+    if verb == "list":
+        return {"names": f"{files['names']}{name}\n"}
     if verb == "sign":
         return {"names": files["names"].replace("\n", f" {name}\n")}
     return add_feature(files, name)
@@ -108,6 +116,16 @@ def follow_advice(jobs):
 
 def steer(jobs):
     return Steering(jobs.fleet, Settings(cache=jobs.fleet.cache), lambda note: None)
+
+
+def put_first_on_board(jobs, goal_id):
+    """Return the job that the board would start."""
+    job = status(jobs).job
+    control = Mock(steering=lambda _: steer(jobs), steer=lambda action: action(steer(jobs)))
+    visit = Mock(control=control, job=AsyncMock(return_value=job))
+    visit.task = AsyncMock(return_value=(job, job.tasks[goal_id]))
+    jobs.wait(adapt_goal(visit, None))
+    return visit.options.check_job.call_args.args[0]
 
 
 def take_back(jobs, goal_id):
@@ -248,11 +266,13 @@ def test_without_consent_a_needed_goal_stays_and_nothing_is_paid(jobs, verb):
 def test_only_the_agent_whose_goal_needs_a_dropped_one_adapts_it(jobs, verb, edit, fields):
     first, _, _ = run_in_turn(jobs, f"{verb} a", "csv", f"{verb} b", **fields)
     with pytest.raises(GoalNeeded):
-        jobs.undo(first, insists=True)
+        jobs.undo(first, keeps_drop=True)
     follow_advice(jobs)
     assert texts_of(jobs.repo, "HEAD") == with_features(["csv"]) | edit
     assert f"{verb} a" not in git(jobs.repo, "log")
     assert states(jobs) == ["dropped", "applied", "applied"]
+    with pytest.raises(BadInput, match="convoy tell"):
+        jobs.apply(first)
     [adapting] = jobs.rounds[3:]
     assert f"* {verb} a" in adapting.feedback[-1]
     assert jobs.audit().clean
@@ -263,8 +283,7 @@ def test_a_goal_that_needs_an_earlier_one_is_adapted_and_applied_before_it(jobs,
     _, second = run_in_turn(jobs, f"{verb} a", f"{verb} b")
     with pytest.raises(GoalRefused, match=f"“{verb} a”"):
         jobs.apply(second)
-    jobs.wait(steer(jobs).put_first(second))
-    assert jobs.update(status(jobs).job).status == "succeeded"
+    assert jobs.finish(put_first_on_board(jobs, second)).status == "succeeded"
     assert f"* {verb} a" in jobs.rounds[2].feedback[-1]
     jobs.apply(second)
     assert states(jobs) == ["ready", "applied"]
@@ -295,6 +314,8 @@ def test_the_command_asks_what_becomes_of_a_needed_goal(jobs, monkeypatch, answe
     monkeypatch.setattr(run_update, lambda *_: jobs.update(status(jobs).job))
     with pytest.raises(error) if error else nullcontext():
         undo_command.undo_job(first, adapt="consent" in str(answer))
+    if answer == "d":
+        assert typer.prompt.call_args.args[1] == second[:8]
     assert states(jobs) == expected
     assert status(jobs).next_step.kind != "update"
     assert len(jobs.rounds) == 2 + turns
@@ -304,7 +325,7 @@ def test_a_drop_ends_when_the_goals_that_need_it_go_too(jobs):
     first, second, third, _ = run_in_turn(jobs, "sign a", "sign b", "sign c", "csv")
     for needed in (first, second):
         with pytest.raises(GoalNeeded):
-            jobs.undo(needed, insists=True)
+            jobs.undo(needed, keeps_drop=True)
     jobs.undo(third)
     jobs.apply()
     assert history(jobs) == ["csv"]
@@ -334,8 +355,10 @@ def test_a_drop_counts_from_its_start_even_if_its_command_dies(jobs, monkeypatch
 def test_the_last_goal_of_a_named_workspace_is_not_restored(jobs):
     [csv] = run_in_turn(jobs, "csv", workspace="named")
     jobs.undo(csv)
-    with pytest.raises(BadInput, match="convoy tell"):
-        take_back(jobs, csv)
+    assert not status(jobs).can_restore(status(jobs).history[0])
+    for command in (jobs.apply, partial(take_back, jobs)):
+        with pytest.raises(BadInput, match="convoy tell"):
+            command(csv)
     assert states(jobs) == ["dropped"]
 
 
@@ -355,10 +378,10 @@ def test_a_drop_is_taken_back_without_a_model(jobs, names, fields):
     assert len(jobs.rounds) == len(names) + 1
 
 
-def test_a_standing_drop_is_taken_back_without_a_job(jobs):
+def test_an_open_drop_is_taken_back_without_a_job(jobs):
     first, _ = run_in_turn(jobs, "sign a", "sign b")
     with pytest.raises(GoalNeeded):
-        jobs.undo(first, insists=True)
+        jobs.undo(first, keeps_drop=True)
     take_back(jobs, first)
     assert len(status(jobs).views) == 2
     jobs.apply()
@@ -382,7 +405,7 @@ def test_several_drops_are_taken_back_after_updates(jobs):
 def test_a_drop_is_taken_back_after_other_work_was_adapted_to_it(jobs):
     first, _ = run_in_turn(jobs, "sign a", "sign b")
     with pytest.raises(GoalNeeded):
-        jobs.undo(first, insists=True)
+        jobs.undo(first, keeps_drop=True)
     jobs.update(status(jobs).job)
     take_back(jobs, first)
     jobs.apply()
@@ -398,3 +421,83 @@ def test_after_its_result_is_applied_only_its_agent_brings_a_dropped_goal_back(j
     jobs.tell(csv, "csv")
     jobs.apply()
     assert history(jobs) == ["json", "csv"]
+
+
+@pytest.mark.parametrize(
+    ("count", "fields", "batches"),
+    [(5, {}, 1), (5, {"workspace": "named"}, 1), pytest.param(20, {}, 2, marks=pytest.mark.journey)],
+)
+def test_goals_on_one_changelog_share_the_runs_of_the_check(jobs, count, fields, batches):
+    def runs_of(action, wanted):
+        before = count_runs(jobs)
+        action(wanted)
+        return count_runs(jobs) - before
+
+    names = [f"n{number:02}" for number in range(count)]
+    goals = run_in_turn(jobs, *(f"note {name}" for name in names), **fields)
+    assert runs_of(jobs.undo, goals[0]) == 1
+    assert runs_of(jobs.apply, goals[2]) == 1
+    log = add_feature(texts_of(jobs.repo, "HEAD"), "mine")["CHANGELOG.md"]
+    commit(jobs.repo, {"CHANGELOG.md": log.encode()})
+    assert runs_of(jobs.update, status(jobs).job) == batches
+    assert runs_of(jobs.apply, None) == 0
+    lines = texts_of(jobs.repo, "HEAD")["CHANGELOG.md"].splitlines()
+    assert sorted(lines) == sorted(with_features([*names[1:], "mine"])["CHANGELOG.md"].splitlines())
+    assert len(jobs.rounds) == count
+    assert jobs.audit().clean
+
+
+def test_a_dropped_line_of_a_union_file_never_returns(jobs):
+    commit(jobs.repo, {".gitattributes": b"names merge=union\n"})
+    first, _, third, _ = run_in_turn(jobs, "list a", "list b", "list c", "list d")
+    jobs.undo(first)
+    jobs.apply(third)
+    assert texts_of(jobs.repo, "HEAD")["names"] == "names:\nc\n"
+    jobs.update(status(jobs).job)
+    jobs.apply()
+    assert sorted(texts_of(jobs.repo, "HEAD")["names"].split()) == ["b", "c", "d", "names:"]
+    assert len(jobs.rounds) == 4
+
+
+def test_a_goal_of_a_named_workspace_is_not_advised_to_go_first(jobs):
+    _, second = run_in_turn(jobs, "sign a", "sign b", workspace="named", check="")
+    with pytest.raises(GoalRefused) as refused:
+        jobs.apply(second)
+    assert "--adapt" not in refused.value.remedy
+    with pytest.raises(BadInput, match="order"):
+        jobs.wait(steer(jobs).put_first(second))
+
+
+def test_a_refusal_names_a_carried_goal_by_its_own_id(jobs):
+    first, second = run_in_turn(jobs, "sign a", "sign b", check="")
+    commit(jobs.repo, {"names": b"names: mine\n"})
+    jobs.update(status(jobs).job)
+    with pytest.raises(GoalNeeded, match=second[:8]):
+        jobs.undo(first)
+
+
+def test_adapt_is_refused_if_it_would_have_no_effect(jobs, monkeypatch):
+    [csv] = run_in_turn(jobs, "csv", check="")
+    monkeypatch.chdir(jobs.repo)
+    monkeypatch.setattr(apply_command, "stored_fleet", nullcontext)
+    for module, command, option in (
+        (undo_command, undo_command.undo_job, {"files": ["shop.py"]}),
+        (apply_command, apply_command.apply_job, {"no_check": True}),
+    ):
+        monkeypatch.setattr(module, "with_fleet", lambda work, **_: jobs.wait(work(jobs.fleet)))
+        for wanted, options in ((None, {}), (status(jobs).job.job_id, {}), (csv, option)):
+            with pytest.raises(BadInput, match=r"^--adapt"):
+                command(wanted, adapt=True, **options)
+    assert states(jobs) == ["ready"]
+
+
+def test_among_goals_that_are_checked_together_only_the_failing_one_goes_to_its_agent(jobs):
+    kept = ["note csv", "note and migrate json", "note math", "note time"]
+    first, *_ = run_in_turn(jobs, "migrate a", *kept)
+    with pytest.raises(GoalNeeded):
+        jobs.undo(first, keeps_drop=True)
+    follow_advice(jobs)
+    assert history(jobs) == kept
+    assert texts_of(jobs.repo, "HEAD")["CHANGELOG.md"] == with_features(NAMES)["CHANGELOG.md"]
+    assert [task.goal for task in jobs.rounds[5:]] == [kept[1]]
+    assert jobs.audit().clean

@@ -5,8 +5,8 @@
 2. Otherwise the work begins again at the base alone: in a new workspace or, if its branch only grows, after a
    `reset`. `open_reset` keeps such a branch as it is until all work is back.
 3. `plan` lists the pending changes that the workspace lacks, each with its author.
-4. `change` merges one of them, as a person has resolved it if there is a `resolution`. The gate checks it.
-   Only a change that conflicts or fails goes to its author: see `schemas.job.branch.carrying`.
+4. `change` merges one of them, as a person has resolved it if there is a `resolution`. The gate checks them
+   together. Only a change that conflicts or fails goes to its author: see `schemas.job.branch.carrying`.
 
-The rules that need no IO are in `workers.result`.
+`revert` and `change` both merge with `workers.git.rebase`. The rules that need no IO are in `workers.result`.
 """

@@ -12,11 +12,11 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.proposals import IN_GIT, Edit, Proposed
 from codeconvoy.schemas.results import Worked
-from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.runtime.projection.protocol import Workspaces
+from codeconvoy.schemas.tasks import CarryWork, Task
+from codeconvoy.workers.runtime.projection.protocol import Records, Workspaces
 from codeconvoy.workers.snapshots.draft_rebase import edits_between, merge_edits
 from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
-from codeconvoy.workers.snapshots.update import FileChange
+from codeconvoy.workers.snapshots.update import FileChange, with_edits
 from codeconvoy.workers.tasks.git_work.moving.resolution import as_resolved
 
 _NAMED_FILES = 5
@@ -35,9 +35,15 @@ class MergedChange:
 
 
 async def merge_change(
-    workspaces: Workspaces, snapshots: Snapshots, task: Task, carried: CarriedChange
+    workspaces: Workspaces,
+    snapshots: Snapshots,
+    task: Task,
+    carried: CarriedChange,
+    queued: Sequence[FileChange] = (),
 ) -> MergedChange:
     """Merge a change as a retry's draft is merged. It keeps its author and its commit message.
+
+    The `queued` edits count as a part of the newest snapshot.
 
     Raises:
         AgentError, BadInput, Unavailable: a snapshot can't be read.
@@ -47,7 +53,7 @@ async def merge_change(
     old = await snapshots.read(carried.workspace, change.number - 1)
     edited = await snapshots.read(carried.workspace, carried.change)
     newest = (await workspaces.snapshot(task.workspace, (), task.after)).number
-    new = await snapshots.read(task.workspace, newest)
+    new = with_edits(await snapshots.read(task.workspace, newest), queued)
     wanted = set(carried.paths)
     edits = [edit for edit in await asyncio.to_thread(edits_between, old, edited) if edit.path in wanted]
     old, edits = await as_resolved(snapshots, carried, old, edits)
@@ -76,17 +82,31 @@ async def merge_change(
 
 
 async def carry_change(
-    workspaces: Workspaces, snapshots: Snapshots, task: Task, carried: CarriedChange
+    workspaces: Workspaces, records: Records | None, snapshots: Snapshots, task: Task, work: CarryWork
 ) -> Proposed:
     """Return the proposal that lands a kept change again.
 
     Raises:
         AgentError: it conflicts, so its author is needed.
     """
-    merged = await merge_change(workspaces, snapshots, task, carried)
+    queued = await _read_queued_edits(records, task.workspace, work.stacked_on)
+    merged = await merge_change(workspaces, snapshots, task, work.carried, queued)
     if merged.conflicts:
         raise AgentError(f"it conflicts in {first_names(merged.conflicts, _NAMED_FILES)}")
-    return merged.proposed
+    return replace(merged.proposed, is_stacked=bool(work.stacked_on))
+
+
+async def _read_queued_edits(
+    records: Records | None, workspace: str, offsets: Sequence[int]
+) -> list[FileChange]:
+    """Return the last edit of each file in some proposals of `carry_change`."""
+    edits: dict[str, Edit] = {}
+    for offset in offsets:
+        record = await records.proposal(workspace, offset) if records else None
+        if record is None or not isinstance(record.payload, Proposed):
+            raise AgentError("the change before it can't be read")
+        edits |= {edit.path: edit for edit in record.payload.edits}
+    return [FileChange(edit.path, edit.base, edit.result, edit.content) for edit in edits.values()]
 
 
 async def _edit_of(workspaces: Workspaces, workspace: str, change: FileChange) -> Edit:

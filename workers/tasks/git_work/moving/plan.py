@@ -206,6 +206,7 @@ class _Planner:
             cause=cause,
             resolution=resolution,
             is_first=is_first,
+            may_stack=resolution is None,
             earlier=tuple(revised.number for revised in kept.earlier),
             revisions=tuple(revision.number for revision in kept.revisions),
             commits=name_new_commits(
@@ -257,8 +258,8 @@ class _Planner:
 
 def _describe_choice(ledger: ResultLedger, *, is_first: bool) -> str:
     """Tell an author how the user's choice of goals has changed its files; empty if it has not."""
-    if dropped := [one for one in ledger.unsettled if not ledger.kept_paths(one)]:
-        return describe_changes(DROPPED, dropped)
+    if ledger.open_drops:
+        return describe_changes(DROPPED, ledger.open_drops)
     if ledger.unsettled:
         return describe_changes(PUT_BEFORE, ledger.unsettled)
     if not ledger.postponed:

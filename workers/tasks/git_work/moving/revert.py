@@ -5,7 +5,6 @@ If later edits of others can't be separated from the job's, the file is left as 
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from functools import partial
 
 import msgspec
 
@@ -13,14 +12,18 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.excerpts import first_names
-from codeconvoy.schemas.job.state import GIT_ROLE
+from codeconvoy.schemas.job.state import GIT_ROLE, TaskState
 from codeconvoy.schemas.proposals import MAX_EDITS, Edit, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork, Task
+from codeconvoy.workers.git.attributes import names_above
 from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.git.contents import read_contents
-from codeconvoy.workers.merge.standalone import merge_by_rules
-from codeconvoy.workers.result.file_versions import Version, own_steps, replayed, reverted
+from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.git.rebase.operation import MergeTerms
+from codeconvoy.workers.git.rebase.versions import Version, replay_without
+from codeconvoy.workers.result.file_versions import own_steps, reverted
+from codeconvoy.workers.result.goals import authors_of_changes
 from codeconvoy.workers.result.resets import taken_out
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile
 from codeconvoy.workers.runtime.projection.undoes import is_undo, moves_of, undone_by_path
@@ -67,7 +70,7 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
     obstacles: set[int] = set()
     numbers = {change.number for change in own}
     is_drop = not task.job_id and not any(number in view.applied for number in numbers)
-    removal = _Removal(changes, numbers, is_drop=is_drop, is_checked=task.terms.is_gated)
+    removal = _Removal(changes, numbers, await _read_terms(access, task, paths) if is_drop else None)
     for path in paths:
         # The file may have changed between the reading of its history and the snapshot.
         latest = await access.workspaces.versions(task.workspace, path)
@@ -82,7 +85,9 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
                 obstacles.add(await asyncio.to_thread(removal.find_obstacle, known))
         elif without.entry != file.entry:
             edits.append(_edit(file, without))
-    later = _describe_later([change for change in changes if change.number in obstacles - numbers])
+    later = await _describe_later(
+        access, [change for change in changes if change.number in obstacles - numbers]
+    )
     if stayed and work.tasks and not work.paths and not task.job_id:  # half a goal is of no use
         reason = f"others have built on {first_names(stayed, _NAMED)}{later}"
         raise BadInput("TASK", reason, "Undo the later work first, or single files: --file PATH")
@@ -102,29 +107,33 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
     return msgspec.structs.replace(whole, edits=tuple(last))
 
 
+async def _read_terms(access: WorkspaceAccess, task: Task, paths: Sequence[str]) -> MergeTerms:
+    snapshot = await FileReader(access.workspaces, access.cache).snapshot(task.workspace, names_above(paths))
+    return MergeTerms(task.terms.is_gated, {path: file.content for path, file in snapshot.files.items()}.get)
+
+
 class _Removal:
     """Takes the `own` changes of a workspace out of its files."""
 
-    def __init__(self, changes: Sequence[Change], own: set[int], *, is_drop: bool, is_checked: bool) -> None:
+    def __init__(self, changes: Sequence[Change], own: set[int], drop_terms: MergeTerms | None) -> None:
+        """Without `drop_terms`, the changes are reverted."""
         self._own = own
         self._undone = undone_by_path(changes)
         self._undoes = {change.number for change in changes if is_undo(change)}
         self._taken_out = taken_out(changes)
-        self._is_drop = is_drop
-        self._is_checked = is_checked
+        self._drop_terms = drop_terms
 
     def apply(self, versions: Sequence[SeenFile]) -> Version | None:
         """Return the last version of a file without the changes; None if others have built on them."""
         last = versions[-1]
         undone = {one.change for one in versions if one.change in self._undone.get(one.path, ())}
-        if not self._is_drop:
+        if self._drop_terms is None:
             return reverted(Version(last.entry, last.content), own_steps(versions, self._own, undone))
         left_out = set(self._own)
         # An undo can't be replayed without these changes, so its work is left out instead.
         if any(one.change in self._undoes and one.change > min(self._own) for one in versions):
             left_out |= {number for number in undone | self._undoes if number > self._taken_out}
-        merge = partial(merge_by_rules, last.path, is_checked_later=self._is_checked)
-        return replayed(versions, left_out, merge)
+        return replay_without(versions, left_out, self._drop_terms)
 
     def find_obstacle(self, versions: Sequence[SeenFile]) -> int:
         """Return the change of a file since which the changes can't be taken out."""
@@ -134,17 +143,21 @@ class _Removal:
         return versions[0].change
 
 
-def _describe_later(changes: Sequence[Change]) -> str:
+async def _describe_later(access: WorkspaceAccess, changes: Sequence[Change]) -> str:
     """Return a clause that names the work in the way of an undo, the latest first; empty for none."""
-    names = dict.fromkeys(_name_of(change) for change in reversed(changes))
+    job_ids = {change.job_id for change in changes if change.job_id}
+    jobs = [await access.jobs.job(job_id) for job_id in job_ids] if access.jobs else []
+    authors = authors_of_changes(filter(None, jobs))
+    names = dict.fromkeys(_name_of(change, authors.get(change.task_id)) for change in reversed(changes))
     return f"; the later work is {', '.join(names)}" if names else ""
 
 
-def _name_of(change: Change) -> str:
+def _name_of(change: Change, author: TaskState | None) -> str:
     if change.commit:
         return f"in the commits up to {change.commit[:12]}"
     title = f"“{title_of(change.message or change.summary) or change.role}”"
-    return f"{change.task_id[:8]} {title}" if change.job_id else title
+    goal_id = author.task.goal_id if author else change.task_id
+    return f"{goal_id[:8]} {title}" if change.job_id else title
 
 
 def _later_moves(changes: Sequence[Change], own: Sequence[Change]) -> dict[int, Mapping[str, str]]:

@@ -132,7 +132,7 @@ def test_each_goal_can_be_applied_alone_and_a_dropped_one_restored(jobs):
     goals = goal_ids(job)
     jobs.undo(goals["a"])
     html, _ = read(jobs, job)
-    assert offered("apply") == ["b", "c"]
+    assert offered("apply") == offered("adapt") == ["b", "c"]
     assert offered("restore") == ["a"]
 
     form = Form({name: [value] for name, value in re.findall(r'name="(branch|commit)" value="(.*?)"', html)})

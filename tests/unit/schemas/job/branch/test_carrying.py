@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas.answers import AnswerKind, Refusal
 from codeconvoy.schemas.carried import NO_CHANGE, CarriedResolution
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
-from codeconvoy.schemas.job.branch.carrying import has_all_goals
+from codeconvoy.schemas.job.branch.carrying import has_all_goals, is_stacking
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import AcceptSpec, RetriedTask, Retry, TaskSpec
 from codeconvoy.schemas.messages import UserMessage
@@ -204,3 +204,53 @@ def test_a_change_that_waits_for_an_earlier_one_is_tried_again_in_a_new_round():
     world.answer(world.waiting()[1], AnswerKind.SENT_BACK, check_output="undefined")
     world.writes(world.one(CarryWork), "a")
     assert [(task.role, task.round, task.after) for task in world.waiting()] == [("git", 2, 1)]
+
+
+def stacking(**fields):
+    """Return a job that has queued the first of three changes of a file. `fields` are the second's."""
+    second = kept_change("second", 2, "a", **{"may_stack": True, **fields})
+    changes = (FIRST, second, kept_change("third", 3, "a", may_stack=True))
+    world = begun(goal_spec(), carried=changes, has_gate=True)
+    world.queues(wave_of(world)[0], 1)
+    return world
+
+
+def wave_of(world):
+    return [world.state.tasks[task_id].task for task_id in world.state.following.wave]
+
+
+def statuses(world):
+    return [task_state(world, task).status for task in wave_of(world)]
+
+
+def test_changes_of_one_file_are_stacked_in_their_order_while_the_gate_waits():
+    world = stacking()
+    assert is_stacking(world.state, world.state.following.wave)
+    world.queues(wave_of(world)[1], 2)
+    world.queues(wave_of(world)[2], 3)
+    assert [task.work.stacked_on for task in wave_of(world)] == [(), (1,), (1, 2)]
+    assert is_stacking(world.state, world.state.following.wave[:2])
+    assert not is_stacking(world.state, world.state.following.wave)
+
+
+@pytest.mark.parametrize("fields", [{"may_stack": False}, {"is_first": True}, {"continues": ("first",)}])
+def test_a_change_of_an_old_log_or_one_that_needs_its_own_run_is_not_stacked(fields):
+    world = stacking(**fields)
+    assert statuses(world) == ["queued"]
+    assert not is_stacking(world.state, world.state.following.wave)
+
+
+@pytest.mark.parametrize("role", ["former", ""])
+def test_if_the_first_change_fails_git_stacks_the_others_again_after_its_repair(role):
+    world = stacking(author=TaskSpec(role=role, goal="second"))
+    world.queues(wave_of(world)[1], 2)
+    world.queues(wave_of(world)[2], 3)
+    for task, output in zip(wave_of(world), ("red", "", ""), strict=True):
+        world.answer(task, AnswerKind.SENT_BACK, check_output=output)
+    assert [task.role for task in wave_of(world)] == ["former", "git", "git"]
+    world.queues(wave_of(world)[0], 4)
+    assert statuses(world) == ["queued", "waiting", "waiting"]
+    world.answer(wave_of(world)[0], result=Worked(), changed=["a"])
+    world.queues(wave_of(world)[1], 5)
+    assert statuses(world) == ["done", "queued", "dispatched"]
+    assert [task.work.stacked_on for task in wave_of(world)[1:]] == [(), (5,)]

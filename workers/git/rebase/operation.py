@@ -1,0 +1,88 @@
+"""Puts the net change of a goal on a base.
+
+1. git merges the three trees.
+2. Conflicting lines are merged by `merge=union`, and then by the rules for the file's structure.
+   If the base lacks a neighbouring line, those rules come first: they keep a heading that the goal shares.
+3. A merged file that is broken, for example because it defines a name twice, counts as a conflict.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from codeconvoy.workers.git.attributes import Attributes, names_above
+from codeconvoy.workers.merge.object_store import Tree
+from codeconvoy.workers.merge.text_merge import find_removed_lines
+from codeconvoy.workers.merge.three_way import (
+    Clash,
+    MergedTree,
+    merge_by_structure,
+    merge_trees,
+    needed_contents,
+    unite,
+)
+from codeconvoy.workers.merge.validate import objections
+
+
+class NetChange(NamedTuple):
+    """Some files before and after a goal's work."""
+
+    before: Tree
+    after: Tree
+
+
+@dataclass(frozen=True, slots=True)
+class MergeTerms:
+    """Selects the rules that may resolve a conflict."""
+
+    is_checked: bool
+    """The project's check or an agent judges the result, which some rules need."""
+    read_attributes: Callable[[str], bytes | None]
+    """Returns the content of a `.gitattributes` file of the base; None if it has none at that path."""
+
+
+class Placement(NamedTuple):
+    """A change on its new base."""
+
+    tree: MergedTree
+    broken: Mapping[str, str]
+    """The reasons of the clashes by rule 3, by path. Conflict markers don't show these."""
+
+
+def put_on_base(
+    change: NetChange,
+    base: Tree,
+    read: Callable[[str], bytes],
+    terms: MergeTerms,
+    disputed: Mapping[str, str] | None = None,
+) -> Placement:
+    """Return the files of a base with a change, and those that conflict.
+
+    Args:
+        change: the edits. All three trees may leave out the same files.
+        base: the files that get the edits.
+        read: returns the content of a blob.
+        terms: the rules to use.
+        disputed: the reasons of conflicts that the caller has found, by path.
+    """
+    sides = (change.before, base, change.after)
+    tree = merge_trees(*sides, {blob: read(blob) for blob in needed_contents(*sides)})
+    tree = tree.with_conflicts(disputed or {})
+    if tree.clashes:
+        tree = _resolve_clashes(tree, terms)
+    refused = [
+        Clash(file.path, "; ".join(against), file.sides, tree.files[file.path].mode)
+        for file in tree.merged
+        if (against := objections(file.path, file.content, file.sides))
+    ]
+    broken = {clash.path: clash.reason for clash in refused}
+    return Placement(replace(tree.with_conflicts(broken), clashes=(*refused, *tree.clashes)), broken)
+
+
+def _resolve_clashes(tree: MergedTree, terms: MergeTerms) -> MergedTree:
+    names = names_above(clash.path for clash in tree.clashes)
+    shortened = {clash.path for clash in tree.clashes if clash.sides and find_removed_lines(clash.sides)}
+    with Attributes({name: text for name in names if (text := terms.read_attributes(name))}) as attributes:
+        tree = unite(tree, lambda path: path not in shortened and attributes.is_union(path))
+        tree = merge_by_structure(tree, is_checked_later=terms.is_checked)
+        return unite(tree, attributes.is_union)

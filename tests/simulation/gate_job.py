@@ -15,6 +15,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.gate_records import CheckFailed, GateConfigured, GateSettings
 from codeconvoy.schemas.job.state import RUNNER_ROLE, TaskStatus
+from codeconvoy.schemas.job.state_parts.features import Following
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
@@ -177,7 +178,9 @@ class GateJob(GateWorld):
         preflight = SimpleNamespace(status=TaskStatus.DONE, result=self._preflight)
         tasks[ids.task_id(job_id, "preflight", RUNNER_ROLE, "")] = preflight
         spec = JobSpec(repository="")
-        return SimpleNamespace(job_id=job_id, spec=spec, purpose=spec.purpose, tasks=tasks)
+        return SimpleNamespace(
+            job_id=job_id, spec=spec, purpose=spec.purpose, tasks=tasks, following=Following()
+        )
 
     async def run(self, request: CheckRequest) -> CheckRun:
         """See `Checker`."""

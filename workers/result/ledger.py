@@ -64,13 +64,15 @@ class ResultLedger:
         """Return the files in which a change is still wanted. A revert is wanted only for applied work."""
         if change.commit:
             return self.merges.added.get(change.number, frozenset())
+        choices = self.view.choices
         if change.reverts:
-            applied = _paths_of(*filter(self.is_applied, self._targets[change.number]))
+            # Once the copy of a restored change is applied, git finds the original too.
+            targets = (one for one in self._targets[change.number] if one.number not in choices.restored)
+            applied = _paths_of(*filter(self.is_applied, targets))
             for other in self.changes if applied else ():
                 if other.number < change.number:
                     applied |= {new for old, new in moves_of(other).items() if old in applied}
             return _paths_of(change) & applied
-        choices = self.view.choices
         # With git, the user can merge a branch that does not show their choice yet.
         if change.number in choices.dropped and (
             change.number <= self.replaced or not self.is_applied(change)

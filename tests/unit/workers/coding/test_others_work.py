@@ -12,6 +12,7 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import UNKNOWN_START, Proposed, StoredResult, Terms
+from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checks.hooks.runner import HookResult
@@ -395,7 +396,7 @@ def test_a_dropped_line_does_not_return_to_a_union_file_from_memory(tmp_path):
 @pytest.mark.extended
 def test_a_retry_in_another_workspace_knows_the_dropped_work_that_had_reached_its_agent(tmp_path):
     race = Race(tmp_path, {"d/a": THEIRS})
-    proposed = Proposed(snapshot=1, began=0)
+    proposed = Proposed(snapshot=1, began=0, result=Worked())
     draft = StoredResult(
         proposal=race.world.record(proposed, "mine"), session=race.work.run.conversation.read({})
     )

@@ -271,11 +271,15 @@ def test_only_the_agent_whose_goal_needs_a_dropped_one_adapts_it(jobs, verb, edi
     assert texts_of(jobs.repo, "HEAD") == with_features(["csv"]) | edit
     assert f"{verb} a" not in git(jobs.repo, "log")
     assert states(jobs) == ["dropped", "applied", "applied"]
-    with pytest.raises(BadInput, match="convoy tell"):
-        jobs.apply(first)
     [adapting] = jobs.rounds[3:]
     assert f"* {verb} a" in adapting.feedback[-1]
     assert jobs.audit().clean
+    with pytest.raises(BadInput, match="convoy tell" if fields else "convoy retry"):
+        jobs.apply(first)
+    if not fields:
+        take_back(jobs, first)
+        jobs.apply()
+        assert history(jobs)[-1] == f"{verb} a"
 
 
 @pytest.mark.parametrize(("verb", "turns"), [("migrate", 1), ("sign", 2)])
@@ -424,10 +428,10 @@ def test_after_its_result_is_applied_only_its_agent_brings_a_dropped_goal_back(j
 
 
 @pytest.mark.parametrize(
-    ("count", "fields", "batches"),
-    [(5, {}, 1), (5, {"workspace": "named"}, 1), pytest.param(20, {}, 2, marks=pytest.mark.journey)],
+    ("count", "fields", "update_runs"),
+    [(5, {}, 1), (5, {"workspace": "named"}, 2), pytest.param(20, {}, 2, marks=pytest.mark.journey)],
 )
-def test_goals_on_one_changelog_share_the_runs_of_the_check(jobs, count, fields, batches):
+def test_goals_on_one_changelog_share_the_runs_of_the_check(jobs, count, fields, update_runs):
     def runs_of(action, wanted):
         before = count_runs(jobs)
         action(wanted)
@@ -439,7 +443,7 @@ def test_goals_on_one_changelog_share_the_runs_of_the_check(jobs, count, fields,
     assert runs_of(jobs.apply, goals[2]) == 1
     log = add_feature(texts_of(jobs.repo, "HEAD"), "mine")["CHANGELOG.md"]
     commit(jobs.repo, {"CHANGELOG.md": log.encode()})
-    assert runs_of(jobs.update, status(jobs).job) == batches
+    assert runs_of(jobs.update, status(jobs).job) == update_runs
     assert runs_of(jobs.apply, None) == 0
     lines = texts_of(jobs.repo, "HEAD")["CHANGELOG.md"].splitlines()
     assert sorted(lines) == sorted(with_features([*names[1:], "mine"])["CHANGELOG.md"].splitlines())
@@ -501,3 +505,13 @@ def test_among_goals_that_are_checked_together_only_the_failing_one_goes_to_its_
     assert texts_of(jobs.repo, "HEAD")["CHANGELOG.md"] == with_features(NAMES)["CHANGELOG.md"]
     assert [task.goal for task in jobs.rounds[5:]] == [kept[1]]
     assert jobs.audit().clean
+
+
+def test_a_restored_goal_that_was_applied_is_not_reverted_by_the_next_update(jobs):
+    csv, *_ = run_in_turn(jobs, "note csv", "sign a", check="")
+    jobs.undo(csv)
+    take_back(jobs, csv)
+    jobs.apply(csv)
+    commit(jobs.repo, {"names": b"names: mine\n"})
+    follow_advice(jobs)
+    assert "csv" in texts_of(jobs.repo, "HEAD")["CHANGELOG.md"]

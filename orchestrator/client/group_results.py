@@ -18,9 +18,10 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import read_group_p
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.group.record import JobGroup
+from codeconvoy.schemas.group.states import TargetState
 from codeconvoy.schemas.options.table import JobOptions
 
-_NOTHING_TO_PUBLISH = ("clean", "dropped", "merged", "closed")
+_NOTHING_TO_PUBLISH = (TargetState.CLEAN, TargetState.DROPPED, TargetState.MERGED, TargetState.CLOSED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +61,7 @@ async def publish_targets(
     async def publish(row: TargetRow) -> PublishOutcome:
         if row.state in _NOTHING_TO_PUBLISH:
             return PublishOutcome(f"skipped: it is {row.state}")
-        if not row.job_id or row.state == "waiting":
+        if not row.job_id or row.state is TargetState.WAITING:
             return PublishOutcome.failure(f"it is {row.state} ({row.reason})")
         try:
             return await publish_named(fleet, row.job_id, options)

@@ -31,6 +31,7 @@ from codeconvoy.schemas.group.record import (
     JobGroup,
     target_of,
 )
+from codeconvoy.schemas.group.states import TargetState
 from codeconvoy.schemas.group.wishes import request_all, restate, switch_merging
 from codeconvoy.schemas.group_records import StatedCommand, TargetRequest
 from codeconvoy.schemas.job_facts import GroupChanged, JobStatus, TargetChanged
@@ -230,7 +231,7 @@ class GroupSteering:
         specs = []
         for name, step in plan_group(group, pulls).items():
             target = group.targets[name]
-            may_begin_again = target.has_finder or step.state == "clean"
+            may_begin_again = target.has_finder or step.state is TargetState.CLEAN
             if not (target.is_dropped or name in restated) and (may_begin_again or not step.is_done):
                 specs.append(await read_wanted(self._jobs, target))
             if not (target.is_dropped or step.is_done):

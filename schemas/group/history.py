@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 from codeconvoy.schemas.budget import total
 from codeconvoy.schemas.group.life import TargetStep
 from codeconvoy.schemas.group.record import GroupTarget, JobGroup
+from codeconvoy.schemas.group.states import TargetState
 from codeconvoy.schemas.group_records import FinishMark, GroupHistory
 from codeconvoy.schemas.job_facts import GroupChanged, TargetChanged
 from codeconvoy.schemas.pull_request.record import PullRecord
@@ -29,7 +30,7 @@ def is_finished(target: GroupTarget, step: TargetStep) -> bool:
         return False
     if target.issue is not None and target.latest.shown_state != step.state:
         return False  # the intake has yet to post the outcome
-    return step.is_done or step.state in ("closed", "dropped")
+    return step.is_done or step.state in (TargetState.CLOSED, TargetState.DROPPED)
 
 
 def plan_history(

@@ -14,11 +14,13 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup, MemberPull, rule_digest
+from codeconvoy.schemas.group.states import TargetState
 from codeconvoy.schemas.group_records import StartCause, TargetRequest
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.pull_request.whose_turn import PullTurn, decide_turn
 
 MARGIN = 2
 """A further target starts only if the remaining budget covers this multiple of the expected cost.
@@ -75,7 +77,7 @@ class StartJob(NamedTuple):
 class TargetStep:
     """The state of a target, and the one thing to do before deciding again."""
 
-    state: str
+    state: TargetState
     turn: WhoseTurn
     reason: str = ""
     action: AdmitJob | CancelJob | StartJob | None = None
@@ -94,7 +96,7 @@ class TargetStep:
 
     @property
     def is_done(self) -> bool:
-        return self.state in ("clean", "merged", "applied")
+        return self.state in (TargetState.CLEAN, TargetState.MERGED, TargetState.APPLIED)
 
 
 _WAITS = {
@@ -105,13 +107,15 @@ _WAITS = {
     Limit.FAILURES: (WhoseTurn.USER, "for a retry, since other targets have failed in the same way"),
 }
 _PULL_TURNS = {
-    PullStage.UNKNOWN: WhoseTurn.FLEET,
-    PullStage.CI: WhoseTurn.CI,
-    PullStage.REVIEW: WhoseTurn.REVIEWERS,
-    PullStage.MERGE: WhoseTurn.REVIEWERS,
+    None: WhoseTurn.FLEET,  # it has to look at the pull request
+    PullTurn.FLEET: WhoseTurn.FLEET,
+    PullTurn.CI: WhoseTurn.CI,
+    PullTurn.REVIEWER: WhoseTurn.REVIEWERS,
+    PullTurn.USER: WhoseTurn.USER,
 }
-_WORKING = TargetStep("working", WhoseTurn.FLEET, is_running=True)
-_DUE = TargetStep("waiting", WhoseTurn.FLEET, "for a git worker")
+"""Both spellings are in released JSON."""
+_WORKING = TargetStep(TargetState.WORKING, WhoseTurn.FLEET, is_running=True)
+_DUE = TargetStep(TargetState.WAITING, WhoseTurn.FLEET, "for a git worker")
 
 
 def plan_group(group: JobGroup, pulls: Mapping[str, PullRecord]) -> dict[str, TargetStep]:
@@ -129,7 +133,7 @@ def plan_group(group: JobGroup, pulls: Mapping[str, PullRecord]) -> dict[str, Ta
         elif step is _DUE:
             turn, reason = _WAITS[limit]
             steps[job.target] = TargetStep(
-                "waiting", turn, reason, limit=limit, is_success=limit is Limit.PILOT
+                TargetState.WAITING, turn, reason, limit=limit, is_success=limit is Limit.PILOT
             )
     for name, target in group.targets.items():
         if _is_being_counted(target, steps[name]):
@@ -142,10 +146,10 @@ def plan_resumption(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> Sta
     """Return the job for a user who retries this very target, also a dropped or closed one."""
     outcome = _outcome_of(target, pulls)
     if outcome.is_done:
-        return StartCause.AFRESH if target.has_finder or outcome.state == "clean" else None
+        return StartCause.AFRESH if target.has_finder or outcome.state is TargetState.CLEAN else None
     if target.current.is_setup or not target.current.has_succeeded:
         return _continuation_of(target)
-    if outcome.state == "closed" or target.is_dropped or target.is_stopped or target.latest.problem:
+    if outcome.state is TargetState.CLOSED or target.is_dropped or target.is_stopped or target.latest.problem:
         return StartCause.APPLY
     return None
 
@@ -172,11 +176,11 @@ def _step_of(group: JobGroup, target: GroupTarget, pulls: Mapping[str, PullRecor
         if plan_resumption(target, pulls) is None:  # its base has the change, so nothing is left out
             return outcome
         reason = "its pull request is still open" if _may_be_open(target.pull, pulls) else ""
-        return TargetStep("dropped", WhoseTurn.NOBODY, reason, is_success=True)
+        return TargetStep(TargetState.DROPPED, WhoseTurn.NOBODY, reason, is_success=True)
     if (cause := _cause_of_next_job(group, target, outcome, pulls)) is None:
         return outcome
     if target.latest.problem:
-        return TargetStep("failed", WhoseTurn.USER, target.latest.problem, needs_retry=True)
+        return TargetStep(TargetState.FAILED, WhoseTurn.USER, target.latest.problem, needs_retry=True)
     if target.is_stopped:
         return TargetStep(outcome.state, WhoseTurn.USER, "the group is cancelled", needs_retry=True)
     if _is_unreadable(target.present_pull, pulls):
@@ -191,10 +195,12 @@ def _step_of(group: JobGroup, target: GroupTarget, pulls: Mapping[str, PullRecor
 
 def _waiting(target: GroupTarget) -> TargetStep:
     if target.needs_approval:
-        return TargetStep("waiting", WhoseTurn.USER, "for `/convoy go` on its issue", limit=Limit.HELD)
+        return TargetStep(
+            TargetState.WAITING, WhoseTurn.USER, "for `/convoy go` on its issue", limit=Limit.HELD
+        )
     if target.blockers:
         reason = f"for the merge of {', '.join(target.blockers)}"
-        return TargetStep("waiting", WhoseTurn.REVIEWERS, reason, limit=Limit.HELD)
+        return TargetStep(TargetState.WAITING, WhoseTurn.REVIEWERS, reason, limit=Limit.HELD)
     return _DUE
 
 
@@ -202,17 +208,19 @@ def _outcome_of(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetS
     """Return what has become of a target whose jobs have all ended."""
     job = target.current
     state = _done_state(target, pulls)
-    if job.only_counts or (state != "clean" and target.has_uncounted_retry):
+    if job.only_counts or (state is not TargetState.CLEAN and target.has_uncounted_retry):
         if job.has_succeeded or job.problems:
             return _done(state)
         return TargetStep(state, WhoseTurn.USER, f"its base was not counted: {job.reason}", needs_retry=True)
     stage = _stage_of(target.present_pull, pulls)
     if stage is PullStage.MERGED and not target.has_unpushed_work:
-        return _done("merged")
+        return _done(TargetState.MERGED)
     if stage is PullStage.CLOSED:
-        return TargetStep("closed", WhoseTurn.USER)
+        return TargetStep(TargetState.CLOSED, WhoseTurn.USER)
     if not job.has_succeeded:
-        return TargetStep(str(job.status), WhoseTurn.USER, job.reason, needs_retry=True, failure=job.failure)
+        return TargetStep(
+            TargetState(job.status), WhoseTurn.USER, job.reason, needs_retry=True, failure=job.failure
+        )
     if job.has_settings:
         return _DUE
     if target.present_pull:
@@ -220,45 +228,43 @@ def _outcome_of(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetS
     if not target.has_changes:
         return _unchanged(target, pulls)
     if target.is_applied:
-        return _done("applied")
+        return _done(TargetState.APPLIED)
     if target.latest.wants_pull:
-        return TargetStep("ready", WhoseTurn.USER, f"it has no pull request: {target.latest.note}")
-    return TargetStep("ready", WhoseTurn.USER, is_success=True)
+        return TargetStep(TargetState.READY, WhoseTurn.USER, f"it has no pull request: {target.latest.note}")
+    return TargetStep(TargetState.READY, WhoseTurn.USER, is_success=True)
 
 
 def _unchanged(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetStep:
     if not target.has_finder:
         reason = f"its agent has changed nothing: {target.current.note or 'it gave no reason'}"
-        return TargetStep("clean", WhoseTurn.USER, reason, is_success=True)
+        return TargetStep(TargetState.CLEAN, WhoseTurn.USER, reason, is_success=True)
     return _done(_done_state(target, pulls))
 
 
-def _done_state(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> str:
+def _done_state(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetState:
     if _stage_of(target.pull, pulls) is PullStage.MERGED:
-        return "merged"
-    return "applied" if any(job.is_applied for job in target.jobs) else "clean"
+        return TargetState.MERGED
+    return TargetState.APPLIED if any(job.is_applied for job in target.jobs) else TargetState.CLEAN
 
 
-def _done(state: str) -> TargetStep:
+def _done(state: TargetState) -> TargetStep:
     return TargetStep(state, WhoseTurn.NOBODY, is_success=True)
 
 
 def _open_pull(record: PullRecord | None) -> TargetStep:
     if record is None:
-        return TargetStep("published", WhoseTurn.FLEET, is_success=True)
+        return TargetStep(TargetState.PUBLISHED, WhoseTurn.FLEET, is_success=True)
     stage = record.report.stage
-    state = "published" if stage is PullStage.UNKNOWN else "open"
-    is_kept = record.upkeep is not None and stage in (PullStage.FIX, PullStage.CONFLICT)
-    turn = WhoseTurn.FLEET if is_kept or record.report.is_queued else _PULL_TURNS.get(stage, WhoseTurn.USER)
+    state = TargetState.PUBLISHED if stage is PullStage.UNKNOWN else TargetState.OPEN
     is_success = record.ci is None or PullOutcome.of(record.report) is PullOutcome.GREEN
-    return TargetStep(state, turn, is_success=is_success)
+    return TargetStep(state, _PULL_TURNS[decide_turn(record)], is_success=is_success)
 
 
 def _cause_of_next_job(
     group: JobGroup, target: GroupTarget, outcome: TargetStep, pulls: Mapping[str, PullRecord]
 ) -> StartCause | None:
     request = target.request
-    if outcome.state == "closed":
+    if outcome.state is TargetState.CLOSED:
         return None
     if outcome.is_done:
         return _cause_of_new_start(group, target)

@@ -23,6 +23,7 @@ from codeconvoy.orchestrator.views.groups.row_names import choose_target
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.group.life import Limit, TargetStep, plan_group
 from codeconvoy.schemas.group.record import JobGroup, target_of
+from codeconvoy.schemas.group.states import TargetState
 from codeconvoy.schemas.group_records import TargetRequest
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.pull_request.record import PullRecord
@@ -295,7 +296,7 @@ class GroupCommands:
             print_note(f"{self._name}: {view.summary}. For the table: convoy status {self._name}")
         for row in view.targets:
             state = row.state, row.pull_status.phrase if row.pull_status else ""
-            if state != shown.get(row.target, ("waiting", "")):
+            if state != shown.get(row.target, (TargetState.WAITING, "")):
                 print_note(f"{row.name}: {row.state} {result_cell(row, now_ms())}".rstrip())
             shown[row.target] = state
 

@@ -34,10 +34,11 @@ from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus, status_of
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.group.record import target_of
+from codeconvoy.schemas.group.states import TargetState
 from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.pull_request.record import PullRecord
 
-_FINISHED = ("open", "published")
+_FINISHED = (TargetState.OPEN, TargetState.PUBLISHED)
 _CLOSING = "its pull request is being closed"
 
 
@@ -174,10 +175,10 @@ class EndingCommand:
         for row in rows:
             if self._target and not row.pull_request:
                 raise BadInput("GROUP", f"{row.name} has no pull request", "Name another target")
-            if not row.pull_request or row.pull_request in self._seen_urls or row.state == "merged":
+            if not row.pull_request or row.pull_request in self._seen_urls or row.state is TargetState.MERGED:
                 continue
             self._seen_urls.add(row.pull_request)
-            if row.state == "dropped" and not self._target:
+            if row.state is TargetState.DROPPED and not self._target:
                 print_note(f"{row.name}: left out: its target is dropped")
             elif (record := pulls.get(row.pull_request)) is None:
                 self._leave_out(row, f"the fleet has no record of it: convoy pr fix {row.pull_request}")
@@ -232,9 +233,9 @@ class EndingCommand:
 
     def _objection_to(self, row: TargetRow) -> str:
         if self._is_merge:
-            is_allowed = row.state in (*_FINISHED, "merged")
+            is_allowed = row.state in (*_FINISHED, TargetState.MERGED)
         else:
-            is_allowed = row.state != "dropped" or bool(self._target)
+            is_allowed = row.state is not TargetState.DROPPED or bool(self._target)
         return "" if is_allowed else f"the state of its target is '{row.state}'"
 
     def _leave_out(self, row: TargetRow, reason: str) -> None:

@@ -33,7 +33,7 @@ from codeconvoy.orchestrator.ui.cli.goal_files import is_goal_file, read_goals
 from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import aligned, count_cell
-from codeconvoy.orchestrator.views.groups.group import UNUSABLE, short_names
+from codeconvoy.orchestrator.views.groups.group import short_names
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import (
     AGENT_SETUP,
@@ -42,6 +42,7 @@ from codeconvoy.schemas.group.command import (
     check_agent_setup,
     options_of,
 )
+from codeconvoy.schemas.group.states import TargetState
 from codeconvoy.schemas.job_spec import GroupSpec
 from codeconvoy.schemas.named_checks import shell_line
 from codeconvoy.schemas.options.option import InGroup, flag_of
@@ -207,7 +208,7 @@ def _show_trials(
     jobs: Mapping[str, Preview], problems: Mapping[str, str], group: GroupSpec, output: Output
 ) -> None:
     print_note("Running their commands in the sandbox…")
-    trials = {target: TargetTrial(UNUSABLE, reason=reason) for target, reason in problems.items()}
+    trials = {target: TargetTrial(TargetState.UNUSABLE, reason=reason) for target, reason in problems.items()}
     with ThreadPoolExecutor(group.max_targets) as pool:
         trials.update(zip(jobs, pool.map(partial(try_target, load_settings()), jobs.values()), strict=True))
     trials = dict(sorted(trials.items()))

@@ -6,6 +6,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.results.inbox import read_inboxes
 from codeconvoy.schemas.group.life import plan_group
 from codeconvoy.schemas.group.record import JobGroup
+from codeconvoy.schemas.group.states import TargetState
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.workers.runtime.projection.job_search import latest_first
 
@@ -16,7 +17,7 @@ async def read_applied_targets(fleet: Fleet, group: JobGroup, pulls: Mapping[str
     ready = {
         name: target
         for name, target in group.targets.items()
-        if steps[name].state == "ready" and not target.latest.wants_pull
+        if steps[name].state is TargetState.READY and not target.latest.wants_pull
     }
     if not ready:
         return set()

@@ -18,14 +18,13 @@ from codeconvoy.orchestrator.views.tasks.waiting import Observations, Phase, Wai
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.group.life import Limit, TargetStep, WhoseTurn, plan_group
 from codeconvoy.schemas.group.record import TICKET, GroupTarget, JobGroup
+from codeconvoy.schemas.group.states import TargetState
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
 
-UNUSABLE = "unusable"
-_APPLIED = TargetStep("applied", WhoseTurn.NOBODY, is_success=True)
+_APPLIED = TargetStep(TargetState.APPLIED, WhoseTurn.NOBODY, is_success=True)
 
 
 class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -33,7 +32,7 @@ class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
 
     target: str
     name: str
-    state: str
+    state: TargetState
     reason: str = ""
     job_id: str = ""
     problems: int | None = None
@@ -107,14 +106,14 @@ def view_group(
     unusable = {**group.unusable, **(unusable or {})}
     names = short_names({*group.targets, *unusable})
     rows = {
-        target: TargetRow(target=target, name=names[target], state=UNUSABLE, reason=reason)
+        target: TargetRow(target=target, name=names[target], state=TargetState.UNUSABLE, reason=reason)
         for target, reason in unusable.items()
     }
     for name, target in group.targets.items():
         pull_url = target.pull.url if target.pull else ""
         step = steps[name]
         reason = _words_of_agent(target, step) or step.reason or _untested(target, step)
-        if step.state == "closed":
+        if step.state is TargetState.CLOSED:
             reason = f"for a new pull request: {_retry_command(group, names[name])}"
         rows[name] = TargetRow(
             target=name,
@@ -137,9 +136,13 @@ def view_group(
         )
     is_working = any(step.is_busy for step in steps.values())
     next_command = "" if is_working else _next_command(group, steps, names)
-    counts = [row.problems for row in rows.values() if row.problems is not None and row.state != "dropped"]
+    counts = [
+        row.problems
+        for row in rows.values()
+        if row.problems is not None and row.state is not TargetState.DROPPED
+    ]
     unread = (pull for pull in statuses.values() if pull.stage is PullStage.UNKNOWN and pull.reported_at)
-    merged = [step for step in steps.values() if step.state == "merged"]
+    merged = [step for step in steps.values() if step.state is TargetState.MERGED]
     return GroupView(
         group=group.spec.name,
         owner=group.owner,
@@ -150,7 +153,7 @@ def view_group(
         warning=next((f"the state of {pull.url} can't be read: {pull.detail}" for pull in unread), ""),
         targets=sorted(rows.values(), key=_position),
         is_finished=rows.keys() == steps.keys() and all(step.is_success for step in steps.values()),
-        merged=len(merged) + group.earlier_tickets.get("merged", 0),
+        merged=len(merged) + group.earlier_tickets.get(TargetState.MERGED, 0),
         earlier_tickets=group.earlier_tickets,
         problems=sum(counts) if counts else None,
     )
@@ -179,7 +182,7 @@ def _words_of_agent(target: GroupTarget, step: TargetStep) -> str:
         return ""
     if question := _open_question(target, step):
         return f"its agent asks: {question}"
-    if step.state == "clean" and step.is_success and target.latest.note:
+    if step.state is TargetState.CLEAN and step.is_success and target.latest.note:
         return f"its agent has answered: {describe_answer(target.latest.note)}"
     return ""
 
@@ -187,7 +190,12 @@ def _words_of_agent(target: GroupTarget, step: TargetStep) -> str:
 def _untested(target: GroupTarget, step: TargetStep) -> str:
     """Return what a setup may leave untested, while the user decides about the work that it passed."""
     setup = target.last_setup
-    if setup and setup.has_settings and setup.note and step.state in ("ready", "published", "open"):
+    if (
+        setup
+        and setup.has_settings
+        and setup.note
+        and step.state in (TargetState.READY, TargetState.PUBLISHED, TargetState.OPEN)
+    ):
         return setup.note
     return ""
 
@@ -216,13 +224,17 @@ def reached_bound_key(fleet: Fleet, owner: str) -> str:
 
 async def with_delays(fleet: Fleet, view: GroupView) -> GroupView:
     """Add what the targets at work wait for. That reads their whole jobs."""
-    at_work = (row for row in view.targets if row.turn is WhoseTurn.FLEET and row.state != "waiting")
+    at_work = (
+        row for row in view.targets if row.turn is WhoseTurn.FLEET and row.state is not TargetState.WAITING
+    )
     jobs = [job for job in await fleet.jobs().load([row.job_id for row in at_work]) if not job.ended]
     running = await running_workers(fleet, {role for job in jobs for role in awaited_roles(job)})
     delays = {job.job_id: _delay_of(job, running, fleet.now()) for job in jobs}
     if most := await fleet.redis.get(reached_bound_key(fleet, view.owner)):
         reason = f"its owner has reached CONVOY_MAX_OPEN_JOBS, which is {int(most)}. See: convoy jobs"
-        due = (row for row in view.targets if row.turn is WhoseTurn.FLEET and row.state == "waiting")
+        due = (
+            row for row in view.targets if row.turn is WhoseTurn.FLEET and row.state is TargetState.WAITING
+        )
         waiting = (*(row.job_id for row in due), *(job.job_id for job in jobs if job.waits_for_group))
         delays |= dict.fromkeys(waiting, reason)
     rows = [replace(row, reason=delays.get(row.job_id) or row.reason) for row in view.targets]
@@ -262,7 +274,7 @@ def _next_command(group: JobGroup, steps: Mapping[str, TargetStep], names: Mappi
     if Limit.PILOT in limits:
         return f"convoy approve {name}"
     # A retry renews neither the budget of a ticket nor that of a group.
-    run_out = [target for target, step in steps.items() if step.state == JobStatus.BUDGET_EXHAUSTED]
+    run_out = [target for target, step in steps.items() if step.state is TargetState.BUDGET_EXHAUSTED]
     for target in run_out:
         if _has_less_than_group(group, group.targets[target]):
             return f"{_retry_command(group, names[target])} --budget DOLLARS"
@@ -270,7 +282,7 @@ def _next_command(group: JobGroup, steps: Mapping[str, TargetStep], names: Mappi
         return f"convoy retry {name} --budget DOLLARS"
     if any(step.needs_retry for step in steps.values()):
         return f"convoy retry {name}"
-    closed = (target for target, step in steps.items() if step.state == "closed")
+    closed = (target for target, step in steps.items() if step.state is TargetState.CLOSED)
     return next((_retry_command(group, names[target]) for target in closed), "")
 
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from enum import StrEnum
 
 import msgspec
 
@@ -15,6 +14,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.pull_request.whose_turn import PullTurn, decide_turn
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 
 _COMMENTS_NAMED = 3
@@ -37,23 +37,6 @@ _JOB_STATUSES = {
     PullOutcome.MERGED: "merged",
     PullOutcome.CLOSED: "closed",
 }
-
-
-class PullTurn(StrEnum):
-    """Who has to act next on a pull request."""
-
-    USER = "user"
-    """The user, or a colleague who may push and merge."""
-    REVIEWER = "reviewer"
-    """A reviewer."""
-    CI = "ci"
-    """The checks on the forge."""
-    FLEET = "fleet"
-    """The fleet and its agents."""
-
-    @property
-    def phrase(self) -> str:
-        return {PullTurn.USER: "yours", PullTurn.CI: "CI's"}.get(self, f"the {self}'s")
 
 
 class PullStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -112,7 +95,7 @@ def status_of(record: PullRecord) -> PullStatus:
     return PullStatus(
         url=record.link.url,
         stage=report.stage,
-        turn=_turn_of(record),
+        turn=decide_turn(record),
         detail=report.detail,
         remarks=report.remarks,
         place=report.place,
@@ -123,22 +106,6 @@ def status_of(record: PullRecord) -> PullStatus:
         note="" if report.stage.has_ended else record.link.note,
         not_followed=tuple(_not_followed(record)),
     )
-
-
-def _turn_of(record: PullRecord) -> PullTurn | None:
-    report = record.report
-    if report.is_queued:
-        return PullTurn.FLEET
-    match report.stage:
-        case PullStage.MERGED | PullStage.CLOSED | PullStage.UNKNOWN if not report.is_refused:
-            return None
-        case PullStage.CI:
-            return PullTurn.CI
-        case PullStage.FIX | PullStage.CONFLICT if record.running or record.upkeep:
-            return PullTurn.FLEET
-        case PullStage.REVIEW if not (report.seen and report.seen.is_draft):
-            return PullTurn.REVIEWER
-    return PullTurn.USER
 
 
 def _not_followed(record: PullRecord) -> Iterator[str]:

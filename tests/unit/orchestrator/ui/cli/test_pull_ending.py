@@ -7,6 +7,7 @@ import pytest
 
 from codeconvoy.orchestrator.ui.cli import pull_ending
 from codeconvoy.orchestrator.views.groups.group import TargetRow
+from codeconvoy.schemas.group.states import TargetState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.pull_records import PullRequestState, ReviewState
 from tests.support.models.scripted_provider import virtually
@@ -28,7 +29,7 @@ def pull():
 @pytest.fixture
 def end(pull, monkeypatch):
     def run(wanted, state="open", target=""):
-        row = TargetRow(target="shop", name="shop", state=state, pull_request="url")
+        row = TargetRow(target="shop", name="shop", state=TargetState(state), pull_request="url")
         monkeypatch.setattr(pull_ending, "view_group", lambda *_: Mock(targets=[row]))
         monkeypatch.setattr(pull_ending, "FleetMergeWork", lambda *_: pull.world)
         steering = Mock(read_with_pulls=AsyncMock(return_value=(None, {"url": pull.record})))

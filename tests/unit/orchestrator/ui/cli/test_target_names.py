@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.views.groups.group import TargetRow
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.record import GroupMember, JobGroup
+from codeconvoy.schemas.group.states import TargetState
 from codeconvoy.schemas.job_facts import JobAdmitted
 from codeconvoy.schemas.job_spec import GroupSpec, TaskSpec
 from codeconvoy.schemas.tasks import EditWork
@@ -96,7 +97,7 @@ def test_all_urls_of_a_repository_have_one_name(url):
 def convoy(monkeypatch):
     """Return a function that runs a command on a group whose rows are named after their states."""
     states = ("failed", "open", "clean", "dropped", "merged", "closed")
-    rows = [TargetRow(target=state, name=state, state=state, job_id=state) for state in states]
+    rows = [TargetRow(target=state, name=state, state=TargetState(state), job_id=state) for state in states]
     fleet = Mock(jobs=lambda: AsyncMock(**{"group.return_value": GROUP}))
     monkeypatch.setattr(group_results, "_rows_of", AsyncMock(return_value=rows))
     monkeypatch.setattr(publish, "with_fleet", lambda work, writes: asyncio.run(work(fleet)))

@@ -71,6 +71,11 @@ class Ceilings(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         )
 
 
+def name_group_budget(group: str) -> str:
+    """Return the words for a group's budget. Keep them: they identify it in the reasons of stored jobs."""
+    return f"the budget of group {group}"
+
+
 class Assumed(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Money that is booked without knowing what the vendor bills."""
 

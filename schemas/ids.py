@@ -12,6 +12,9 @@ from codeconvoy.schemas.events import EventType
 NAMESPACE = uuid.UUID("6ba3f1c6-2c2b-5e0e-9b5c-0d6c3a0c6f10")
 """The namespace of all ids. Never change it: every redelivery would become a second fact."""
 
+SHORT_ID = 8
+"""The number of characters that are shown of an id that the user may type."""
+
 _NAMESPACE = NAMESPACE.bytes
 _SEPARATOR = "\x1f"
 

@@ -9,9 +9,9 @@ from codeconvoy.orchestrator.client.synchronous import Client
 from codeconvoy.orchestrator.views.jobs.goals import GoalState
 from codeconvoy.orchestrator.views.jobs.job_report import GoalReport, JobEvent, JobReport, OpenQuestion
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
-from codeconvoy.orchestrator.views.results.next_step import NextStep, StepKind
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.next_step import NextStep, StepKind
 from codeconvoy.schemas.options.table import JobOptions
 
 __all__ = [

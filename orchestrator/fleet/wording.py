@@ -3,8 +3,9 @@
 import unicodedata
 from datetime import UTC, datetime
 
-SHORT_ID = 8
-"""The number of characters that are shown of an id that the user may type."""
+from codeconvoy.schemas import ids
+
+SHORT_ID = ids.SHORT_ID
 JOB_ID_REMEDY = "Give its id, or its first characters: `convoy jobs` lists them"
 MAX_LINE_CHARS = 160
 

@@ -121,6 +121,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "orchestrator.views.pull_status": ("orchestrator.views.pull_requests.pull_status",),
     "orchestrator.views.result_commit": ("orchestrator.views.results.result_commit",),
     "orchestrator.views.result_goals": ("orchestrator.views.results.result_goals",),
+    "orchestrator.views.results.next_step": ("schemas.next_step",),
     "orchestrator.views.row_names": ("orchestrator.views.groups.row_names",),
     "orchestrator.views.task_view": ("orchestrator.views.tasks.task_view",),
     "orchestrator.views.timeline": ("orchestrator.views.tasks.timeline",),

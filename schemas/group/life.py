@@ -89,6 +89,8 @@ class TargetStep:
     failure: str = ""
     """Equal for targets that have failed in the same way."""
     is_running: bool = False
+    is_unfinished: bool = False
+    """Its state is that of its current job, which has not succeeded."""
 
     @property
     def is_busy(self) -> bool:
@@ -219,7 +221,12 @@ def _outcome_of(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetS
         return TargetStep(TargetState.CLOSED, WhoseTurn.USER)
     if not job.has_succeeded:
         return TargetStep(
-            TargetState(job.status), WhoseTurn.USER, job.reason, needs_retry=True, failure=job.failure
+            TargetState(job.status),
+            WhoseTurn.USER,
+            job.reason,
+            needs_retry=True,
+            failure=job.failure,
+            is_unfinished=True,
         )
     if job.has_settings:
         return _DUE

@@ -27,6 +27,7 @@ from codeconvoy.schemas.group_records import (
 )
 from codeconvoy.schemas.job.branch.carrying import has_all_goals, own_units
 from codeconvoy.schemas.job.state import JobState, Stage
+from codeconvoy.schemas.job.stopped_work import Obstacles, find_obstacles
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, JobSpec
@@ -129,6 +130,7 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """The ids of the goals that it has finished as a follow-up."""
     ci: CiSpec | None = None
     merge_switch: CiSpec | None = None
+    obstacles: Obstacles = Obstacles()
 
     @property
     def has_left(self) -> bool:
@@ -253,6 +255,7 @@ def member_of(job: JobState) -> GroupMember | None:
     return msgspec.structs.replace(
         member,
         failure=failure_of(job),
+        obstacles=find_obstacles(job),
         is_unpushed=is_unpushed,
         is_published_later=is_pushed_since and link is not None and not link.is_draft,
         note="" if pull else note[:REASON_CHARS],

@@ -20,7 +20,6 @@ from codeconvoy.orchestrator.views.jobs import campaign, goals
 from codeconvoy.orchestrator.views.needs_person import decisions
 from codeconvoy.orchestrator.views.needs_person.conflict_sides import Side
 from codeconvoy.orchestrator.views.pull_requests import pull_status
-from codeconvoy.orchestrator.views.results import next_step as steps
 from codeconvoy.orchestrator.views.tasks import waiting
 from codeconvoy.schemas import (
     attachments,
@@ -36,6 +35,7 @@ from codeconvoy.schemas import (
     pull_records,
     results,
 )
+from codeconvoy.schemas import next_step as steps
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job import state
 from codeconvoy.schemas.job.reviews.written_tests import KeptTests
@@ -1256,6 +1256,7 @@ class Group(Shape, source=GroupView):
     budget_usd = "Its budget; 0: none."
     is_working = "Whether a target works or is about to. Otherwise the group waits for a person or for CI."
     next = "The command that continues the group, if there is one."
+    before_next = "What a person must do before `next` can help; usually empty."
     warning = "Why the state of a pull request could not be read."
     targets = "A row for each target."
     is_finished = "Whether the fleet has done all that was asked for. People may still have to merge."
@@ -1279,6 +1280,8 @@ class GroupTarget(Shape, source=TargetRow):
     budget_usd = "The amount for all jobs of a ticket; 0 if it has none, or has not read its settings."
     branch_problems = "The same number with its changes."
     turn = "The party that has to act next."
+    next = "The command that continues it, if its work has stopped or waits for the user."
+    before_next = "What a person must do before `next` can help; usually empty."
     failure = "Equal for targets that have failed in the same way; empty if it has not failed."
     spent_usd = "The cost of its jobs."
     branch = "The branch with its changes, if any."

@@ -17,12 +17,12 @@ from codeconvoy.orchestrator.views.jobs.job_report import JobReport, OpenQuestio
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
-from codeconvoy.orchestrator.views.results.next_step import NextStep, StepKind
 from codeconvoy.orchestrator.views.results.result_goals import most_urgent
 from codeconvoy.orchestrator.views.results.undone import UNDONE
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.excerpts import both_ends, group_paths
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
+from codeconvoy.schemas.next_step import NextStep, StepKind
 from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.workers.redact import Redact
 

@@ -1,8 +1,6 @@
 """The table of a group, for the terminal, JSON and the board."""
 
-import math
 import os
-import shlex
 from collections import Counter
 from collections.abc import Collection, Mapping
 
@@ -19,8 +17,10 @@ from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.group.life import Limit, TargetStep, WhoseTurn, plan_group
 from codeconvoy.schemas.group.record import TICKET, GroupTarget, JobGroup
 from codeconvoy.schemas.group.states import TargetState
+from codeconvoy.schemas.group.step_facts import gather_target_facts
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_updates import PullOutcome
+from codeconvoy.schemas.next_step import choose_most_urgent, decide_step
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
 
@@ -47,6 +47,8 @@ class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
     title: str = ""
     question: str = ""
     budget_usd: float = 0.0
+    next: str = ""
+    before_next: str = ""
 
     @property
     def shown_state(self) -> str:
@@ -72,6 +74,7 @@ class GroupView(msgspec.Struct, frozen=True, kw_only=True):
     problems: int | None = None
     earlier_tickets: dict[str, int] = {}
     """The number of finished tickets that have no row, by state."""
+    before_next: str = ""
 
     @property
     def summary(self) -> str:
@@ -109,12 +112,18 @@ def view_group(
         target: TargetRow(target=target, name=names[target], state=TargetState.UNUSABLE, reason=reason)
         for target, reason in unusable.items()
     }
+    is_working = any(step.is_busy for step in steps.values())
+    facts = {
+        name: gather_target_facts(one, steps[name], names[name], is_group_working=is_working)
+        for name, one in group.targets.items()
+    }
     for name, target in group.targets.items():
+        advice = decide_step(facts[name])
         pull_url = target.pull.url if target.pull else ""
         step = steps[name]
         reason = _words_of_agent(target, step) or step.reason or _untested(target, step)
         if step.state is TargetState.CLOSED:
-            reason = f"for a new pull request: {_retry_command(group, names[name])}"
+            reason = f"for a new pull request: {advice.command}"
         rows[name] = TargetRow(
             target=name,
             name=names[name],
@@ -133,9 +142,10 @@ def view_group(
             question=_open_question(target, step),
             title=target.attempt[0].title,
             budget_usd=target.budget_usd,
+            next=advice.command,
+            before_next=advice.before,
         )
-    is_working = any(step.is_busy for step in steps.values())
-    next_command = "" if is_working else _next_command(group, steps, names)
+    advice = decide_step(choose_most_urgent(() if is_working else facts.values()))
     counts = [
         row.problems
         for row in rows.values()
@@ -149,7 +159,8 @@ def view_group(
         spent_usd=group.ledger.total.usd,
         budget_usd=group.spec.usd,
         is_working=is_working,
-        next=next_command,
+        next=advice.command,
+        before_next=advice.before,
         warning=next((f"the state of {pull.url} can't be read: {pull.detail}" for pull in unread), ""),
         targets=sorted(rows.values(), key=_position),
         is_finished=rows.keys() == steps.keys() and all(step.is_success for step in steps.values()),
@@ -266,30 +277,3 @@ def short_names(targets: Collection[str]) -> dict[str, str]:
         start = os.path.commonprefix(alike).rfind("/") + 1  # noqa: RUF071 - commonpath would alter URLs
         names |= {target: target[start:] for target in alike}
     return names
-
-
-def _next_command(group: JobGroup, steps: Mapping[str, TargetStep], names: Mapping[str, str]) -> str:
-    name = group.spec.name
-    limits = {step.limit for step in steps.values()}
-    if Limit.PILOT in limits:
-        return f"convoy approve {name}"
-    # A retry renews neither the budget of a ticket nor that of a group.
-    run_out = [target for target, step in steps.items() if step.state is TargetState.BUDGET_EXHAUSTED]
-    for target in run_out:
-        if _has_less_than_group(group, group.targets[target]):
-            return f"{_retry_command(group, names[target])} --budget DOLLARS"
-    if Limit.BUDGET in limits or (run_out and group.spec.usd):
-        return f"convoy retry {name} --budget DOLLARS"
-    if any(step.needs_retry for step in steps.values()):
-        return f"convoy retry {name}"
-    closed = (target for target, step in steps.items() if step.state is TargetState.CLOSED)
-    return next((_retry_command(group, names[target]) for target in closed), "")
-
-
-def _has_less_than_group(group: JobGroup, ticket: GroupTarget) -> bool:
-    group_rest = (group.spec.usd or math.inf) - group.ledger.total.usd
-    return ticket.budget_usd > 0 and ticket.budget_usd - ticket.usd < group_rest
-
-
-def _retry_command(group: JobGroup, row: str) -> str:
-    return shlex.join(("convoy", "retry", f"{group.spec.name}:{row}"))

@@ -7,7 +7,6 @@ from msgspec.structs import asdict
 from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
-from codeconvoy.orchestrator.views.results.next_step import continuing_commands
 from codeconvoy.orchestrator.views.results.situation import facts_left_by
 from codeconvoy.orchestrator.views.results.undone import UndoneFiles
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
@@ -15,6 +14,7 @@ from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
+from codeconvoy.schemas.next_step import continuing_commands
 from codeconvoy.schemas.workspace.state import GateState
 
 if TYPE_CHECKING:

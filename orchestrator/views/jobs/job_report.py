@@ -9,7 +9,6 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
-from codeconvoy.orchestrator.views.results.next_step import NextStep
 from codeconvoy.orchestrator.views.titles import describe_overlap, job_title, short_goal, subject_of
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.findings import describe_findings
@@ -17,6 +16,7 @@ from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.next_step import NextStep
 from codeconvoy.schemas.reports import AgentReport
 
 

@@ -26,7 +26,6 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, 
 from codeconvoy.orchestrator.views.owners import result_owners
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus, read_job_pulls
 from codeconvoy.orchestrator.views.results.left_work import has_work_left
-from codeconvoy.orchestrator.views.results.next_step import NextStep, ResultFacts, decide_step
 from codeconvoy.orchestrator.views.results.remote_results import divergence_of
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal, follow_goals
 from codeconvoy.orchestrator.views.results.situation import facts_of
@@ -43,6 +42,7 @@ from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.steering.follow_up import is_replaceable
 from codeconvoy.schemas.job_facts import ApplyRefused, RefusalCause
+from codeconvoy.schemas.next_step import NextStep, ResultFacts, decide_step
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.git.divergence import Divergence
 from codeconvoy.workers.result.carrying import carried_files, originals_of

@@ -15,7 +15,6 @@ from codeconvoy.orchestrator.views.lookup import current_job, latest_retry, rela
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_step import read_ended_result
 from codeconvoy.orchestrator.views.results.left_work import finishing_job, has_work_left
-from codeconvoy.orchestrator.views.results.next_step import decide_step
 from codeconvoy.orchestrator.views.results.situation import facts_left_by
 from codeconvoy.orchestrator.views.tasks.drafts import DraftDiff
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
@@ -25,6 +24,7 @@ from codeconvoy.schemas.job.branch.carrying import describe_lacking
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.next_step import decide_step
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.git.rebase.versions import Version
 from codeconvoy.workers.merge.object_store import CONTEXT_LINES, object_store

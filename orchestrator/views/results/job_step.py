@@ -10,10 +10,10 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, with_absent_roles
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox_of
-from codeconvoy.orchestrator.views.results.next_step import NextStep
 from codeconvoy.orchestrator.views.results.result_goals import follow_goals
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.next_step import NextStep
 
 logger = logging.getLogger(__name__)
 

@@ -10,14 +10,14 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import latest_retry
-from codeconvoy.orchestrator.views.results.next_step import ResultFacts
 from codeconvoy.orchestrator.views.titles import goal_title, short_goal
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.branch.carrying import has_all_goals
-from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
+from codeconvoy.schemas.job.stopped_work import find_obstacles
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.next_step import ResultFacts
 from codeconvoy.schemas.results import Published
 from codeconvoy.workers.result.goals import latest_tasks
 
@@ -64,13 +64,6 @@ def is_fruitless_follow_up(job: JobState) -> bool:
     return job.purpose.is_follow_up and job.ended and has_stopped and not job.tally.changes
 
 
-def with_questions(facts: ResultFacts, states: Sequence[TaskState]) -> ResultFacts:
-    """Set the first of these tasks' goals that asks, and the first that is blocked."""
-    asking = (state.task.goal_id for state in states if state.open_question and not state.blocker)
-    blocked = (state.task.goal_id for state in states if state.blocker)
-    return replace(facts, asking_goal=next(asking, "")[:SHORT_ID], blocked_goal=next(blocked, "")[:SHORT_ID])
-
-
 def facts_of_ended(job: JobState, continued: Collection[str] = ()) -> ResultFacts:
     """Return what a job has left; nothing if it is open, or was refused.
 
@@ -85,31 +78,12 @@ def facts_of_ended(job: JobState, continued: Collection[str] = ()) -> ResultFact
         facts = replace(facts, is_unpublished=True)
     if not has_work_left(job):
         return facts
-    author = _author_to_repair(job)
     left = [state for state in job.tasks.values() if state.unit and not state.is_dropped]
-    if not job.spec.until:  # a campaign hands the problems of a blocked task out again
-        facts = with_questions(facts, [state for state in left if state.task.task_id not in continued])
     return replace(
-        facts,
+        find_obstacles(job, continued).add_to(facts),
         titles={state.task.goal_id[:SHORT_ID]: short_goal(goal_title(state.task)) for state in left},
-        has_work_left=True,
-        lacks_budget=job.status is JobStatus.BUDGET_EXHAUSTED and not job.closing.ceiling,
-        ceiling=job.closing.ceiling,
-        goal_to_repair=author.task.goal_id[:SHORT_ID] if author else "",
+        group=job.membership.group.name if job.membership.group else "",
     )
-
-
-def _author_to_repair(job: JobState) -> TaskState | None:
-    """Return the last author of a retry if that retry has only repeated a failing check."""
-    retried = job.spec.retry.tasks if job.spec else ()
-    if job.status is not JobStatus.FAILED or not retried or not all(task.is_done for task in retried):
-        return None
-    if any(unit.stage is not Stage.DONE for unit in job.units.values()):
-        return None
-    if (checked := last_check(job)) is None or checked.passed or not checked.executed:
-        return None
-    authors = (job.tasks[task_id] for unit in job.units.values() if not unit.path for task_id in unit.authors)
-    return max(authors, key=lambda state: state.number, default=None)
 
 
 def may_have_draft(fleet: Fleet, state: TaskState) -> bool:

@@ -9,8 +9,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
-from codeconvoy.orchestrator.views.results.left_work import facts_of_ended, with_questions
-from codeconvoy.orchestrator.views.results.next_step import ResultFacts
+from codeconvoy.orchestrator.views.results.left_work import facts_of_ended
 from codeconvoy.orchestrator.views.tasks.waiting import absent_in_pool
 from codeconvoy.orchestrator.views.titles import short_goal
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
@@ -20,6 +19,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_updates import PullOutcome
+from codeconvoy.schemas.next_step import ResultFacts
 
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.views.results.inbox import BranchInbox
@@ -62,7 +62,9 @@ def _with_open_work(facts: ResultFacts, inbox: "BranchInbox") -> ResultFacts:
         elif absent := set(view.observed.absent_roles).intersection(view.observed.coding_roles):
             facts = replace(facts, absent_agent=min(absent), stalled_job=view.job.job_id[:SHORT_ID])
     return replace(
-        with_questions(facts, authors),
+        facts,
+        asking_goal=_first(one.task.goal_id for one in authors if one.open_question and not one.blocker),
+        blocked_goal=_first(state.task.goal_id for state in authors if state.blocker),
         conflicting_goal=_first(state.task.goal_id for state in authors if awaits_resolution(state)),
         disputed_task=_first(decision.task_id for view in inbox.open_views for decision in view.decisions),
         piloted_job=_first(job.job_id for job in jobs if job.campaign.pilot is Pilot.WAITING),
@@ -88,10 +90,12 @@ def _left_in_result(job: JobState, inbox: "BranchInbox") -> ResultFacts:
     if not facts.has_work_left:
         return facts
     has_unstarted = any(goal.job.job_id == job.job_id and not goal.goal_id for goal in inbox.goals)
+    # An update would neither start those goals, nor raise a budget that it shares with this job.
+    is_shared_budget_spent = bool(facts.group) and job.status is JobStatus.BUDGET_EXHAUSTED
     return replace(
         facts,
         is_branch_red=_has_met_red_branch(job, inbox.head),
-        lacks_carried_goals=bool(lacking_goals(job)) and not has_unstarted,  # an update would not start them
+        lacks_carried_goals=bool(lacking_goals(job)) and not (has_unstarted or is_shared_budget_spent),
     )
 
 

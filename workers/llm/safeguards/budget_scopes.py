@@ -8,7 +8,15 @@ import math
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from codeconvoy.schemas.budget import Amounts, Ceilings, dollars, exceeds, has_cap, of_budget
+from codeconvoy.schemas.budget import (
+    Amounts,
+    Ceilings,
+    dollars,
+    exceeds,
+    has_cap,
+    name_group_budget,
+    of_budget,
+)
 from codeconvoy.schemas.errors import CeilingReached, OverBudget
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.workers.llm.provider import Origin
@@ -87,7 +95,7 @@ def _group_scope(origin: Origin) -> Scope:
     return Scope(
         name=group_name(origin.owner, origin.group),
         budget=Budget(usd=origin.group_usd),
-        title=f"the budget of group {origin.group}",
+        title=name_group_budget(origin.group),
         remedy=f"Raise it: convoy retry {origin.group} --budget DOLLARS",
         group=(origin.owner, origin.group),
     )

@@ -20,12 +20,12 @@ from codeconvoy.orchestrator.views.needs_person.attention import MAX_FAILED, rea
 from codeconvoy.orchestrator.views.pull_requests.pull_status import has_merged
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, by_job, read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import JobChanges, read_goal_changes, read_job_changes
-from codeconvoy.orchestrator.views.results.next_step import NextStep, StepKind
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.results.whole_result import whole_result_of
 from codeconvoy.orchestrator.views.titles import repository_title
 from codeconvoy.schemas.applied import NOTHING_APPLIED
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.next_step import NextStep, StepKind
 from codeconvoy.schemas.results import PullRequestLink
 
 GOALS_PER_PAGE = 10

@@ -7,9 +7,11 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.views.groups.group import GroupView, TargetRow
 from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.group.life import WhoseTurn
 
 _GOAL_CHARS = 32
+_NAMED = 3
 
 
 def target_lines(view: GroupView, now: int) -> Iterator[str]:
@@ -47,7 +49,22 @@ def group_lines(view: GroupView, now: int) -> Iterator[str]:
     if view.warning:
         yield plain(f"Warning: {view.warning}")
     if view.next:
-        yield f"Read a diff: convoy diff JOB. Next: {view.next}"
+        yield from _step_lines(view)
+
+
+def _step_lines(view: GroupView) -> Iterator[str]:
+    """Yield the group's next step. If its targets need different ones, list those first."""
+    names: dict[str, list[str]] = {}
+    for row in view.targets:
+        if row.next:
+            names.setdefault(_describe_step(row), []).append(row.name)
+    if len(names) > 1:
+        yield from (plain(f"For {first_names(rows, _NAMED)}: {step}") for step, rows in names.items())
+    yield plain(f"Read a diff: convoy diff JOB. Next: {_describe_step(view)}")
+
+
+def _describe_step(work: GroupView | TargetRow) -> str:
+    return f"{work.before_next}; then {work.next}" if work.before_next else work.next
 
 
 def _goal_cell(title: str) -> str:

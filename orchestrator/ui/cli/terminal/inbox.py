@@ -17,9 +17,9 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
 from codeconvoy.orchestrator.views.results.job_step import step_of
-from codeconvoy.orchestrator.views.results.next_step import NextStep
 from codeconvoy.orchestrator.views.tasks.waiting import job_delays
 from codeconvoy.orchestrator.views.titles import quoted_titles
+from codeconvoy.schemas.next_step import NextStep
 from codeconvoy.schemas.pull_request.record import PullRecord
 
 REVIEW_COMMAND = "convoy status --review"

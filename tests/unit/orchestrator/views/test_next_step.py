@@ -13,8 +13,8 @@ from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.as_json import job_json
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.orchestrator.views.results.job_result import read_job_changes
-from codeconvoy.orchestrator.views.results.next_step import ResultFacts, decide_step
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.next_step import ResultFacts, decide_step
 from codeconvoy.schemas.results import Asked
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from tests.support.fakes.host_sandbox import run_checks_on_host

@@ -23,6 +23,7 @@ from codeconvoy.schemas.group_records import StatedCommand, WantedVersion
 from codeconvoy.schemas.group_records import TargetRequest as Request
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.features import PullNotes
+from codeconvoy.schemas.job.stopped_work import Obstacles
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, TargetChanged
 from codeconvoy.schemas.job_spec import CiSpec, GivenSettings, GroupSpec, PullRequestSpec, Retry, TaskSpec
 from codeconvoy.schemas.pull_records import PullReport, PullStage, Upkeep
@@ -362,10 +363,31 @@ def test_without_a_finder_a_retry_pays_for_a_clean_target_but_not_for_a_merged_o
     assert plan_resumption(group_of(job).targets["/a"], PULLS) is cause
 
 
-@pytest.mark.parametrize(("usd", "option"), [(10, " --budget DOLLARS"), (0, "")])
-def test_the_advice_raises_a_spent_budget_also_if_no_target_waits(usd, option):
-    group = group_of(FAILED | {"status": JobStatus.BUDGET_EXHAUSTED, "group": replace(GROUP, usd=usd)})
-    assert view_group(group, PULLS).next == f"convoy retry types{option}"
+@pytest.mark.parametrize(
+    ("obstacles", "command"),
+    [
+        (Obstacles(lacks_group_budget=True), "retry types --budget DOLLARS"),
+        (Obstacles(lacks_budget=True), "retry types:b --budget DOLLARS"),
+        (Obstacles(ceiling="CONVOY_CEILING_JOB_USD"), "retry types:b"),
+        (Obstacles(asking_goals=("g",)), 'answer g "…"'),
+        (Obstacles(blocked_goals=("g",)), 'tell g "…"'),
+        (Obstacles(lacks_carried_goals=True), "update types:b"),
+    ],
+)
+def test_an_obstacle_is_removed_before_the_group_is_retried(obstacles, command):
+    view = view_group(group_of(FAILED, FAILED | {"target": "/b", "obstacles": obstacles}), PULLS)
+    assert view.next == f"convoy {command}"
+    assert [row.next for row in view.targets] == ["convoy retry types", view.next]
+    *_, for_a, _, last = group_lines(view, 0)
+    assert for_a.endswith("convoy retry types")
+    assert obstacles.ceiling in last
+
+
+@pytest.mark.parametrize(("finished", "command"), [(("g",), 'tell h "…"'), (("g", "h"), "retry types")])
+def test_the_advice_moves_on_once_a_blocked_goal_is_finished(finished, command):
+    blocked = FAILED | {"obstacles": Obstacles(blocked_goals=("g", "h"))}
+    group = group_of(blocked, FOLLOWS | {"finished_goals": finished})
+    assert view_group(group, PULLS).next == f"convoy {command}"
 
 
 def test_a_closed_target_has_the_problems_of_its_base_and_a_way_on():

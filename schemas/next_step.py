@@ -1,4 +1,4 @@
-"""The next step of a result, as one table. Pure.
+"""The next step of a result, a group or a ticket, as one table. Pure.
 
 The first row whose condition holds gives the step. The rows follow these rules:
 
@@ -8,10 +8,11 @@ The first row whose condition holds gives the step. The rows follow these rules:
 4. A result is applied only if nothing is known to prevent that.
 5. Advice makes progress: a row's command ends its condition, or the row names what the user must do first.
 
-`situation` gathers the facts. The terminal, JSON, the board, MCP and the Python client only format the step.
+`views.results.situation` gathers the facts of a result, and `group.step_facts` those of a target. The
+terminal, JSON, the board, MCP, the Python client and the comments on an issue only format the step.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple
@@ -29,7 +30,7 @@ class StepKind(StrEnum):
     VOTE = "vote"
     """The reviewers disagree, and a person decides."""
     APPROVE = "approve"
-    """A campaign waits after its pilot."""
+    """A campaign or a group waits after its pilot."""
     WAIT = "wait"
     """A job or CI is at work."""
     TELL = "tell"
@@ -109,6 +110,15 @@ class ResultFacts:
     """The last goal of a retry that has only repeated a failing check."""
     is_unpublished: bool = False
 
+    # The group of the work
+    group: str = ""
+    awaits_group_approval: bool = False
+    lacks_group_budget: bool = False
+    needs_group_retry: bool = False
+    """One retry of the group continues this work, together with that of the other targets."""
+    closed_target: str = ""
+    """A target whose pull request was closed. A retry of its group leaves it out."""
+
     # Finished work
     ready_job: str = ""
     first_ready_job: str = ""
@@ -136,7 +146,9 @@ class ResultFacts:
 
     @property
     def needs_retry(self) -> bool:
-        """Whether work has stopped, and an update is not the way to continue it."""
+        """Whether work has stopped, and neither an update nor more money is the way to continue it."""
+        if self.lacks_budget or self.lacks_group_budget:
+            return False
         return self.has_work_left and not (self.is_branch_red or self.lacks_carried_goals)
 
 
@@ -155,6 +167,7 @@ _OPEN_WORK = (
     _Row(lambda it: it.conflicting_goal, StepKind.RESOLVE, "convoy conflicts show {conflicting_goal}"),
     _Row(lambda it: it.disputed_task, StepKind.VOTE, "convoy task show {disputed_task} --diff"),
     _Row(lambda it: it.piloted_job, StepKind.APPROVE, "convoy approve {piloted_job}"),
+    _Row(lambda it: it.awaits_group_approval, StepKind.APPROVE, "convoy approve {group}"),
     _UNBLOCK,
     _Row(lambda it: it.holding_group, StepKind.WAIT, "convoy status {holding_group}"),
     _Row(lambda it: it.is_idle, StepKind.RETRY, "convoy retry {open_job}"),
@@ -189,7 +202,10 @@ _STOPPED_WORK = (
     _Row(lambda it: it.lacks_carried_goals, StepKind.UPDATE, "convoy update {stopped_job}?"),
     _Row(lambda it: it.goal_to_repair, StepKind.TELL, 'convoy tell {goal_to_repair} "Make the check pass"'),
     _Row(lambda it: it.lacks_budget, StepKind.RAISE_BUDGET, "convoy retry {stopped_job} --budget DOLLARS"),
-    _Row(lambda it: it.needs_retry and not it.lacks_budget, StepKind.RETRY, "convoy retry {stopped_job}"),
+    _Row(lambda it: it.lacks_group_budget, StepKind.RAISE_BUDGET, "convoy retry {group} --budget DOLLARS"),
+    _Row(lambda it: it.needs_group_retry, StepKind.RETRY, "convoy retry {group}"),
+    _Row(lambda it: it.needs_retry, StepKind.RETRY, "convoy retry {stopped_job}"),
+    _Row(lambda it: it.closed_target, StepKind.RETRY, "convoy retry {closed_target}"),
     _Row(lambda it: it.is_unpublished, StepKind.PUBLISH, "convoy publish {stopped_job}"),
 )
 _FINISHED_WORK = (
@@ -228,6 +244,11 @@ _TABLE = (*_OPEN_WORK, *_STOPPED_WORK, *_FINISHED_WORK)
 
 def decide_step(facts: ResultFacts) -> NextStep:
     return next(_steps(_TABLE, facts))
+
+
+def choose_most_urgent(targets: Collection[ResultFacts]) -> ResultFacts:
+    """Return the facts of the target whose step comes first in the table."""
+    return next((facts for row in _TABLE for facts in targets if row.condition(facts)), ResultFacts())
 
 
 def continuing_commands(facts: ResultFacts) -> list[str]:

@@ -1,0 +1,37 @@
+"""Gathers the facts of a target from which `next_step` decides. It needs only the group's record."""
+
+from dataclasses import replace
+
+from codeconvoy.schemas.group.life import Limit, TargetStep
+from codeconvoy.schemas.group.record import GroupTarget
+from codeconvoy.schemas.group.states import TargetState
+from codeconvoy.schemas.ids import SHORT_ID
+from codeconvoy.schemas.next_step import ResultFacts
+
+
+def gather_target_facts(
+    target: GroupTarget, step: TargetStep, row: str = "", *, is_group_working: bool
+) -> ResultFacts:
+    """Return the facts on a target's stopped or held work.
+
+    With the name of its `row`, they are for the group's table, where one retry serves all targets.
+    While the group works, its pilot has not ended, and its budget may still turn out to be enough.
+    """
+    job = target.current
+    group = job.group.name
+    name = f"{group}:{row}" if row else job.job_id[:SHORT_ID]
+    facts = ResultFacts(
+        group=group,
+        stopped_job=name,
+        closed_target=name if step.state is TargetState.CLOSED else "",
+        awaits_group_approval=step.limit is Limit.PILOT and not is_group_working,
+        lacks_group_budget=step.limit is Limit.BUDGET and not is_group_working,
+        has_work_left=step.needs_retry,
+        needs_group_retry=step.needs_retry and bool(row),
+    )
+    if not step.is_unfinished:
+        return facts
+    later = target.jobs[target.jobs.index(job) + 1 :]
+    facts = job.obstacles.add_to(facts, {goal for one in later for goal in one.finished_goals})
+    # If a later update has not made up for the job, another one would not either.
+    return replace(facts, lacks_carried_goals=False) if later else facts

@@ -1,0 +1,78 @@
+"""Finds what keeps the work of an ended job from going on. Its result and its group both read that."""
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+
+import msgspec
+
+from codeconvoy.schemas.budget import name_group_budget
+from codeconvoy.schemas.ids import SHORT_ID
+from codeconvoy.schemas.job.branch.carrying import lacking_goals
+from codeconvoy.schemas.job.branch.publication import last_check
+from codeconvoy.schemas.job.state import JobState, Stage, TaskState
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.next_step import ResultFacts
+
+
+class Obstacles(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The reasons why a plain retry would end like the job. Goals have their full ids."""
+
+    asking_goals: tuple[str, ...] = ()
+    blocked_goals: tuple[str, ...] = ()
+    goals_to_repair: tuple[str, ...] = ()
+    ceiling: str = ""
+    lacks_budget: bool = False
+    lacks_group_budget: bool = False
+    lacks_carried_goals: bool = False
+
+    def add_to(self, facts: ResultFacts, settled: Collection[str] = ()) -> ResultFacts:
+        """Return the facts with this stopped work. Later jobs have finished the `settled` goals."""
+
+        def first(goals: Sequence[str]) -> str:
+            return next((goal[:SHORT_ID] for goal in goals if goal not in settled), "")
+
+        return replace(
+            facts,
+            has_work_left=True,
+            asking_goal=first(self.asking_goals),
+            blocked_goal=first(self.blocked_goals),
+            goal_to_repair=first(self.goals_to_repair),
+            ceiling=self.ceiling,
+            lacks_budget=self.lacks_budget,
+            lacks_group_budget=self.lacks_group_budget,
+            lacks_carried_goals=self.lacks_carried_goals,
+        )
+
+
+def find_obstacles(job: JobState, continued: Collection[str] = ()) -> Obstacles:
+    """Return the obstacles of an ended job. Later jobs have taken over the `continued` tasks."""
+    left = [state for state in job.tasks.values() if state.unit and not state.is_dropped]
+    asked = [state for state in left if state.open_question and state.task.task_id not in continued]
+    if job.spec and job.spec.until:  # a campaign hands the problems of a blocked task out again
+        asked = []
+    author = _author_to_repair(job)
+    group = job.membership.group
+    is_spent = job.status is JobStatus.BUDGET_EXHAUSTED and not job.closing.ceiling
+    is_group_spent = is_spent and group is not None and name_group_budget(group.name) in job.reason
+    return Obstacles(
+        asking_goals=tuple(state.task.goal_id for state in asked if not state.blocker),
+        blocked_goals=tuple(state.task.goal_id for state in asked if state.blocker),
+        goals_to_repair=(author.task.goal_id,) if author else (),
+        ceiling=job.closing.ceiling,
+        lacks_budget=is_spent and not is_group_spent,
+        lacks_group_budget=is_group_spent,
+        lacks_carried_goals=job.purpose.is_update and not is_spent and bool(lacking_goals(job)),
+    )
+
+
+def _author_to_repair(job: JobState) -> TaskState | None:
+    """Return the last author of a retry if that retry has only repeated a failing check."""
+    retried = job.spec.retry.tasks if job.spec else ()
+    if job.status is not JobStatus.FAILED or not retried or not all(task.is_done for task in retried):
+        return None
+    if any(unit.stage is not Stage.DONE for unit in job.units.values()):
+        return None
+    if (checked := last_check(job)) is None or checked.passed or not checked.executed:
+        return None
+    authors = (job.tasks[task_id] for unit in job.units.values() if not unit.path for task_id in unit.authors)
+    return max(authors, key=lambda state: state.number, default=None)

@@ -17,6 +17,9 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
+from codeconvoy.schemas.advice import TERMINAL, AdvisedCommand, Audience, Remedy, advise_tell
 from codeconvoy.schemas.job_facts import RefusalCause
 
 
@@ -155,95 +158,130 @@ class ResultFacts:
 class _Row(NamedTuple):
     condition: Callable[[ResultFacts], object]
     kind: StepKind
-    command: str = ""
-    """Names facts in braces. A word that ends in `?` is left out for the current result."""
+    command: AdvisedCommand | str = ""
+    """A text is a command of another program. It names facts in braces, and so does a subject.
+
+    A subject that ends in `?` is left out for the current result.
+    """
     before: str = ""
 
 
-_ANSWER = _Row(lambda it: it.asking_goal, StepKind.ANSWER, 'convoy answer {asking_goal} "…"')
-_UNBLOCK = _Row(lambda it: it.blocked_goal, StepKind.TELL, 'convoy tell {blocked_goal} "…"')
+_RETRY = AdvisedCommand("retry", "{stopped_job}", comment="retry")
+_ANSWER = _Row(
+    lambda it: it.asking_goal,
+    StepKind.ANSWER,
+    AdvisedCommand("answer", "{asking_goal}", '"…"', comment="TEXT"),
+)
+_UNBLOCK = _Row(lambda it: it.blocked_goal, StepKind.TELL, advise_tell("{blocked_goal}"))
 _OPEN_WORK = (
     _ANSWER,
-    _Row(lambda it: it.conflicting_goal, StepKind.RESOLVE, "convoy conflicts show {conflicting_goal}"),
-    _Row(lambda it: it.disputed_task, StepKind.VOTE, "convoy task show {disputed_task} --diff"),
-    _Row(lambda it: it.piloted_job, StepKind.APPROVE, "convoy approve {piloted_job}"),
-    _Row(lambda it: it.awaits_group_approval, StepKind.APPROVE, "convoy approve {group}"),
+    _Row(
+        lambda it: it.conflicting_goal,
+        StepKind.RESOLVE,
+        AdvisedCommand("conflicts show", "{conflicting_goal}"),
+    ),
+    _Row(
+        lambda it: it.disputed_task, StepKind.VOTE, AdvisedCommand("task show", "{disputed_task}", "--diff")
+    ),
+    _Row(lambda it: it.piloted_job, StepKind.APPROVE, AdvisedCommand("approve", "{piloted_job}")),
+    _Row(lambda it: it.awaits_group_approval, StepKind.APPROVE, AdvisedCommand("approve", "{group}")),
     _UNBLOCK,
-    _Row(lambda it: it.holding_group, StepKind.WAIT, "convoy status {holding_group}"),
-    _Row(lambda it: it.is_idle, StepKind.RETRY, "convoy retry {open_job}"),
+    _Row(lambda it: it.holding_group, StepKind.WAIT, AdvisedCommand("status", "{holding_group}")),
+    _Row(lambda it: it.is_idle, StepKind.RETRY, AdvisedCommand("retry", "{open_job}")),
     _Row(
         lambda it: it.absent_in_pool,
         StepKind.WAIT,
-        "convoy watch {stalled_job}",
+        AdvisedCommand("watch", "{stalled_job}"),
         before="start `convoy worker {absent_in_pool}`, since the job's pool has no such worker",
     ),
     _Row(
         lambda it: it.absent_agent,
         StepKind.WAIT,
-        "convoy watch {stalled_job}",
+        AdvisedCommand("watch", "{stalled_job}"),
         before="start `convoy worker {absent_agent}`, or `convoy cancel {stalled_job}` "
         "and run the goal with another --agent",
     ),
-    _Row(lambda it: it.open_job, StepKind.WAIT, "convoy watch {open_job}"),
+    _Row(lambda it: it.open_job, StepKind.WAIT, AdvisedCommand("watch", "{open_job}")),
 )
 _STOPPED_WORK = (
     _Row(
         lambda it: it.ceiling,
         StepKind.RETRY,
-        "convoy retry {stopped_job}",
+        _RETRY,
         before="have the fleet's operator raise {ceiling}, or a retry ends there again",
     ),
     _Row(
         lambda it: it.is_branch_red,
         StepKind.UPDATE,
-        "convoy update {stopped_job}?",
+        AdvisedCommand("update", "{stopped_job}?"),
         before="make the check pass on your own branch",
     ),
-    _Row(lambda it: it.lacks_carried_goals, StepKind.UPDATE, "convoy update {stopped_job}?"),
-    _Row(lambda it: it.goal_to_repair, StepKind.TELL, 'convoy tell {goal_to_repair} "Make the check pass"'),
-    _Row(lambda it: it.lacks_budget, StepKind.RAISE_BUDGET, "convoy retry {stopped_job} --budget DOLLARS"),
-    _Row(lambda it: it.lacks_group_budget, StepKind.RAISE_BUDGET, "convoy retry {group} --budget DOLLARS"),
-    _Row(lambda it: it.needs_group_retry, StepKind.RETRY, "convoy retry {group}"),
-    _Row(lambda it: it.needs_retry, StepKind.RETRY, "convoy retry {stopped_job}"),
-    _Row(lambda it: it.closed_target, StepKind.RETRY, "convoy retry {closed_target}"),
-    _Row(lambda it: it.is_unpublished, StepKind.PUBLISH, "convoy publish {stopped_job}"),
+    # On an issue, the stopped job is an update, so a retry repeats that.
+    _Row(
+        lambda it: it.lacks_carried_goals,
+        StepKind.UPDATE,
+        AdvisedCommand("update", "{stopped_job}?", comment="retry"),
+    ),
+    _Row(lambda it: it.goal_to_repair, StepKind.TELL, advise_tell("{goal_to_repair}", "Make the check pass")),
+    _Row(
+        lambda it: it.lacks_budget,
+        StepKind.RAISE_BUDGET,
+        AdvisedCommand("retry", "{stopped_job}", "--budget DOLLARS"),
+    ),
+    _Row(
+        lambda it: it.lacks_group_budget,
+        StepKind.RAISE_BUDGET,
+        AdvisedCommand("retry", "{group}", "--budget DOLLARS"),
+    ),
+    _Row(lambda it: it.needs_group_retry, StepKind.RETRY, AdvisedCommand("retry", "{group}")),
+    _Row(lambda it: it.needs_retry, StepKind.RETRY, _RETRY),
+    _Row(lambda it: it.closed_target, StepKind.RETRY, replace(_RETRY, subject="{closed_target}")),
+    _Row(lambda it: it.is_unpublished, StepKind.PUBLISH, AdvisedCommand("publish", "{stopped_job}")),
 )
 _FINISHED_WORK = (
     _Row(lambda it: not it.ready_job, StepKind.NOTHING),
     _Row(lambda it: it.sync_command and it.other_worktree, StepKind.SWITCH, "cd {other_worktree}"),
     _Row(lambda it: it.sync_command and it.other_branch, StepKind.SWITCH, "git switch {other_branch}"),
     _Row(lambda it: it.sync_command, StepKind.SYNC, "{sync_command}", before="{manual_merge}"),
-    _Row(lambda it: it.outdated_job, StepKind.UPDATE, "convoy update {outdated_job}?"),
-    _Row(lambda it: it.awaits_ci, StepKind.WAIT, "convoy watch {ready_job}"),
+    _Row(lambda it: it.outdated_job, StepKind.UPDATE, AdvisedCommand("update", "{outdated_job}?")),
+    _Row(lambda it: it.awaits_ci, StepKind.WAIT, AdvisedCommand("watch", "{ready_job}")),
     _Row(lambda it: it.has_pull_request, StepKind.PULL_REQUEST),
     _Row(
         lambda it: not it.is_local,
         StepKind.APPLY,
-        "convoy apply {ready_job}",
+        AdvisedCommand("apply", "{ready_job}"),
         before="go to a clone of the repository",
     ),
     _Row(lambda it: it.other_worktree, StepKind.SWITCH, "cd {other_worktree}"),
     _Row(lambda it: it.other_branch, StepKind.SWITCH, "git switch {other_branch}"),
     _Row(lambda it: it.catch_up_command, StepKind.SYNC, "{catch_up_command}"),
-    _Row(lambda it: it.manual_merge, StepKind.APPLY, "convoy apply {ready_job}?", before="{manual_merge}"),
-    _Row(lambda it: it.has_conflict, StepKind.APPLY, "convoy apply {ready_job}? --no-check"),
     _Row(
-        lambda it: it.refused_for is RefusalCause.SEPARATE, StepKind.APPLY, "convoy apply {first_ready_job}"
+        lambda it: it.manual_merge,
+        StepKind.APPLY,
+        AdvisedCommand("apply", "{ready_job}?"),
+        before="{manual_merge}",
+    ),
+    _Row(lambda it: it.has_conflict, StepKind.APPLY, AdvisedCommand("apply", "{ready_job}?", "--no-check")),
+    _Row(
+        lambda it: it.refused_for is RefusalCause.SEPARATE,
+        StepKind.APPLY,
+        AdvisedCommand("apply", "{first_ready_job}"),
     ),
     _Row(
         lambda it: it.refused_for is RefusalCause.NO_VERDICT,
         StepKind.APPLY,
-        "convoy apply {ready_job}?",
+        AdvisedCommand("apply", "{ready_job}?"),
         before="make the check pass on your own branch, or add --no-check",
     ),
-    _Row(lambda it: it.refused_goal, StepKind.TELL, 'convoy tell {refused_goal} "…"'),
-    _Row(lambda it: it.ready_job, StepKind.APPLY, "convoy apply {ready_job}?"),
+    _Row(lambda it: it.refused_goal, StepKind.TELL, advise_tell("{refused_goal}")),
+    _Row(lambda it: it.ready_job, StepKind.APPLY, AdvisedCommand("apply", "{ready_job}?")),
 )
+_CONTINUING = (_ANSWER, _UNBLOCK, *_STOPPED_WORK)
 _TABLE = (*_OPEN_WORK, *_STOPPED_WORK, *_FINISHED_WORK)
 
 
-def decide_step(facts: ResultFacts) -> NextStep:
-    return next(_steps(_TABLE, facts))
+def decide_step(facts: ResultFacts, audience: Audience = TERMINAL) -> NextStep:
+    return next(_steps(_TABLE, facts, audience))
 
 
 def choose_most_urgent(targets: Collection[ResultFacts]) -> ResultFacts:
@@ -251,15 +289,32 @@ def choose_most_urgent(targets: Collection[ResultFacts]) -> ResultFacts:
     return next((facts for row in _TABLE for facts in targets if row.condition(facts)), ResultFacts())
 
 
-def continuing_commands(facts: ResultFacts) -> list[str]:
+def continuing_commands(facts: ResultFacts, audience: Audience) -> list[str]:
     """Return all commands that go on with stopped work, the best one first."""
-    return list(dict.fromkeys(step.command for step in _steps((_ANSWER, _UNBLOCK, *_STOPPED_WORK), facts)))
+    steps = _steps(_CONTINUING, facts, audience)
+    return list(dict.fromkeys(step.command for step in steps))
 
 
-def _steps(rows: tuple[_Row, ...], facts: ResultFacts) -> Iterator[NextStep]:
-    for row in rows:
-        if row.condition(facts):
-            words = (word for word in row.command.split() if not (facts.is_current and word.endswith("?")))
-            command = " ".join(word.removesuffix("?") for word in words).format_map(vars(facts))
-            goal = next((facts.titles[word] for word in command.split() if word in facts.titles), "")
-            yield NextStep(row.kind, command, row.before.format_map(vars(facts)), facts.refusal, goal)
+def decide_remedy(facts: ResultFacts) -> Remedy:
+    """Return the step of stopped work as data, for a report whose readers are not known yet."""
+    row = next(row for row in _CONTINUING if row.condition(facts))
+    assert isinstance(row.command, AdvisedCommand), "only `convoy` continues stopped work"
+    before = row.before.format_map(vars(facts))
+    return Remedy(f"First {before}. Then" if before else "To continue", _fill_in(row.command, facts))
+
+
+def _steps(rows: tuple[_Row, ...], facts: ResultFacts, audience: Audience) -> Iterator[NextStep]:
+    for row in (row for row in rows if row.condition(facts)):
+        before = row.before.format_map(vars(facts))
+        if isinstance(row.command, str):
+            yield NextStep(row.kind, row.command.format_map(vars(facts)), before, facts.refusal)
+        else:
+            command = _fill_in(row.command, facts)
+            goal = facts.titles.get(command.subject, "")
+            yield NextStep(row.kind, audience.write(command), before, facts.refusal, goal)
+
+
+def _fill_in(command: AdvisedCommand, facts: ResultFacts) -> AdvisedCommand:
+    if facts.is_current and command.subject.endswith("?"):
+        return replace(command, subject="")
+    return replace(command, subject=command.subject.removesuffix("?").format_map(vars(facts)))

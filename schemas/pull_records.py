@@ -4,6 +4,7 @@ from enum import StrEnum
 
 import msgspec
 
+from codeconvoy.schemas.advice import Audience, Remedy
 from codeconvoy.schemas.job_spec import CiSpec
 from codeconvoy.schemas.queue_records import ForgeQueue, MergeAttempt, PullAcceptance, PullEntry, QueuedHead
 
@@ -327,3 +328,11 @@ class PullReport(_PullRecord, frozen=True, kw_only=True):
     """It is accepted, and waits for nothing but the queue."""
     mergeable_base: str = ""
     """The commit of the base into which `convoy pr merge` may merge the observed head now."""
+    reason: str = ""
+    """The `detail` without its `remedies`; empty if there are none."""
+    remedies: tuple[Remedy, ...] = ()
+    """The commands in `detail`. Earlier versions have stored only the text."""
+
+    def explain(self, audience: Audience) -> str:
+        """Return the `detail`, with commands that its readers can give."""
+        return audience.explain(self.reason, self.remedies) if self.remedies else self.detail

@@ -21,7 +21,7 @@ from typing_extensions import override
 
 from codeconvoy.orchestrator.actions.pull_requests.wishes import request_report
 from codeconvoy.orchestrator.client.pull_watch import POLL_SECONDS, PullPatience
-from codeconvoy.orchestrator.fleet.client_records import SOURCE, write
+from codeconvoy.orchestrator.fleet.client_records import SOURCE, current_audience, write
 from codeconvoy.orchestrator.fleet.poll_marks import has_poller
 from codeconvoy.orchestrator.fleet.wording import duration
 from codeconvoy.orchestrator.upkeep.pull_requests.ending import (
@@ -199,7 +199,7 @@ class MergeCommand:
         report = record.report
         if report.stage is PullStage.MERGED:
             return PullEnd.MERGED
-        if reason := why_give_up(record, awaited.wish.acceptance):
+        if reason := why_give_up(record, awaited.wish.acceptance, current_audience()):
             return NotEnded(reason)
         if report.at and has_seen(report, awaited.wish.acceptance):
             if is_in_forge_queue(report):

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.advice import Audience, Medium
 from codeconvoy.schemas.job_facts import FactPayload
 from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
@@ -45,6 +46,12 @@ def user_name() -> str:
 def current_owner() -> str:
     """Return the owner for whom this process starts and finds jobs."""
     return os.environ.get("CONVOY_OWNER") or user_name()
+
+
+def current_audience() -> Audience:
+    """Return the readers of this process's advice. The image of `convoy container` sets the variable."""
+    medium = Medium.CONTAINER if os.environ.get("IN_CONVOY_CONTAINER") else Medium.TERMINAL
+    return Audience(medium, current_owner())
 
 
 async def write_workspace_fact(fleet: Fleet, workspace: str, payload: ProposalPayload) -> None:

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from codeconvoy.schemas.advice import qualify_group
 from codeconvoy.schemas.group.life import Limit, TargetStep
 from codeconvoy.schemas.group.record import GroupTarget
 from codeconvoy.schemas.group.states import TargetState
@@ -18,7 +19,7 @@ def gather_target_facts(
     While the group works, its pilot has not ended, and its budget may still turn out to be enough.
     """
     job = target.current
-    group = job.group.name
+    group = qualify_group(job.owner, job.group.name)
     name = f"{group}:{row}" if row else job.job_id[:SHORT_ID]
     facts = ResultFacts(
         group=group,

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import msgspec
 
+from codeconvoy.schemas.advice import qualify_group
 from codeconvoy.schemas.budget import name_group_budget
 from codeconvoy.schemas.ids import SHORT_ID
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
@@ -22,7 +23,8 @@ class Obstacles(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     goals_to_repair: tuple[str, ...] = ()
     ceiling: str = ""
     lacks_budget: bool = False
-    lacks_group_budget: bool = False
+    spent_group: str = ""
+    """Its group, if the budget of that has stopped it."""
     lacks_carried_goals: bool = False
 
     def add_to(self, facts: ResultFacts, settled: Collection[str] = ()) -> ResultFacts:
@@ -39,7 +41,8 @@ class Obstacles(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             goal_to_repair=first(self.goals_to_repair),
             ceiling=self.ceiling,
             lacks_budget=self.lacks_budget,
-            lacks_group_budget=self.lacks_group_budget,
+            lacks_group_budget=bool(self.spent_group),
+            group=self.spent_group or facts.group,
             lacks_carried_goals=self.lacks_carried_goals,
         )
 
@@ -51,16 +54,16 @@ def find_obstacles(job: JobState, continued: Collection[str] = ()) -> Obstacles:
     if job.spec and job.spec.until:  # a campaign hands the problems of a blocked task out again
         asked = []
     author = _author_to_repair(job)
-    group = job.membership.group
+    group = job.membership.group.name if job.membership.group else ""
     is_spent = job.status is JobStatus.BUDGET_EXHAUSTED and not job.closing.ceiling
-    is_group_spent = is_spent and group is not None and name_group_budget(group.name) in job.reason
+    is_group_spent = is_spent and name_group_budget(group) in job.reason
     return Obstacles(
         asking_goals=tuple(state.task.goal_id for state in asked if not state.blocker),
         blocked_goals=tuple(state.task.goal_id for state in asked if state.blocker),
         goals_to_repair=(author.task.goal_id,) if author else (),
         ceiling=job.closing.ceiling,
         lacks_budget=is_spent and not is_group_spent,
-        lacks_group_budget=is_group_spent,
+        spent_group=qualify_group(job.owner, group) if is_group_spent else "",
         lacks_carried_goals=job.purpose.is_update and not is_spent and bool(lacking_goals(job)),
     )
 

@@ -9,8 +9,12 @@ from dataclasses import replace
 
 import msgspec
 
+from codeconvoy.schemas.advice import AdvisedCommand, Remedy, advise_tell
 from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.ids import SHORT_ID
+from codeconvoy.schemas.job.stopped_work import Obstacles
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.next_step import ResultFacts, decide_remedy
 from codeconvoy.schemas.pull_records import (
     CiOutcome,
     PullMemory,
@@ -22,7 +26,7 @@ from codeconvoy.schemas.pull_records import (
     Upkeep,
 )
 from codeconvoy.schemas.pull_request.base_status import choose_status
-from codeconvoy.schemas.pull_request.ci_verdict import request_for
+from codeconvoy.schemas.pull_request.ci_verdict import request_for, required_names
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.pull_request.retest import (
     APPROVED_PRIORITY,
@@ -124,7 +128,7 @@ def _due_status(situation: PullSituation) -> ShowStatus | None:
 
 def _is_unpublished(situation: PullSituation) -> PullStep | None:
     if job := situation.record.unpublished:
-        return _stop(f"work is not pushed: {job.reason}", f"Then run: convoy update {_short(job)}")
+        return _stop(f"work is not pushed: {job.reason}", _advise_update("After that", job))
     return None
 
 
@@ -187,7 +191,7 @@ def _fails_on_base(situation: PullSituation) -> PullStep | None:
     if (step := _merge_base_in_turn(situation)) is None:
         return None
     failure = describe_retest(retest, situation.record.link.settings.base)
-    return replace(step, detail=f"{failure}; {step.detail}")
+    return replace(step, reason=f"{failure}; {step.reason}")
 
 
 def _merge_base_in_turn(situation: PullSituation) -> PullStep | None:
@@ -201,8 +205,8 @@ def plan_base_merge(situation: PullSituation) -> PullStep:
     upkeep = situation.lasting_upkeep
     base = situation.record.link.settings.base
     if upkeep is None or situation.record.link.problem:
-        advice = f"convoy update {_short(situation.record.jobs[0])}"
-        return PullStep(PullStage.CONFLICT, f"it needs the new commits of {base}: {advice}")
+        advice = _advise_update("To bring them in", situation.record.jobs[0])
+        return PullStep(PullStage.CONFLICT, f"it needs the new commits of {base}", remedies=(advice,))
     work = f"the merge of {base}"
     # If a merge into this head has failed, each further commit of a busy base would pay for that again.
     earlier = _updates_of(situation, upkeep, seen.head)
@@ -212,7 +216,7 @@ def plan_base_merge(situation: PullSituation) -> PullStep:
             return _stop(f"{work} ended {job.status}: {job.reason}")
     merges = [job for job in situation.record.jobs_of(upkeep) if job.is_plain_merge]
     if len(merges) >= MAX_PLAIN_MERGES:
-        return _stop(f"{base} has moved again after {len(merges)} merges", _renewal(situation.record))
+        return _stop(f"{base} has moved again after {len(merges)} merges", _advise_renewal(situation.record))
     return _round(situation, upkeep, PullStage.CONFLICT, work, lambda usd: StartUpdate(cause, usd))
 
 
@@ -232,7 +236,8 @@ def _has_feedback(situation: PullSituation) -> PullStep | None:
     new = [request for request in situation.requests if request.key not in record.attempts]
     if not new:
         job = record.attempts[situation.requests[0].key]
-        return _stop(f"the last fix ended {job.status}. Continue it: convoy retry {_short(job)}")
+        step = _ask_person(f"the last fix ended {job.status}", _advise_continuing(record, job))
+        return replace(step, stopped=step.detail)  # `convoy pr fix` prints only that
     work = _listed(request.title for request in new)
     return _round(situation, record.upkeep, PullStage.FIX, work, lambda usd: StartFix(new, usd))
 
@@ -240,7 +245,7 @@ def _has_feedback(situation: PullSituation) -> PullStep | None:
 def _lacks_goals(situation: PullSituation) -> PullStep | None:
     if job := situation.record.unfinished_merge:
         problem = f"work may be missing, since the merge of its base ended {job.status}"
-        return PullStep(PullStage.PERSON, f"{problem} (convoy update {_short(job)}): {job.reason}")
+        return _ask_person(f"{problem}: {job.reason}", _advise_update("To merge it again", job))
     return None
 
 
@@ -253,8 +258,11 @@ def _has_new_title(situation: PullSituation) -> PullStep | None:
     names = _listed(check.name for check in situation.to_fix)
     if situation.now < job.ended_at + RETITLE_MS:
         return PullStep(PullStage.CI, f"the title has changed, so {names} may run again")
-    advice = f"Run it again, or set a title: convoy publish {_short(record.jobs[0])} --pr-title TITLE"
-    return PullStep(PullStage.PERSON, f"{names} has not passed since the title was changed. {advice}")
+    advice = Remedy(
+        "Run it again. Or, to set a title",
+        AdvisedCommand("publish", _short(record.jobs[0]), "--pr-title TITLE"),
+    )
+    return _ask_person(f"{names} has not passed since the title was changed", advice)
 
 
 def _lacks_log(situation: PullSituation) -> PullStep | None:
@@ -263,11 +271,16 @@ def _lacks_log(situation: PullSituation) -> PullStep | None:
         request = request_for(check.name, situation.seen.head)
         if sent := record.tried_without_log.get(request.title):
             problem = f"{check.name} still fails, and its log can't be read: {sent.missing_log}"
-            command = f'convoy tell {sent.task_id[:8]} "Fix this failure" --attach FILE'
+            command = AdvisedCommand(
+                "tell",
+                sent.task_id[:SHORT_ID],
+                '"Fix this failure" --attach FILE',
+                comment="Fix this failure: LOG",
+            )
             job = record.attempts[sent.key]
             if job.status is not JobStatus.SUCCEEDED:
                 problem += f". Its fix ended {job.status}: {job.reason}"
-            return PullStep(PullStage.PERSON, f"{problem}. Save the log from your CI, and run: {command}")
+            return _ask_person(problem, Remedy("Give the agent the log from your CI", command))
     return None
 
 
@@ -278,10 +291,7 @@ def _is_red(situation: PullSituation) -> PullStep | None:
     failed = f"{_listed(check.name for check in situation.verdict.failed)} failed"
     keys = [request_for(check.name, situation.seen.head).key for check in situation.to_fix]
     if keys and all(key in (*record.handled, *situation.seen.answered) for key in keys):
-        advice = "Read the reply, and then push a fix or use `convoy tell`"
-        if (job := record.attempts.get(keys[0])) and job.status is not JobStatus.SUCCEEDED:
-            advice = f"It ended {job.status} (convoy retry {_short(job)}): {job.reason}"
-        return PullStep(PullStage.PERSON, f"{failed}, and its fix has changed nothing. {advice}")
+        return _after_fruitless_fix(situation, failed, keys[0])
     if situation.red_on_base:
         stage = PullStage.PERSON if situation.is_overdue else PullStage.CI
         base = record.link.settings.base
@@ -289,7 +299,26 @@ def _is_red(situation: PullSituation) -> PullStep | None:
     if situation.lasting_upkeep:
         awaited = _listed(situation.verdict.undecided) or "its run on the base has not ended"
         return PullStep(PullStage.CI, f"{failed}; {awaited}")
-    return PullStep(PullStage.FIX, f"{failed}: convoy pr fix {record.link.url}")
+    fix = Remedy("To have it fixed", AdvisedCommand("pr fix", record.link.url))
+    return PullStep(PullStage.FIX, failed, remedies=(fix,))
+
+
+def _after_fruitless_fix(situation: PullSituation, failed: str, key: str) -> PullStep:
+    record = situation.record
+    job = record.attempts.get(key)
+    reason = f"{failed}, and its fix has changed nothing"
+    if job and job.status is not JobStatus.SUCCEEDED:
+        return _ask_person(f"{reason}. It ended {job.status}: {job.reason}", _advise_continuing(record, job))
+    authors = (sent.task_id[:SHORT_ID] for sent in (job.feedback if job else ()) if sent.key == key)
+    tell = Remedy(
+        "Read the reply, and then push a fix or instruct the agent", advise_tell(next(authors, "TASK"))
+    )
+    if required_names(situation.seen, record.ci):
+        return _ask_person(reason, tell)
+    # Every check counts then, also one that no edit can mend, such as a review bot without quota.
+    return _ask_person(
+        reason, tell, _advise_ci_check("If it need not pass, name the checks that must", record)
+    )
 
 
 def _has_no_verdict(situation: PullSituation) -> PullStep | None:
@@ -302,11 +331,11 @@ def _has_no_verdict(situation: PullSituation) -> PullStep | None:
         return None
     if not situation.is_overdue:
         return PullStep(PullStage.CI, _listed(verdict.undecided))
-    command = f"convoy pr fix {situation.record.link.url} --ci-check NAME"
-    advice = f"Start them on the forge, or name the required ones: {command}"
+    advice = "Start them on the forge, or name the required ones"
     if red := [check.name for check in situation.seen.checks if check.outcome is CiOutcome.FAILED]:
-        advice = f"If the failure of {_listed(red)} is the cause, require that too: {command}"
-    return PullStep(PullStage.PERSON, f"checks have given no verdict: {_listed(verdict.undecided)}. {advice}")
+        advice = f"If the failure of {_listed(red)} is the cause, require that too"
+    reason = f"checks have given no verdict: {_listed(verdict.undecided)}"
+    return _ask_person(reason, _advise_ci_check(advice, situation.record))
 
 
 def _has_not_run(situation: PullSituation) -> PullStep | None:
@@ -325,7 +354,7 @@ def _lacks_retest(situation: PullSituation) -> PullStep | None:
         return None
     state = describe_retest(retest, record.link.settings.base)
     if retest.outcome is RetestOutcome.FAILED and not situation.seen.is_behind:
-        return PullStep(PullStage.PERSON, f"{state}. Push a fix, or use `convoy tell`")
+        return _ask_person(state, Remedy("Push a fix, or instruct the agent", advise_tell()))
     if situation.seen.requires_retest and situation.memory.status_refusal:
         return PullStep(PullStage.PERSON, f"{STATUS_NAME} is required, but {situation.memory.status_refusal}")
     # Other retests keep the stage, or each commit of the base would notify the submitter twice.
@@ -358,7 +387,7 @@ def _is_draft(situation: PullSituation) -> PullStep | None:
     if not seen.is_draft:
         return None
     if record.is_unfinished:
-        return PullStep(PullStage.PERSON, f"its work is unfinished: convoy retry {_short(record.to_retry)}")
+        return _ask_person("its work is unfinished", _advise_continuing(record, record.to_retry))
     is_held = record.link.problem or record.weakening_fix or record.unfinished_merge or record.unpublished
     may_end = record.ci and record.upkeep and not is_held
     is_own = not situation.memory.is_persons_draft and situation.memory.made_ready != seen.head
@@ -429,7 +458,7 @@ def _round(
     record = situation.record
     jobs = record.jobs_of(upkeep)
     left_usd = upkeep.usd - record.spent_on(upkeep) if upkeep.usd else 0.0
-    renewal = _renewal(record)
+    renewal = _advise_renewal(record)
     if record.rounds_of(upkeep) >= upkeep.rounds:
         return _stop(f"--rounds is used up. Left: {work}", renewal)
     if record.has_run_out(upkeep):
@@ -446,12 +475,30 @@ def _updates_of(situation: PullSituation, upkeep: Upkeep, head: str) -> list[Pul
     return [job for job in situation.record.jobs_of(upkeep) if job.has_begun and job.cause[:1] == (head,)]
 
 
-def _renewal(record: PullRecord) -> str:
-    return f"Allow more: convoy pr fix {record.link.url} --watch"
+def _advise_renewal(record: PullRecord) -> Remedy:
+    return Remedy("To allow more", AdvisedCommand("pr fix", record.link.url, "--watch"))
 
 
-def _stop(reason: str, advice: str = "") -> PullStep:
-    return PullStep(PullStage.PERSON, ". ".join(filter(None, (reason, advice))), stopped=reason)
+def _advise_ci_check(purpose: str, record: PullRecord) -> Remedy:
+    return Remedy(purpose, AdvisedCommand("pr fix", record.link.url, "--ci-check NAME"))
+
+
+def _advise_update(purpose: str, job: PullJob) -> Remedy:
+    return Remedy(purpose, AdvisedCommand("update", _short(job)))
+
+
+def _advise_continuing(record: PullRecord, job: PullJob) -> Remedy:
+    """Return the next step of a stopped job. A later job may have removed its obstacles."""
+    obstacles = job.obstacles if job is record.jobs[-1] else Obstacles()
+    return decide_remedy(obstacles.add_to(ResultFacts(stopped_job=_short(job))))
+
+
+def _ask_person(reason: str, *remedies: Remedy) -> PullStep:
+    return PullStep(PullStage.PERSON, reason, remedies=remedies)
+
+
+def _stop(reason: str, *remedies: Remedy) -> PullStep:
+    return PullStep(PullStage.PERSON, reason, stopped=reason, remedies=remedies)
 
 
 def _listed(phrases: Iterable[str]) -> str:
@@ -459,4 +506,4 @@ def _listed(phrases: Iterable[str]) -> str:
 
 
 def _short(job: PullJob) -> str:
-    return job.job_id[:8]
+    return job.job_id[:SHORT_ID]

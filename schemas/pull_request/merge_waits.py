@@ -1,5 +1,7 @@
 """Decides for how long a command or a fleet on demand waits for the merge queue."""
 
+from codeconvoy.schemas.advice import AdvisedCommand, Audience, Remedy, advise_tell
+from codeconvoy.schemas.ids import SHORT_ID
 from codeconvoy.schemas.pull_records import PullReport, PullStage, RetestOutcome
 from codeconvoy.schemas.pull_request.acceptance import is_accepted, select_valid
 from codeconvoy.schemas.pull_request.record import PullRecord
@@ -32,13 +34,13 @@ def is_in_forge_queue(report: PullReport) -> bool:
     return report.seen.forge_queue.has_pull or (attempt is not None and not attempt.refusal)
 
 
-def why_give_up(record: PullRecord, acceptance: PullAcceptance) -> str:
+def why_give_up(record: PullRecord, acceptance: PullAcceptance, audience: Audience) -> str:
     """Return why `convoy pr merge` stops waiting for an unmerged pull request; empty if it goes on."""
     report = record.report
     if report.stage is PullStage.CLOSED:
         return "it was closed"
     if report.is_refused or (record.running and not record.running.is_update):
-        return report.detail
+        return report.explain(audience)
     if report.seen is None or record.running:
         return ""
     if not has_seen(report, acceptance):
@@ -50,7 +52,7 @@ def why_give_up(record: PullRecord, acceptance: PullAcceptance) -> str:
         return "a reviewer has requested changes"
     if report.is_queued or _needs_nobody(record):
         return ""
-    return _explain_stop(record, report.seen.head)
+    return _explain_stop(record, report.seen.head, audience)
 
 
 def _needs_nobody(record: PullRecord) -> bool:
@@ -60,12 +62,16 @@ def _needs_nobody(record: PullRecord) -> bool:
     return report.stage in (PullStage.CI, PullStage.UNKNOWN) and not report.is_refused
 
 
-def _explain_stop(record: PullRecord, head: str) -> str:
+def _explain_stop(record: PullRecord, head: str, audience: Audience) -> str:
     report = record.report
     retest = record.retest
     has_failed = retest is not None and (retest.head, retest.outcome) == (head, RetestOutcome.FAILED)
     if retest and has_failed and report.stage is PullStage.CONFLICT:
         # An update runs neither a check that the pull request writes, nor the other folders' in a group.
-        advice = f"convoy update {record.jobs[0].job_id[:8]} or, if that passes, `convoy tell`"
-        return f"{describe_retest(retest, record.link.settings.base)}. To repair it: {advice}"
-    return "; ".join(filter(None, (report.detail, *report.remarks))) or "it is no longer green and finished"
+        update = Remedy("To repair it", AdvisedCommand("update", record.jobs[0].job_id[:SHORT_ID]))
+        remedies = (update, Remedy("If that passes", advise_tell()))
+        return audience.explain(describe_retest(retest, record.link.settings.base), remedies)
+    return (
+        "; ".join(filter(None, (report.explain(audience), *report.remarks)))
+        or "it is no longer green and finished"
+    )

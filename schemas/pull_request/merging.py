@@ -5,6 +5,7 @@ They follow those of `life`, so nothing is merged while a reply or a fix is due.
 
 from dataclasses import replace
 
+from codeconvoy.schemas.advice import FORGE
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.acceptance import select_valid
 from codeconvoy.schemas.pull_request.base_status import MERGE_COMMAND, describe_wait
@@ -103,7 +104,8 @@ def _due_notice(situation: PullSituation, step: PullStep) -> PostNotice | None:
     if attempt and situation.lasting_refusal and step.stage is PullStage.PERSON:
         key = f"refused-{attempt.first_at}"
         if not _is_posted(situation, key):
-            return PostNotice(key, f"This pull request is accepted, but {step.detail}.")
+            obstacle = FORGE.explain(step.reason, step.remedies)
+            return PostNotice(key, f"This pull request is accepted, but {obstacle}.")
     return None
 
 

@@ -14,6 +14,7 @@ from codeconvoy.schemas.job.branch.publication import has_failed_to_publish
 from codeconvoy.schemas.job.life_cycle.ending import is_all_work_stopped
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.features import PullNotes
+from codeconvoy.schemas.job.stopped_work import Obstacles, find_obstacles
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import Budget, CiSpec, JobSpec, SentFeedback
@@ -65,6 +66,7 @@ class PullJob(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A user has stopped only its goals, for example to take them over, and has not cancelled the job."""
     is_plain_merge: bool = False
     """It is an update that has ended without calling an agent, so it costs no round."""
+    obstacles: Obstacles = Obstacles()
 
     @property
     def is_stopped(self) -> bool:
@@ -132,6 +134,7 @@ def pull_job_of(job: JobState) -> PullJob | None:
         weakens_tests=any(state.weakened_tests for state in job.tasks.values()),
         is_unpublished=has_failed_to_publish(job),
         is_plain_merge=spec.purpose.is_update and not _has_called_agent(job),
+        obstacles=find_obstacles(job),
     )
 
 

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from codeconvoy.schemas.advice import TERMINAL, Remedy
 from codeconvoy.schemas.pull_records import (
     CommitStatus,
     OpenRequest,
@@ -97,7 +98,13 @@ class PullStep:
     """The stage of a pull request, and the one thing to do before deciding again."""
 
     stage: PullStage
-    detail: str = ""
+    reason: str = ""
     action: PullAction | None = None
     stopped: str = ""
     """The reason why no job is started for work that is left."""
+    remedies: tuple[Remedy, ...] = ()
+
+    @property
+    def detail(self) -> str:
+        """The reason with its remedies, as programs and earlier versions read it."""
+        return TERMINAL.explain(self.reason, self.remedies)

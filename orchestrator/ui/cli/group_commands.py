@@ -11,6 +11,7 @@ import typer
 
 from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps
 from codeconvoy.orchestrator.client.groups import GroupSteering
+from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind
@@ -20,6 +21,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines, res
 from codeconvoy.orchestrator.views.groups.applied_targets import read_applied_targets
 from codeconvoy.orchestrator.views.groups.group import GroupView, awaits_ci, view_group, with_delays
 from codeconvoy.orchestrator.views.groups.row_names import choose_target
+from codeconvoy.schemas.advice import AdvisedCommand, qualify_group
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.group.life import Limit, TargetStep, plan_group
 from codeconvoy.schemas.group.record import JobGroup, target_of
@@ -66,7 +68,7 @@ class GroupCommands:
         view = self.steer(self._follow_with_pulls if has_workers else self._view)
         if view.is_working:
             reason = f"none is working on group {self._name}"
-            raise Unavailable("fleet", reason, f"Continue it: convoy retry {self._name}")
+            raise Unavailable("fleet", reason, f"Continue it: {self._advise('retry')}")
         self._judge(view)
 
     def tell(self, text: str, budget: float | None) -> None:
@@ -144,9 +146,7 @@ class GroupCommands:
         group, pulls = self.steer(GroupSteering.read_with_pulls)
         if not (plan_group(group, pulls)[name].action or group.targets[name].latest.cause):
             return
-        print_note(
-            f"Waiting until the target has its group's goal and rules. See: convoy status {self._name}"
-        )
+        print_note(f"Waiting until the target has its group's goal and rules. See: {self._advise('status')}")
         with self._control.attend_group(self.steer(GroupSteering.open_specs)):
             step = self.steer(follow)
         print_note(f"The target's state is '{step.state}'. {step.reason}".rstrip())
@@ -217,9 +217,9 @@ class GroupCommands:
             return self.steer(self._follow_with_pulls)
         except KeyboardInterrupt:
             if kind is FleetKind.STANDING:
-                print_note(f"The group is still running. Cancel it: convoy cancel {self._name}")
+                print_note(f"The group is still running. Cancel it: {self._advise('cancel')}")
             else:
-                print_note(f"The group pauses when its fleet stops. Continue it: convoy retry {self._name}")
+                print_note(f"The group pauses when its fleet stops. Continue it: {self._advise('retry')}")
             raise
 
     async def _view(self, steering: GroupSteering) -> GroupView:
@@ -293,12 +293,15 @@ class GroupCommands:
 
     def _print_changes(self, view: GroupView, shown: dict[str, tuple[str, str]]) -> None:
         if not shown:
-            print_note(f"{self._name}: {view.summary}. For the table: convoy status {self._name}")
+            print_note(f"{self._name}: {view.summary}. For the table: {self._advise('status')}")
         for row in view.targets:
             state = row.state, row.pull_status.phrase if row.pull_status else ""
             if state != shown.get(row.target, (TargetState.WAITING, "")):
                 print_note(f"{row.name}: {row.state} {result_cell(row, now_ms())}".rstrip())
             shown[row.target] = state
+
+    def _advise(self, verb: str) -> str:
+        return current_audience().write(AdvisedCommand(verb, qualify_group(self._owner, self._name)))
 
     def _end(self, view: GroupView) -> None:
         self._print(view)

@@ -6,6 +6,7 @@ from contextlib import AsyncExitStack, aclosing
 
 from codeconvoy.orchestrator.client.pull_watch import CiState, follow_ci
 from codeconvoy.orchestrator.client.threads import in_thread
+from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.hosting.local.job_fleet import UNSEEN_APPROVALS
@@ -91,5 +92,6 @@ def ending_line(state: CiState) -> str:
     if not link.number:
         return "No pull request was opened, so CI has given no verdict"
     if state.outcome in _ENDINGS:
-        return ": ".join(filter(None, (f"{link.url} {_ENDINGS[state.outcome]}", state.record.report.detail)))
+        detail = state.record.report.explain(current_audience())
+        return ": ".join(filter(None, (f"{link.url} {_ENDINGS[state.outcome]}", detail)))
     return f"The wait for CI was cancelled. Continue it: convoy pr fix {link.url} --watch"

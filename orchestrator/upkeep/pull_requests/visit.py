@@ -309,6 +309,8 @@ class PullVisit:
         return PullReport(
             stage=step.stage,
             detail=step.detail,
+            reason=step.reason if step.remedies else "",
+            remedies=step.remedies,
             remarks=tuple(remark for remark in remarks if remark not in step.detail),
             optional_failures=situation.verdict.optional_failures,
             is_green=situation.verdict.is_green,

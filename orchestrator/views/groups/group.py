@@ -7,12 +7,14 @@ from collections.abc import Collection, Mapping
 import msgspec
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import running_workers
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, short_line
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus, status_of
 from codeconvoy.orchestrator.views.tasks.agent_phrases import describe_answer
 from codeconvoy.orchestrator.views.tasks.waiting import Observations, Phase, WaitCause, awaited_roles, wait_of
+from codeconvoy.schemas.advice import AdvisedCommand, Remedy
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.group.life import Limit, TargetStep, WhoseTurn, plan_group
 from codeconvoy.schemas.group.record import TICKET, GroupTarget, JobGroup
@@ -113,12 +115,13 @@ def view_group(
         for target, reason in unusable.items()
     }
     is_working = any(step.is_busy for step in steps.values())
+    audience = current_audience()
     facts = {
         name: gather_target_facts(one, steps[name], names[name], is_group_working=is_working)
         for name, one in group.targets.items()
     }
     for name, target in group.targets.items():
-        advice = decide_step(facts[name])
+        advice = decide_step(facts[name], audience)
         pull_url = target.pull.url if target.pull else ""
         step = steps[name]
         reason = _words_of_agent(target, step) or step.reason or _untested(target, step)
@@ -145,7 +148,7 @@ def view_group(
             next=advice.command,
             before_next=advice.before,
         )
-    advice = decide_step(choose_most_urgent(() if is_working else facts.values()))
+    advice = decide_step(choose_most_urgent(() if is_working else facts.values()), audience)
     counts = [
         row.problems
         for row in rows.values()
@@ -258,7 +261,8 @@ def _delay_of(job: JobState, running_roles: Collection[str], now: int) -> str:
     observed = Observations(absent_roles=awaited_roles(job).difference(running_roles))
     for wait in filter(None, (wait_of(job, state, observed) for state in job.tasks.values())):
         if wait.phase is Phase.PERSON or wait.cause in (WaitCause.WORKER, WaitCause.START, WaitCause.OUTAGE):
-            return f"{short_line(wait.reason)}. See: convoy watch {job.job_id[:SHORT_ID]}"
+            watch = Remedy("See", AdvisedCommand("watch", job.job_id[:SHORT_ID]))
+            return current_audience().explain(short_line(wait.reason), [watch])
     return ""
 
 

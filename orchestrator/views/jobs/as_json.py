@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import asdict
 
+from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
@@ -94,7 +95,7 @@ def job_json(view: JobView, now: int, inbox: "BranchInbox | None" = None) -> dic
         "red_branch": job.published.red_branch if job.published else "",
         "pull_request": view.pull_request,
         "pull_status": view.pull_status,
-        "commands": continuing_commands(facts_left_by(job, inbox)),
+        "commands": continuing_commands(facts_left_by(job, inbox), current_audience()),
         "left_in_queue": [state.task.task_id for state in view.left_in_queue],
         "weakened": [
             {

@@ -5,7 +5,9 @@ from contextlib import suppress
 
 import msgspec
 
+from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.fleet.wording import ago, counted
+from codeconvoy.schemas.advice import AdvisedCommand, Audience
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.group.record import JobGroup
@@ -89,14 +91,16 @@ class PullStatus(msgspec.Struct, frozen=True, kw_only=True):
         return self.phrase
 
 
-def status_of(record: PullRecord) -> PullStatus:
+def status_of(record: PullRecord, audience: Audience | None = None) -> PullStatus:
+    """Return the status of a pull request, by default for the user of this process."""
+    audience = audience or current_audience()
     report = record.report
     outcome = PullOutcome.of(report) or PullOutcome.WAITING_FOR_CI
     return PullStatus(
         url=record.link.url,
         stage=report.stage,
         turn=decide_turn(record),
-        detail=report.detail,
+        detail=report.explain(audience),
         remarks=report.remarks,
         place=report.place,
         is_queued=report.is_queued,
@@ -104,18 +108,19 @@ def status_of(record: PullRecord) -> PullStatus:
         optional_failures=report.optional_failures,
         ci=outcome if record.ci else None,
         note="" if report.stage.has_ended else record.link.note,
-        not_followed=tuple(_not_followed(record)),
+        not_followed=tuple(_not_followed(record, audience)),
     )
 
 
-def _not_followed(record: PullRecord) -> Iterator[str]:
+def _not_followed(record: PullRecord, audience: Audience) -> Iterator[str]:
     if (seen := record.report.seen) is None:
         return
-    fix = f"convoy pr fix {record.link.url}"
     if seen.comments and record.upkeep is None:
+        fix = audience.write(AdvisedCommand("pr fix", record.link.url))
         yield f"{_name_comments([comment.title for comment in seen.comments])}. Run: {fix}"
     if seen.ignored:
-        yield f"{_name_comments(seen.ignored)}. To trust an author: {fix} --trust LOGIN"
+        trust = audience.write(AdvisedCommand("pr fix", record.link.url, "--trust LOGIN"))
+        yield f"{_name_comments(seen.ignored)}. To trust an author: {trust}"
     if seen.remarks:
         yield f"{_name_comments(seen.remarks, 'for your information')}. For a change, ask with /convoy"
     yield from (f"could not read the {source}" for source in seen.skipped)

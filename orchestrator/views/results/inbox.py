@@ -11,7 +11,7 @@ from functools import cache, cached_property
 from pathlib import Path
 from typing import Any
 
-from codeconvoy.orchestrator.fleet.client_records import current_owner
+from codeconvoy.orchestrator.fleet.client_records import current_audience, current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.jobs.as_json import goal_json
@@ -236,7 +236,7 @@ class BranchInbox:
 
     @cached_property
     def next_step(self) -> NextStep:
-        return decide_step(self.facts)
+        return decide_step(self.facts, current_audience())
 
     def continued_tasks(self, job: JobState) -> set[str]:
         """Return the ids of a job's tasks that later jobs have taken over."""

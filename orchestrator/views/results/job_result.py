@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
+from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.history.history import writers_of
@@ -126,7 +127,7 @@ class JobChanges:
         return ""
 
     def _describe_unfinished(self, job: JobState) -> str:
-        step = decide_step(facts_left_by(job, self.inbox))
+        step = decide_step(facts_left_by(job, self.inbox), current_audience())
         note = f"Job {job.job_id[:SHORT_ID]} has not finished its work ({job.status})"
         if step.goal:
             note += f". For “{step.goal}”"

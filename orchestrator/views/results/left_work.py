@@ -82,7 +82,6 @@ def facts_of_ended(job: JobState, continued: Collection[str] = ()) -> ResultFact
     return replace(
         find_obstacles(job, continued).add_to(facts),
         titles={state.task.goal_id[:SHORT_ID]: short_goal(goal_title(state.task)) for state in left},
-        group=job.membership.group.name if job.membership.group else "",
     )
 
 

@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resoluti
 from codeconvoy.orchestrator.views.results.left_work import facts_of_ended
 from codeconvoy.orchestrator.views.tasks.waiting import absent_in_pool
 from codeconvoy.orchestrator.views.titles import short_goal
+from codeconvoy.schemas.advice import qualify_group
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.job.branch.red_ref import control_of
@@ -69,7 +70,7 @@ def _with_open_work(facts: ResultFacts, inbox: "BranchInbox") -> ResultFacts:
         disputed_task=_first(decision.task_id for view in inbox.open_views for decision in view.decisions),
         piloted_job=_first(job.job_id for job in jobs if job.campaign.pilot is Pilot.WAITING),
         open_job=_first(job.job_id for job in reversed(jobs)),
-        holding_group=group.name if group else "",
+        holding_group=qualify_group(jobs[-1].owner, group.name) if group else "",
         is_idle=inbox.is_idle,
     )
 
@@ -91,7 +92,7 @@ def _left_in_result(job: JobState, inbox: "BranchInbox") -> ResultFacts:
         return facts
     has_unstarted = any(goal.job.job_id == job.job_id and not goal.goal_id for goal in inbox.goals)
     # An update would neither start those goals, nor raise a budget that it shares with this job.
-    is_shared_budget_spent = bool(facts.group) and job.status is JobStatus.BUDGET_EXHAUSTED
+    is_shared_budget_spent = job.membership.group is not None and job.status is JobStatus.BUDGET_EXHAUSTED
     return replace(
         facts,
         is_branch_red=_has_met_red_branch(job, inbox.head),

@@ -4,8 +4,10 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.views.groups.group import GroupView, TargetRow
+from codeconvoy.schemas.advice import AdvisedCommand, qualify_group
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.group.life import WhoseTurn
@@ -36,7 +38,8 @@ def target_lines(view: GroupView, now: int) -> Iterator[str]:
 def group_lines(view: GroupView, now: int) -> Iterator[str]:
     yield from target_lines(view, now)
     if earlier := sum(view.earlier_tickets.values()):
-        yield f"… and {earlier:,} finished earlier. To see one: convoy status {view.group}:TICKET"
+        status = AdvisedCommand("status", f"{qualify_group(view.owner, view.group)}:TICKET")
+        yield f"… and {earlier:,} finished earlier. To see one: {current_audience().write(status)}"
     for first, *others in view.shared_failures.values():
         names = ", ".join(row.name for row in others)
         yield from aligned([(f"{first.name}, and likewise {names}: {first.reason}",)])
@@ -60,7 +63,8 @@ def _step_lines(view: GroupView) -> Iterator[str]:
             names.setdefault(_describe_step(row), []).append(row.name)
     if len(names) > 1:
         yield from (plain(f"For {first_names(rows, _NAMED)}: {step}") for step, rows in names.items())
-    yield plain(f"Read a diff: convoy diff JOB. Next: {_describe_step(view)}")
+    diff = current_audience().write(AdvisedCommand("diff", "JOB"))
+    yield plain(f"Read a diff: {diff}. Next: {_describe_step(view)}")
 
 
 def _describe_step(work: GroupView | TargetRow) -> str:

@@ -366,7 +366,7 @@ def test_without_a_finder_a_retry_pays_for_a_clean_target_but_not_for_a_merged_o
 @pytest.mark.parametrize(
     ("obstacles", "command"),
     [
-        (Obstacles(lacks_group_budget=True), "retry types --budget DOLLARS"),
+        (Obstacles(spent_group="types"), "retry types --budget DOLLARS"),
         (Obstacles(lacks_budget=True), "retry types:b --budget DOLLARS"),
         (Obstacles(ceiling="CONVOY_CEILING_JOB_USD"), "retry types:b"),
         (Obstacles(asking_goals=("g",)), 'answer g "…"'),

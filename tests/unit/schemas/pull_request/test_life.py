@@ -370,7 +370,7 @@ def test_work_that_could_not_be_published_is_not_green_and_stops_further_fixes(p
 def test_a_fix_that_has_failed_names_its_reason_and_its_retry(pull):
     after_ci(pull, tests="failed")
     pull.end_job(pushes=False, status=JobStatus.FAILED, reason="no credit")
-    assert f"(convoy retry {pull.jobs[1].job_id}): no credit" in after_ci(pull).detail
+    assert f"no credit. To continue: convoy retry {pull.jobs[1].job_id}" in after_ci(pull).detail
 
 
 def test_the_job_to_retry_is_the_unfinished_one_and_not_a_later_fix(pull):

@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.schemas.job.state_parts.features import PullNotes
+from codeconvoy.schemas.job.stopped_work import Obstacles
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import CiSpec, SentFeedback
 from codeconvoy.schemas.pull_records import (
@@ -320,3 +321,22 @@ def test_a_new_draft_is_a_persons_unless_a_job_has_failed_since(jobs, is_draft, 
 )
 def test_the_review_that_weakened_tests_still_lack_is_remembered(situation, memory):
     assert remember_weakening(PullMemory(), situation.record, situation.seen) == memory
+
+
+@pytest.mark.parametrize("required", [(), ("tests",)])
+def test_after_a_fruitless_fix_checks_can_be_named_unless_some_are_required(required):
+    step = next_step(pull(OF_CHECK, required=required, **STAYS_RED))
+    assert "convoy tell author" in step.detail
+    assert ("--ci-check" in step.detail) is not bool(required)
+
+
+@pytest.mark.parametrize(
+    ("obstacles", "named"),
+    [
+        (Obstacles(blocked_goals=("author",)), "convoy tell author"),
+        (Obstacles(spent_group="ann/backlog"), "convoy retry ann/backlog --budget"),
+        (Obstacles(ceiling="CONVOY_CEILING_JOB_USD"), "CONVOY_CEILING_JOB_USD"),
+    ],
+)
+def test_a_stopped_fix_has_the_next_step_of_its_job(obstacles, named):
+    assert named in next_step(pull(OF_CHECK | FAILED | {"obstacles": obstacles}, **STAYS_RED)).detail

@@ -1,0 +1,82 @@
+"""The commands that people are advised to give, and the one formatter that writes them.
+
+A rule returns an `AdvisedCommand`, and its `Audience` decides the spelling:
+
+    the owner's terminal   convoy retry backlog --budget DOLLARS
+    a container            convoy container retry backlog --budget DOLLARS
+    a forge                the fleet's operator has to run `convoy retry ann/backlog --budget DOLLARS`
+"""
+
+import shlex
+from collections.abc import Iterable
+from dataclasses import dataclass
+from enum import Enum, auto
+
+import msgspec
+
+
+class AdvisedCommand(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A command of `convoy`."""
+
+    verb: str
+    subject: str = ""
+    """A job, a goal, the URL of a pull request, or `OWNER/GROUP`, with or without `:ROW`."""
+    arguments: str = ""
+    """The further words, as a shell reads them."""
+    comment: str = ""
+    """The words after `/convoy` that have the same effect on a forge; empty if none have."""
+
+
+class Remedy(msgspec.Struct, frozen=True):
+    """A command, and the words that lead up to it."""
+
+    purpose: str
+    command: AdvisedCommand
+
+
+class Medium(Enum):
+    """Where people give their commands."""
+
+    TERMINAL = auto()
+    CONTAINER = auto()
+    FORGE = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Audience:
+    """The people who read a command."""
+
+    medium: Medium
+    owner: str = ""
+    """The owner whose groups they can name without `OWNER/`."""
+
+    def write(self, command: AdvisedCommand) -> str:
+        """Return a command line. For a forge, whose readers have only a browser, return a clause."""
+        program = "convoy container" if self.medium is Medium.CONTAINER else "convoy"
+        subject = command.subject.removeprefix(f"{self.owner}/")
+        words = (program, command.verb, shlex.quote(subject) if subject else "", command.arguments)
+        line = " ".join(filter(None, words))
+        if self.medium is not Medium.FORGE:
+            return line
+        if command.comment:
+            return f"comment `/convoy {command.comment}`"
+        return f"the fleet's operator has to run `{line}`"
+
+    def explain(self, reason: str, remedies: Iterable[Remedy]) -> str:
+        """Return a reason, and a sentence for each of its remedies."""
+        for remedy in remedies:
+            reason = f"{reason.removesuffix('.')}. {remedy.purpose}: {self.write(remedy.command)}"
+        return reason
+
+
+TERMINAL = Audience(Medium.TERMINAL)
+FORGE = Audience(Medium.FORGE)
+
+
+def qualify_group(owner: str, name: str) -> str:
+    """Return the name under which any user finds a group."""
+    return f"{owner}/{name}" if owner else name
+
+
+def advise_tell(goal: str = "TASK", text: str = "") -> AdvisedCommand:
+    return AdvisedCommand("tell", goal, f'"{text or "…"}"', comment=text or "TEXT")

@@ -1,0 +1,39 @@
+"""A command is written for the place in which it is read."""
+
+import pytest
+
+from codeconvoy.orchestrator.views.groups.group import view_group
+from codeconvoy.schemas.advice import FORGE, AdvisedCommand, Remedy, advise_tell
+from codeconvoy.schemas.group.record import GroupMember, JobGroup
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import GroupSpec
+from codeconvoy.schemas.pull_records import PullReport
+
+
+@pytest.mark.parametrize(
+    ("reader", "in_container", "command"),
+    [
+        ("ann", "", "convoy retry types"),
+        ("bob", "", "convoy retry ann/types"),
+        ("ann", "1", "convoy container retry types"),
+    ],
+)
+def test_a_groups_step_works_for_its_reader(monkeypatch, reader, in_container, command):
+    monkeypatch.setenv("CONVOY_OWNER", reader)
+    monkeypatch.setenv("IN_CONVOY_CONTAINER", in_container)
+    job = GroupMember(
+        job_id="j", target="/a", group=GroupSpec(name="types"), owner="ann", status=JobStatus.FAILED
+    )
+    assert view_group(JobGroup([job]), {}).next == command
+
+
+def test_a_forge_gets_a_comment_or_else_the_operators_command():
+    remedies = (Remedy("Help", advise_tell("goal")), Remedy("Or", AdvisedCommand("retry", "ann/types:a b")))
+    _, tell, retry = PullReport(reason="it is red.", remedies=remedies).explain(FORGE).split(". ")
+    assert tell.endswith("`/convoy TEXT`")
+    assert "operator" in retry
+    assert retry.endswith("`convoy retry 'ann/types:a b'`")
+
+
+def test_the_report_of_an_earlier_version_keeps_its_text():
+    assert PullReport(detail="it is red: convoy retry j").explain(FORGE) == "it is red: convoy retry j"

@@ -293,6 +293,10 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     merge_attempt: MergeAttempt | None = None
     entry: PullEntry | None = None
     """None if the fleet does not look after it."""
+    old_comments: dict[str, int] | None = None
+    """The last comment of each kind from before the upgrade from 0.6; None until those have been read."""
+    settled: tuple[str, ...] = ()
+    """The keys of the stops that have had their effect, and of the messages that need no comment."""
 
 
 class PullReport(_PullRecord, frozen=True, kw_only=True):

@@ -21,7 +21,7 @@ def next_queue_step(situation: PullSituation) -> PullStep:
     if step.action or step.stage.has_ended or situation.record.running:
         return step
     step = _show_queue(situation, step)
-    action = _due_merge(situation) or _due_request(situation) or _due_notice(situation, step)
+    action = _due_merge(situation) or _due_request(situation) or _due_notice(situation)
     return replace(step, action=action)
 
 
@@ -78,7 +78,7 @@ def _due_request(situation: PullSituation) -> AskAgain | None:
     if entry is None or not entry.is_ready or situation.lasting_upkeep is None or situation.may_be_merged:
         return None
     lost = [one for one in situation.memory.last_accepted if _is_lost(situation, one)]
-    if not lost or _is_posted(situation, key := f"again-{lost[0].head[:12]}"):
+    if not lost or situation.is_posted(key := f"again-{lost[0].head[:12]}"):
         return None
     logins = tuple(dict.fromkeys(one.by for one in lost))
     return AskAgain(key, logins, lost[0].head, has_changed=not select_valid(lost, seen))
@@ -93,17 +93,12 @@ def _is_lost(situation: PullSituation, acceptance: PullAcceptance) -> bool:
     return situation.merges and not select_valid([acceptance], seen)
 
 
-def _due_notice(situation: PullSituation, step: PullStep) -> PostNotice | None:
-    """Answer each `/convoy merge`, and report a refused merge to those who have accepted it."""
+def _due_notice(situation: PullSituation) -> PostNotice | None:
+    """Answer each `/convoy merge` that counts."""
     for one in situation.memory.acceptances:
         is_comment = one.is_command and one.key in situation.seen.acceptance_keys
-        if is_comment and not _is_posted(situation, one.key):
+        if is_comment and not situation.is_posted(one.key):
             return PostNotice(one.key, _answer_command(situation, one))
-    attempt = situation.memory.merge_attempt
-    if attempt and situation.lasting_refusal and step.stage is PullStage.PERSON:
-        key = f"refused-{attempt.first_at}"
-        if not _is_posted(situation, key):
-            return PostNotice(key, f"This pull request is accepted, but {step.detail}.")
     return None
 
 
@@ -118,7 +113,3 @@ def _answer_command(situation: PullSituation, command: PullAcceptance) -> str:
     if situation.memory.entry is None or situation.seen.forge_queue:
         return f"{manual}."
     return f"{manual}, once its checks are green. It goes first for a test on {situation.base_name}."
-
-
-def _is_posted(situation: PullSituation, key: str) -> bool:
-    return key in (*situation.seen.answered, *situation.memory.replied, *situation.unsent)

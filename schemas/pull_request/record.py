@@ -65,6 +65,8 @@ class PullJob(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A user has stopped only its goals, for example to take them over, and has not cancelled the job."""
     is_plain_merge: bool = False
     """It is an update that has ended without calling an agent, so it costs no round."""
+    labelled_by: str = ""
+    has_question: bool = False
 
     @property
     def is_stopped(self) -> bool:
@@ -114,6 +116,7 @@ def pull_job_of(job: JobState) -> PullJob | None:
         feedback=spec.pull_request.feedback if spec.pull_request else (),
         notes=job.pull,
         budget=spec.renewed_budget,
+        labelled_by=spec.issue.labelled_by if spec.issue else "",
     )
     if not job.ended:
         return running
@@ -132,6 +135,7 @@ def pull_job_of(job: JobState) -> PullJob | None:
         weakens_tests=any(state.weakened_tests for state in job.tasks.values()),
         is_unpublished=has_failed_to_publish(job),
         is_plain_merge=spec.purpose.is_update and not _has_called_agent(job),
+        has_question=any(state.open_question for state in job.tasks.values()),
     )
 
 
@@ -166,6 +170,20 @@ def _upkeep_of(job: JobState, spec: JobSpec) -> Upkeep | None:
     )
 
 
+@dataclass(frozen=True, slots=True)
+class PullDialogue:
+    """The facts of the log on which the meaning of a comment depends."""
+
+    old_comments: Mapping[str, int] | None
+    has_failed: bool = False
+    """An agent's last turn has not succeeded."""
+    asked_about: frozenset[str] = frozenset()
+    """The keys of the feedback to which that agent has replied with a question."""
+
+    def is_old(self, kind: str, comment_id: int) -> bool:
+        return self.old_comments is None or comment_id <= self.old_comments.get(kind, -1)
+
+
 @dataclass(frozen=True)
 class PullRecord:
     """The jobs of a workspace with a pull request, the oldest first. There is at least one."""
@@ -181,6 +199,20 @@ class PullRecord:
         """What was pushed last. Its number is 0 while there is no pull request."""
         by_time = sorted(self.jobs, key=lambda job: max(job.ended_at, job.notes.linked_at))
         return next((job.link for job in reversed(by_time) if job.link), PullRequestLink())
+
+    @property
+    def labelled_by(self) -> str:
+        """The user who has labelled its issue; empty if it is not for such a ticket."""
+        return next((job.labelled_by for job in self.jobs if job.labelled_by), "")
+
+    @property
+    def dialogue(self) -> PullDialogue:
+        last = next((job for job in reversed(self.jobs) if not job.is_plain_merge), self.jobs[-1])
+        return PullDialogue(
+            old_comments=self.last_report.memory.old_comments if self.last_report.number else {},
+            has_failed=last.status.ended and last.status is not JobStatus.SUCCEEDED,
+            asked_about=frozenset(sent.key for sent in last.feedback if last.has_question),
+        )
 
     def with_base(self, base: str) -> "PullRecord":
         """Return the record with the base that the forge names. It changes when a stack is merged."""

@@ -138,6 +138,10 @@ class PullSituation:
         last = self.setback
         return last is not None and last.outcome in (RetestOutcome.RED_BASE, RetestOutcome.NO_WORSE)
 
+    def is_posted(self, key: str) -> bool:
+        """Return whether this visit has nothing more to do for a message."""
+        return key in (*self.seen.answered, *self.memory.replied, *self.memory.settled, *self.unsent)
+
     def may_repeat(self, ended: Retest) -> bool:
         """Return whether a retest that has not passed is worth another run."""
         if self.memory.asked_at > ended.asked_at:

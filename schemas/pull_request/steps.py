@@ -86,9 +86,21 @@ class PostNotice(NamedTuple):
 
     key: str
     text: str
+    logins: tuple[str, ...] = ()
+    """The users whom it mentions."""
 
 
-ForgeWrite = ShowStatus | SendReply | PostNotice | AskAgain | RequestReview | RepeatChecks | EndDraft
+class InviteReviewer(NamedTuple):
+    """Request the first review. If the forge refuses that, mention the user in a comment with this text."""
+
+    key: str
+    login: str
+    text: str
+
+
+ForgeWrite = (
+    ShowStatus | SendReply | PostNotice | InviteReviewer | AskAgain | RequestReview | RepeatChecks | EndDraft
+)
 PullAction = ForgeWrite | AskRetest | MergeHead | StartFix | StartUpdate
 
 

@@ -7,6 +7,7 @@ while that is missing. So an intake that is killed at any point repeats nothing.
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from codeconvoy.schemas.comment_commands import Verb, select_outsiders
 from codeconvoy.schemas.pull_records import PullRequestState, PullStage
 from codeconvoy.schemas.ticket.seen import (
     BlockerState,
@@ -14,7 +15,6 @@ from codeconvoy.schemas.ticket.seen import (
     Labelling,
     SeenIssue,
     TicketRecord,
-    Verb,
 )
 from codeconvoy.schemas.ticket.status import (
     FINISHED,
@@ -23,6 +23,7 @@ from codeconvoy.schemas.ticket.status import (
     NoticeKind,
     TicketPhase,
     TicketStatus,
+    list_pending,
     phase_of,
     status_of_ticket,
 )
@@ -102,6 +103,16 @@ _REJECTION = (
     "again, so undo those that are no longer wanted."
 )
 _HALTED = (TicketPhase.FAILED, TicketPhase.EXHAUSTED, TicketPhase.REJECTED, TicketPhase.DROPPED)
+_AWAITING_REPLY = (TicketPhase.ASKING, TicketPhase.ANSWERED)
+_WAITS = {
+    TicketPhase.UNAPPROVED: "the issue's text needs approval. Read its quote, and then comment `/convoy go`",
+    TicketPhase.BLOCKED: (
+        "the ticket waits for other work. To start now, remove that dependency and the label, "
+        "and add the label again once the ticket is dropped"
+    ),
+    TicketPhase.PROPOSED: "the pull request is open. Review it, or comment `/convoy` followed by a change",
+}
+"""The reasons why "go" and "retry" have no effect."""
 
 
 def next_action(seen: SeenIssue, record: TicketRecord | None) -> TicketAction | None:
@@ -113,7 +124,7 @@ def next_action(seen: SeenIssue, record: TicketRecord | None) -> TicketAction | 
         return _first_action(seen)
     rules: Sequence[Callable[[SeenIssue, TicketRecord], TicketAction | None]] = (_withdraw, _show_status)
     if seen.is_wanted:
-        rules = (_follow_label, _release, _follow_command, _announce, _show_status)
+        rules = (_follow_label, _stop, _release, _follow_command, _answer_outsider, _announce, _show_status)
     for rule in rules:
         if (action := rule(seen, record)) is not None:
             return action
@@ -141,8 +152,11 @@ def _first_action(seen: SeenIssue) -> TicketAction | None:
     return _start(seen, labelling)
 
 
-def _start(seen: SeenIssue, labelling: Labelling) -> AcknowledgeLabel | StartTicket:
+def _start(seen: SeenIssue, labelling: Labelling) -> AcknowledgeLabel | StartTicket | IssueNotice:
     receipt = AcknowledgeLabel(StartTicket(labelling, seen.last_comment))
+    last_notice = max((comment.id for comment in seen.own if comment.key != STATUS_KEY), default=0)
+    if any(last.verb is Verb.STOP and last.id > last_notice for last in seen.commands[-1:]):
+        return refusal_of(receipt.start, "the last command was to stop")
     shown = seen.comment(STATUS_KEY)
     return receipt.start if shown and shown.digest == receipt.digest else receipt
 
@@ -188,6 +202,16 @@ def _withdraw(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
     return DropTicket()
 
 
+def _stop(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
+    """Follow a stop at once. It voids the commands before it, which may be waiting for an agent."""
+    stop = next((command for command in list_pending(seen, record) if command.verb is Verb.STOP), None)
+    if stop is None or phase_of(record) is TicketPhase.MERGED:
+        return None
+    notice = IssueNotice(NoticeKind.STOPPED, stop.id, f"{stop.author} has asked for that")
+    answer = None if stop.is_bot else _unless_posted(seen, notice)
+    return _withdraw(seen, record) or answer or RecordProgress(IssueProgress(comment=stop.id))
+
+
 def _release(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
     """Let a held job go, or ask for that."""
     event = record.issue.event
@@ -212,28 +236,62 @@ def _await_go(seen: SeenIssue, request: IssueNotice, release: IssueProgress) -> 
     """Only a `/convoy go` after the request counts, since its author must have been able to read that."""
     if (posted := seen.comment(request.key)) is None:
         return request
-    if any(command.verb is Verb.GO and command.id > posted.id for command in seen.commands):
+    if _find_go(seen, posted.id):
         return RecordProgress(release)
     return None
 
 
 def _follow_command(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
-    if (command := record.next_command(seen)) is None or (record.target.is_dropped and record.has_open_job):
+    pending = list_pending(seen, record)
+    if not pending or (record.target.is_dropped and record.has_open_job):
         return None
+    first, *later = (_decide_command(seen, record, command) for command in pending)
+    # An instruction may wait for days, as for a blocker. The answers to later commands don't.
+    return first or next((action for action in later if isinstance(action, IssueNotice)), None)
+
+
+def _decide_command(seen: SeenIssue, record: TicketRecord, command: IssueCommand) -> TicketAction | None:
     cause = IssueProgress(comment=command.id)
     phase = phase_of(record)
-    is_release = command.verb is Verb.GO and phase is not TicketPhase.ASKING
-    if is_release or seen.comment(NoticeKind.DECLINED.key(command.id)):
+    is_answered = any(seen.comment(kind.key(command.id)) for kind in (NoticeKind.DECLINED, NoticeKind.HELP))
+    if is_answered or _is_release(seen, record, command):
         return RecordProgress(cause)
     if seen.pull_state not in (None, PullRequestState.OPEN) and not record.has_open_job:
         return RefreshPull()  # people close a pull request, and comment right away
-    if reason := _objection(command, phase):
-        return IssueNotice(NoticeKind.DECLINED, command.id, reason)
+    if command.verb is Verb.GO and phase in _HALTED:
+        command = command._replace(verb=Verb.RETRY, text="")
+    if answer := _answer(command, phase):
+        return RecordProgress(cause) if command.is_bot else answer  # a bot may reply to each answer
     if phase is TicketPhase.REJECTED and command.text:
         return ResumeTicket(cause, command._replace(text=f"{command.text}\n\n{_REJECTION}"))
     if command.verb is Verb.RETRY and (phase in _HALTED or not command.text):
         return ResumeTicket(cause, command if command.text else None)
     return TellAgent(command) if record.takes_message else None
+
+
+def _is_release(seen: SeenIssue, record: TicketRecord, command: IssueCommand) -> bool:
+    """Return whether this is the `/convoy go` that has let the held job go."""
+    if phase_of(record) in (*_HALTED, *_AWAITING_REPLY):
+        return False
+    requests = (seen.comment(kind.key(record.issue.event)) for kind in (NoticeKind.QUOTE, NoticeKind.STUCK))
+    return any(request and _find_go(seen, request.id) == command for request in requests)
+
+
+def _find_go(seen: SeenIssue, after: int) -> IssueCommand | None:
+    return next((one for one in seen.commands if one.verb is Verb.GO and one.id > after), None)
+
+
+def _answer_outsider(seen: SeenIssue, _: TicketRecord) -> IssueNotice | None:
+    notices = (IssueNotice(NoticeKind.OUTSIDER, *one) for one in select_outsiders(seen.outsiders).items())
+    return next((notice for notice in notices if not seen.comment(notice.key)), None)
+
+
+def _answer(command: IssueCommand, phase: TicketPhase) -> IssueNotice | None:
+    """Return the answer to a command that starts no turn."""
+    if command.verb is Verb.HELP:
+        return IssueNotice(NoticeKind.HELP, command.id, "the fleet's first comment shows the present state")
+    reason = _objection(command, phase)
+    return IssueNotice(NoticeKind.DECLINED, command.id, reason) if reason else None
 
 
 def _objection(command: IssueCommand, phase: TicketPhase) -> str:
@@ -243,8 +301,10 @@ def _objection(command: IssueCommand, phase: TicketPhase) -> str:
         return "`/convoy merge` counts only on the pull request, where you can read the code"
     if command.verb is not Verb.RETRY and phase in _HALTED:
         return "the work has stopped. To continue it with your text, comment `/convoy retry TEXT`"
-    if not command.text and phase not in (*_HALTED, TicketPhase.ASKING, TicketPhase.ANSWERED):
-        return "the work has not stopped, so there is nothing to retry"
+    if phase in (*_HALTED, *_AWAITING_REPLY):
+        return ""
+    if command.verb is Verb.GO or not command.text:
+        return _WAITS.get(phase, "the work goes on by itself, so you need not do anything")
     return ""
 
 

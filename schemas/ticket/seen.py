@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple
 
+from codeconvoy.schemas.comment_commands import Verb
 from codeconvoy.schemas.group.life import TargetStep
 from codeconvoy.schemas.group.record import GroupTarget
 from codeconvoy.schemas.messages import AgentQuestion
@@ -21,23 +22,15 @@ class Labelling(NamedTuple):
     """The reason why the actor is not trusted."""
 
 
-class Verb(StrEnum):
-    """The meaning of a `/convoy` comment."""
-
-    GO = "go"
-    RETRY = "retry"
-    TELL = "tell"
-    MERGE = "merge"
-
-
 class IssueCommand(NamedTuple):
-    """A trusted user's `/convoy` comment."""
+    """A trusted user's `/convoy` comment, or a plain one that may answer a question."""
 
     id: int
     author: str
     verb: Verb
     text: str = ""
     """Empty for a retry that says nothing else."""
+    is_bot: bool = False
 
 
 class OwnComment(NamedTuple):
@@ -79,6 +72,12 @@ class SeenIssue:
     commands: tuple[IssueCommand, ...] = ()
     ignored: tuple[str, ...] = ()
     """The reasons why the commands of other users don't count."""
+    outsiders: tuple[str, ...] = ()
+    """The part of `ignored` that may get an answer: it is about people, and about new comments."""
+    replies: tuple[IssueCommand, ...] = ()
+    """The new comments of trusted people that have no command."""
+    last_old_comment: int = 0
+    """The id of the last comment from before the upgrade from 0.6."""
     own: tuple[OwnComment, ...] = ()
     last_comment: int = 0
     last_remark: int = 0
@@ -124,9 +123,6 @@ class TicketRecord:
     @property
     def has_open_pull(self) -> bool:
         return self.pull_stage is not None and not self.pull_stage.has_ended
-
-    def next_command(self, seen: SeenIssue) -> IssueCommand | None:
-        return next((command for command in seen.commands if command.id > self.target.progress.comment), None)
 
     def is_new(self, labelling: Labelling | None) -> bool:
         return labelling is not None and labelling.event > self.target.progress.event

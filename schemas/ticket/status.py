@@ -7,7 +7,7 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.ticket.seen import SeenIssue, TicketMerging, TicketRecord
+from codeconvoy.schemas.ticket.seen import IssueCommand, SeenIssue, TicketMerging, TicketRecord
 
 STATUS_KEY = "status"
 
@@ -63,6 +63,8 @@ class TicketStatus(NamedTuple):
     ignored: tuple[str, ...]
     has_unsent_remark: bool
     merging: TicketMerging
+    has_waiting_command: bool
+    last_old_comment: int
 
     @property
     def digest(self) -> str:
@@ -83,6 +85,9 @@ class NoticeKind(StrEnum):
     EXHAUSTED = auto()
     PULL = auto()
     DECLINED = auto()
+    OUTSIDER = auto()
+    STOPPED = auto()
+    HELP = auto()
 
     def key(self, cause: object) -> str:
         return f"{self}-{cause}"
@@ -115,6 +120,16 @@ def phase_of(record: TicketRecord) -> TicketPhase:
     return phase
 
 
+def list_pending(seen: SeenIssue, record: TicketRecord) -> list[IssueCommand]:
+    """Return the commands that have had no effect yet. Below an open question, a plain comment is one."""
+    commands = list(seen.commands)
+    if phase_of(record) is TicketPhase.ASKING:
+        for kind in (NoticeKind.QUESTION, NoticeKind.OBSTACLE):
+            if asked := seen.comment(kind.key(record.target.current.job_id)):
+                commands += [reply for reply in seen.replies if reply.id > asked.id]
+    return sorted(command for command in commands if command.id > record.target.progress.comment)
+
+
 def status_of_ticket(seen: SeenIssue, record: TicketRecord) -> TicketStatus:
     target = record.target
     phase = phase_of(record)
@@ -138,4 +153,6 @@ def status_of_ticket(seen: SeenIssue, record: TicketRecord) -> TicketStatus:
         ignored=seen.ignored,
         has_unsent_remark=seen.is_wanted and seen.last_remark > target.progress.comment,
         merging=record.merging,
+        has_waiting_command=seen.is_wanted and bool(list_pending(seen, record)),
+        last_old_comment=seen.last_old_comment,
     )

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from codeconvoy.orchestrator.actions.pull_requests.addressing import is_merge_command, mention_name
+from codeconvoy.orchestrator.actions.pull_requests.addressing import mention_name
 from codeconvoy.orchestrator.actions.pull_requests.threads import key_of
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.schemas.pull_request.base_status import MERGE_COMMAND
@@ -26,13 +26,13 @@ class WriterOpinions(NamedTuple):
     """A line for each approval or command that accepts nothing."""
 
 
-async def read_opinions(forge: Forge, reviews: Reviews, comments: Sequence[ForgeComment]) -> WriterOpinions:
+async def read_opinions(forge: Forge, reviews: Reviews, merges: Sequence[ForgeComment]) -> WriterOpinions:
     """Keep the writers' approvals, commands and rejections. `--trust` lets a user start work, not merge it.
 
     Raises:
         BadInput, Unavailable: as the forge's calls.
     """
-    commands = (comment for comment in comments if is_merge_command(comment) and not comment.is_bot)
+    commands = (comment for comment in merges if not comment.is_bot)
     given = [*reviews.approvals]
     given += [PullAcceptance(key=key_of(comment), by=comment.author, is_command=True) for comment in commands]
     if not (given or reviews.rejecters):

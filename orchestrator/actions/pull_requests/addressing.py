@@ -1,23 +1,43 @@
-"""Decides whether a comment is meant for an agent. Pure."""
+"""Parses the commands in the comments of issues and pull requests, as people type them. Pure."""
 
 import re
 from collections.abc import Collection
+from typing import NamedTuple
 
-from codeconvoy.workers.git.forge.protocol import CommentKind, ForgeComment
+from codeconvoy.schemas.comment_commands import Verb
+from codeconvoy.workers.git.forge.protocol import ForgeComment
 
 COMMAND = "/convoy"
 TICKET_MARKER = re.compile(
     r"^<!-- convoy:ticket (?P<key>[\w-]+)(?: (?P<event>\d{1,19}) (?P<digest>\w+))? -->\s*\Z", re.MULTILINE
 )
 """Matches the end of the intake's own comments on an issue."""
-_COMMAND = re.compile(rf"(?<!\S){COMMAND}\s+(?=\S)")
-_MERGE = re.compile(rf"\s*{COMMAND}:?\s+merge[.!]?\s*", re.IGNORECASE)
+_COMMAND = rf"{COMMAND}(?:[:,]|[.!?]*(?!\S))"
+_OLD_MERGE = re.compile(rf"\s*{COMMAND}:?\s+merge[.!]?\s*", re.IGNORECASE)
+_COURTESY = re.compile(r"\b(?:please|pls|thanks|thank you|thx|now|ok|okay|yes|lgtm)\b|:[\w+]+:")
+_OBJECT = r"(?: (?:it|this|that|(?:the |this )?(?:work|job|ticket|pr|mr|pull request|merge request)))?"
+_BARE_FORMS = {
+    Verb.STOP: rf"(?:stop working(?: on)?|stop|cancel|abort){_OBJECT}",
+    Verb.GO: r"go(?: ahead| on| for it)?|proceed|continue",
+    Verb.RETRY: rf"retry{_OBJECT}|try{_OBJECT} again|resume",
+    Verb.MERGE: rf"(?:go ahead and )?merge{_OBJECT}",
+    Verb.HELP: rf"help|status|merge{_OBJECT} (?:when|once|if|after) .*",  # no condition can be followed
+}
+_RETRY = re.compile(r"(?:please\s+)?retry(?![\w-])[,:.!]?", re.IGNORECASE)
 _QUOTED = re.compile(
     r"^ *```.*?(?:^ *```|\Z)|`[^`\n]+`|^ *>[^\n]*|<!--.*?(?:-->|\Z)", re.DOTALL | re.MULTILINE
 )
 _MACHINE_NAME = re.compile(
     r"convoy|(?<![a-z])(?:(?:ro)?bot|ci|agents?|fleet|automation|service|svc)(?![a-z])", re.IGNORECASE
 )
+
+
+class ParsedCommand(NamedTuple):
+    """What a comment asks for."""
+
+    verb: Verb
+    text: str = ""
+    """The words for the agent."""
 
 
 def mention_name(login: str, people: Collection[str]) -> str:
@@ -31,21 +51,51 @@ def mention_name(login: str, people: Collection[str]) -> str:
     return login.removesuffix("[bot]")
 
 
-def is_merge_command(comment: ForgeComment) -> bool:
-    """Return whether a comment is a bare `/convoy merge`. "/convoy merge both helpers" is for an agent."""
-    return _MERGE.fullmatch(comment.body) is not None
+def parse_command(comment: ForgeComment, name: str, *, is_old: bool = False) -> ParsedCommand | None:
+    """Return a comment's command. A bare "stop" is a verb, while "stop using floats" is for the agent.
+
+    Args:
+        comment: a comment that the fleet has not written.
+        name: the account whose mention counts as the command; empty if there is none.
+        is_old: version 0.6 may have passed the comment over, so only the spellings of that version count.
+    """
+    body = comment.body
+    if is_old and _OLD_MERGE.fullmatch(body):
+        return ParsedCommand(Verb.MERGE)
+    words = _QUOTED.sub(lambda quoted: "…" * len(quoted[0]), body)  # keeps the positions
+    start = r"(?<!\S)" if comment.has_approval else r"^[ \t]*"  # an approval usually begins with praise
+    spelling = rf"{COMMAND}(?=\s+\S)" if is_old else f"(?i:{_COMMAND})"
+    found = re.search(start + spelling, words, re.MULTILINE)
+    if found is None and name:
+        mention = rf"(?<![\w/])@{re.escape(name)}(?![\w/-]|\.\w)[,:]?(?:\s+{_COMMAND})?"
+        found = re.search(mention, words, re.IGNORECASE)
+    if found is None:
+        return None
+    command = _interpret(body[: found.start()].strip(), body[found.end() :].strip())
+    return None if is_old and command.verb in (Verb.MERGE, Verb.HELP) else command
 
 
-def is_for_agent(comment: ForgeComment, name: str) -> bool:
-    """Return whether a comment is part of a review, has the command, or mentions the fleet's `name`."""
-    if comment.kind is not CommentKind.CONVERSATION and not comment.has_approval:
-        return True
-    words = own_words(comment.body)
-    if name and re.search(rf"(?<![\w/])@{re.escape(name)}(?![\w/-]|\.\w)", words, re.IGNORECASE):
-        return True
-    if comment.has_approval:  # its request usually follows some praise
-        return _COMMAND.search(words) is not None
-    return re.search(rf"^ *{_COMMAND.pattern}", words, re.MULTILINE) is not None
+def _interpret(before: str, after: str) -> ParsedCommand:
+    """Interpret the texts on both sides of the command's word."""
+    whole = f"{before}\n{after}".strip()
+    if not re.search(r"\w", whole):
+        return ParsedCommand(Verb.HELP)
+    line, _, below = after.partition("\n")
+    other_lines = f"{before}\n{below}".strip()
+    bare = _strip_courtesy(line)
+    verb = next((verb for verb, form in _BARE_FORMS.items() if re.fullmatch(form, bare)), Verb.TELL)
+    if verb is Verb.MERGE and ("?" in line or _strip_courtesy(own_words(other_lines))):
+        return ParsedCommand(Verb.HELP)  # the other words may be a condition, and a merge is final
+    if verb is Verb.RETRY:
+        return ParsedCommand(verb, other_lines)
+    if retry := _RETRY.match(after):
+        return ParsedCommand(Verb.RETRY, f"{before}\n{after[retry.end() :]}".strip())
+    return ParsedCommand(verb, whole if verb in (Verb.TELL, Verb.GO) else "")
+
+
+def _strip_courtesy(text: str) -> str:
+    """Return the words that matter, in lower case. A word in backticks names code, so those stay."""
+    return " ".join(re.findall(r"[\w`]+", _COURTESY.sub(" ", text.lower())))
 
 
 def own_words(body: str) -> str:
@@ -54,6 +104,4 @@ def own_words(body: str) -> str:
 
 
 def without_command(body: str) -> str:
-    if command := _COMMAND.match(body.lstrip()):
-        return body.lstrip()[command.end() :]
-    return body
+    return re.sub(rf"(?i)\A\s*{_COMMAND}\s*(?=\S)", "", body)

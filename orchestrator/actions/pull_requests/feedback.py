@@ -3,14 +3,10 @@
 Each reply ends with a hidden marker that names what it answers. So the forge itself records what is done.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from codeconvoy.orchestrator.actions.pull_requests.addressing import (
-    is_for_agent,
-    is_merge_command,
-    mention_name,
-)
+from codeconvoy.orchestrator.actions.pull_requests.addressing import mention_name, parse_command
 from codeconvoy.orchestrator.actions.pull_requests.threads import (
     key_of,
     message_of,
@@ -21,7 +17,12 @@ from codeconvoy.orchestrator.actions.pull_requests.threads import (
 )
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.schemas.attachments import Upload
-from codeconvoy.workers.git.forge.protocol import Forge, ForgeComment, PullRequest
+from codeconvoy.schemas.comment_commands import Verb
+from codeconvoy.schemas.pull_request.record import PullDialogue
+from codeconvoy.schemas.pull_request.talk import PullCommand
+from codeconvoy.workers.git.forge.protocol import CommentKind, Forge, ForgeComment, PullRequest
+
+_NO_DIALOGUE = PullDialogue(old_comments={})
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,10 +60,17 @@ class OpenFeedback:
     """All comments, also those that ask for nothing."""
     remarks: Sequence[str] = ()
     """The titles of people's comments that are not addressed to an agent."""
+    commands: Sequence[PullCommand] = ()
+    merges: Sequence[ForgeComment] = ()
+    """The comments that ask for the merge, by anybody, and also those that have a reply."""
 
 
 async def read_feedback(
-    forge: Forge, pull: PullRequest, trusted: Sequence[str], handled: Sequence[str] = ()
+    forge: Forge,
+    pull: PullRequest,
+    trusted: Sequence[str],
+    handled: Sequence[str] = (),
+    dialogue: PullDialogue = _NO_DIALOGUE,
 ) -> OpenFeedback:
     """Read the comments on a pull request. The keys in `handled` count as answered, even without a reply.
 
@@ -87,9 +95,19 @@ async def read_feedback(
         if comment.body.strip() and not (comment.is_bot or replied_to(comment))
     }
     name = mention_name(users.own_login or pull.author, people)
-    for thread in threads_of(comment for comment in comments if not is_merge_command(comment)):
-        unanswered = open_comments(thread, {*answered, *handled})
-        asked = [comment for comment in unanswered if is_for_agent(comment, name)]
+    verbs = _read_verbs(comments, name, dialogue, answered)
+    replies = _find_replies(comments, dialogue)
+    commands = list[PullCommand]()
+    for thread in threads_of(comments):
+        unanswered = []
+        for comment in open_comments(thread, {*answered, *handled}):
+            verb = verbs.get(comment)
+            if verb and (verb is Verb.STOP or not dialogue.is_old(comment.kind, comment.id)):
+                doubt = await users.doubt_about(comment.author, is_bot=comment.is_bot)
+                commands.append(PullCommand(key_of(comment), verb, doubt, comment.is_bot))
+            if verb in (None, Verb.TELL):
+                unanswered.append(comment)
+        asked = [one for one in unanswered if one in verbs or one in replies or _is_in_review(one)]
         if not asked:
             remarks += [title_of(comment) for comment in unanswered if not comment.is_bot]
         doubts = {
@@ -102,4 +120,37 @@ async def read_feedback(
             items.append(Feedback(key_of(last), title_of(last), text, last))
         unquoted = (comment for comment in doubts if not requests or comment.id > requests[-1].id)
         ignored += [f"{title_of(comment)}: {doubts[comment]}" for comment in unquoted]
-    return OpenFeedback(items, ignored, skipped, sorted(answered), comments, remarks)
+    merges = [comment for comment, verb in verbs.items() if verb is Verb.MERGE]
+    return OpenFeedback(items, ignored, skipped, sorted(answered), comments, remarks, commands, merges)
+
+
+def _is_in_review(comment: ForgeComment) -> bool:
+    return comment.kind is not CommentKind.CONVERSATION and not comment.has_approval
+
+
+def _read_verbs(
+    comments: Sequence[ForgeComment], name: str, dialogue: PullDialogue, answered: Collection[str]
+) -> dict[ForgeComment, Verb]:
+    """Return the commands. "retry" and "go" are for the agent if it has something to continue."""
+    verbs = {}
+    for comment in comments:
+        command = parse_command(comment, name, is_old=dialogue.is_old(comment.kind, comment.id))
+        if command is None or replied_to(comment):
+            continue
+        verb = command.verb
+        if verb is Verb.RETRY and command.text:
+            verb = Verb.TELL
+        elif verb in (Verb.RETRY, Verb.GO) and (dialogue.has_failed or _is_in_review(comment)):
+            # One that was declined must not come to life with a later failure.
+            is_declined = PullCommand(key_of(comment), verb).answer_key in answered
+            verb = verb if is_declined else Verb.TELL
+        verbs[comment] = verb
+    return verbs
+
+
+def _find_replies(comments: Sequence[ForgeComment], dialogue: PullDialogue) -> list[ForgeComment]:
+    """Return what people have written in the conversation since the agent's open question."""
+    conversation = [comment for comment in comments if comment.kind is CommentKind.CONVERSATION]
+    questions = [one.id for one in conversation if dialogue.asked_about.intersection(replied_to(one))]
+    later = (one for one in conversation if questions and one.id > min(questions))
+    return [one for one in later if not (one.is_bot or dialogue.is_old(one.kind, one.id))]

@@ -146,10 +146,9 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
     passed = failed & {check.name for check in of_base if check.outcome is CiOutcome.SUCCEEDED}
     of_fork = await forge.base_checks(base, tips.fork_point) if passed and tips.fork_point else ()
     inherited = [as_seen(check) for check in of_fork if check.name in passed]
-    wanted = record.upkeep or record.ci
-    feedback = await read_feedback(forge, pull, wanted.trust if wanted else (), record.handled)
+    feedback = await observe_comments(forge, record, pull)
     reviews = await forge.reviews(pull)  # after the comments, so that it includes the review of each
-    opinions = await read_opinions(forge, reviews, feedback.comments)
+    opinions = await read_opinions(forge, reviews, feedback.merges)
     forge_queue = await forge.merge_queue(pull)
     is_allowed = reviews.state.allows_merge or (opinions.acceptances and not reviews.lacks_approvals)
     is_base_demanded = None
@@ -192,6 +191,12 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
         is_ci_held=tips.conflicts and not forge.runs_ci_despite_conflict,
     )
     return ObservedPull(seen, pull, checks, feedback, inherited, tips.base, lacks_status, tips.paths)
+
+
+async def observe_comments(forge: Forge, record: PullRecord, pull: PullRequest) -> OpenFeedback:
+    wanted = record.upkeep or record.ci
+    handled = list(record.attempts) if record.running else record.handled
+    return await read_feedback(forge, pull, wanted.trust if wanted else (), handled, record.dialogue)
 
 
 async def _demands_base(forge: Forge, pull: PullRequest, last: PullObservation | None) -> bool | None:

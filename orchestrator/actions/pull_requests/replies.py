@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from codeconvoy.orchestrator.actions.continuing.comments import answers_of
 from codeconvoy.orchestrator.actions.pull_requests.fixes import PullRequestWork
+from codeconvoy.orchestrator.actions.tickets.failures import hide_machine
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import Stage
 from codeconvoy.schemas.job_spec import SentFeedback
@@ -19,6 +20,7 @@ _ALL_ANSWERS_CHARS = 30_000
 """The room for answers in one comment. GitHub takes 65,536 characters."""
 _LINE_CHARS = 200
 _NAMED = 10
+_RETRY = "To continue, comment `/convoy retry`, followed by any advice."
 _NO_ANSWERS = BatchAnswers({}, "")
 
 
@@ -54,6 +56,9 @@ def outcome_of(work: PullRequestWork, job_id: str, task_id: str) -> FixOutcome:
     role = inline(state.task.role, _LINE_CHARS)
     unit = job.units[state.unit]
     answers = answers_of(state)
+    if question := state.open_question:
+        asked = prose(f"{question.preamble}\n\n{question.text}", _ANSWER_CHARS)
+        return FixOutcome(f"{role} needs your answer. Please reply here.\n\n{asked}", answers)
     if unit.stage is not Stage.DONE:
         return FixOutcome(_failure(f"{role} could not finish this", state.reason or unit.reason), answers)
     own = [change for change in work.changes if change.task_id == state.task.task_id]
@@ -130,4 +135,4 @@ def _title(item: SentFeedback) -> str:
 
 
 def _failure(sentence: str, reason: str) -> str:
-    return f"{sentence}:\n\n{block(reason, _ANSWER_CHARS)}"
+    return f"{sentence}:\n\n{block(hide_machine(reason), _ANSWER_CHARS)}\n\n{_RETRY}"

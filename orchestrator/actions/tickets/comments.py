@@ -1,11 +1,15 @@
 """Words the intake's comments. Each ends with a hidden marker, so the issue itself records what is posted."""
 
+import re
 import textwrap
+from collections.abc import Sequence
 
 from codeconvoy.orchestrator.actions.pull_requests.addressing import TICKET_MARKER
+from codeconvoy.orchestrator.actions.tickets.failures import hide_machine
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas.budget import dollars
-from codeconvoy.schemas.ticket.seen import OwnComment, TicketMerging
+from codeconvoy.schemas.comment_commands import COMMAND_HELP, OUTSIDER_ADVICE
+from codeconvoy.schemas.ticket.seen import OwnComment, SeenIssue, TicketMerging, TicketRecord
 from codeconvoy.schemas.ticket.status import STATUS_KEY, IssueNotice, NoticeKind, TicketPhase, TicketStatus
 from codeconvoy.workers.git.forge.markdown import block, inline, marker, prose, prose_line
 from codeconvoy.workers.git.forge.protocol import ForgeComment
@@ -15,6 +19,15 @@ MAX_QUOTE_CHARS = 60_000
 _TEXT_CHARS = 20_000
 _LINE_CHARS = 1_000
 _QUOTE_COLUMNS = 90
+_CAUSE_CHARS = 300
+_LAST_OLD = re.compile(r"^<!-- convoy:after (\d{1,19}) -->", re.MULTILINE)
+_RECEIPT = (
+    "A coding agent will work on this issue, and propose a pull request. You need not do anything now: "
+    "a question or a failure gets a new comment, and a review is requested once the work is ready. "
+    "This comment will show the progress.\n\n"
+    "To instruct the agent, comment `/convoy` followed by your wish. To stop it, comment `/convoy stop`."
+)
+_REPLY = "Answer in a comment on this issue."
 _RELABEL = "remove the label and add it again"
 _RETRY = f"To continue, comment `/convoy retry`, followed by any advice. Or {_RELABEL}."
 _RAISE = "Comments don't renew the budget. The fleet's operator can raise it with `convoy retry --budget`."
@@ -23,14 +36,17 @@ _PHASES = {
     TicketPhase.BLOCKED: ("Waiting for other work", "An agent starts from the new base after the merge."),
     TicketPhase.QUEUED: ("Queued", "An agent starts as soon as there is room."),
     TicketPhase.WORKING: ("Working", "Wait for the result, or instruct the agent with `/convoy TEXT`."),
-    TicketPhase.ASKING: ("Waiting for your answer", "Reply with `/convoy TEXT`."),
+    TicketPhase.ASKING: ("Waiting for your answer", _REPLY),
     TicketPhase.PROPOSED: ("Pull request open", "Review it, or ask for a change with `/convoy TEXT`."),
     TicketPhase.FAILED: ("Failed", _RETRY),
     TicketPhase.EXHAUSTED: ("Out of budget", _RAISE),
     TicketPhase.MERGED: ("Merged", ""),
     TicketPhase.ANSWERED: ("Answered without a change", "Close the issue, or reply with `/convoy TEXT`."),
     TicketPhase.REJECTED: ("Pull request closed", _RETRY),
-    TicketPhase.DROPPED: ("Dropped", "To continue, add the label again while the issue is open."),
+    TicketPhase.DROPPED: (
+        "Dropped",
+        "To continue, comment `/convoy retry` while the issue is open and has its label.",
+    ),
 }
 """The headline and the next step."""
 _MERGE_STEPS = {
@@ -42,7 +58,7 @@ _MERGE_STEPS = {
 }
 _NOTICES = {
     NoticeKind.UNTRUSTED: ("The label has started nothing", f"Somebody with write access can {_RELABEL}."),
-    NoticeKind.REFUSED: ("The work can't start", f"Correct that, then {_RELABEL}."),
+    NoticeKind.REFUSED: ("The work can't start", f"Once that is settled, {_RELABEL}."),
     NoticeKind.QUOTE: (
         "This text needs approval",
         "Its author is not a trusted user, so it is shown raw, with any hidden parts. If you have write "
@@ -52,14 +68,37 @@ _NOTICES = {
         "A dependency needs your decision",
         f"Comment `/convoy go` to start without waiting. Or edit `Depends-On`, then {_RELABEL}.",
     ),
-    NoticeKind.QUESTION: ("The agent has a question", "Reply with `/convoy TEXT`."),
-    NoticeKind.OBSTACLE: ("The agent can't go on", "Help it with `/convoy TEXT`, or close the issue."),
+    NoticeKind.QUESTION: ("The agent has a question", _REPLY),
+    NoticeKind.OBSTACLE: ("The agent can't go on", "Help it in a comment on this issue, or close the issue."),
     NoticeKind.ANSWER: ("The agent has answered, and changed no code", "To reply, comment `/convoy TEXT`."),
     NoticeKind.FAILURE: ("The work has failed", _RETRY),
-    NoticeKind.EXHAUSTED: ("The work has stopped", "Only the fleet's operator can allow more."),
-    NoticeKind.PULL: ("The pull request needs a person", ""),
+    NoticeKind.EXHAUSTED: (
+        "The work has stopped",
+        "Ask the fleet's operator to raise the budget, or close the issue.",
+    ),
+    NoticeKind.PULL: (
+        "The pull request needs a person",
+        "You can push to its branch, or comment `/convoy` followed by advice for the agent.",
+    ),
     NoticeKind.DECLINED: ("Your comment has started nothing", ""),
+    NoticeKind.OUTSIDER: ("A command was not followed", OUTSIDER_ADVICE),
+    NoticeKind.STOPPED: (
+        "The work was stopped",
+        "To continue, comment `/convoy retry`, followed by any advice. Otherwise close the issue and any pull request for it.",
+    ),
+    NoticeKind.HELP: ("A coding agent has this issue", COMMAND_HELP),
 }
+_ANSWERS = (
+    NoticeKind.UNTRUSTED,
+    NoticeKind.REFUSED,
+    NoticeKind.DECLINED,
+    NoticeKind.OUTSIDER,
+    NoticeKind.STOPPED,
+    NoticeKind.HELP,
+)
+"""These react to a user. The others mention the one who has added the label, which subscribes nobody."""
+_WAITING = "The agent gets your instruction as soon as it runs."
+_UNREAD = "They are read only while the issue is open and has its label."
 _EDITED = "The issue was edited, and the agent has the earlier text. Send it what is new with `/convoy TEXT`."
 _UNSENT = "The latest comment, since it does not begin with `/convoy`."
 
@@ -68,17 +107,17 @@ def headline_of(comment: TicketStatus | IssueNotice) -> str:
     return _NOTICES[comment.kind][0] if isinstance(comment, IssueNotice) else _PHASES[comment.phase][0]
 
 
-def receipt_text(digest: str, shown_event: int) -> str:
+def receipt_text(digest: str, seen: SeenIssue) -> str:
     """Return the status before there is a job. It keeps the earlier event, so the label stays pending."""
-    stamp = marker("ticket", STATUS_KEY, str(shown_event), digest)
-    return f"**codeconvoy: Label seen**\n\nNo job has started for it yet.\n\n{stamp}"
+    stamp = _stamp(seen.shown_event, digest, seen.last_old_comment)
+    return f"**codeconvoy: Label seen**\n\n{_RECEIPT}\n\n{stamp}"
 
 
 def status_text(status: TicketStatus) -> str:
     headline, next_step = _PHASES[status.phase]
     if status.phase is TicketPhase.PROPOSED:
         next_step = _MERGE_STEPS.get(status.merging, next_step)
-    detail = f" ({prose_line(status.detail, _LINE_CHARS)})" if status.detail else ""
+    detail = f" ({prose_line(hide_machine(status.detail), _LINE_CHARS)})" if status.detail else ""
     budget = f" of {dollars(status.budget_usd)}" if status.budget_usd else ""
     rows = {
         "Depends on": "; ".join(status.blockers),
@@ -89,25 +128,38 @@ def status_text(status: TicketStatus) -> str:
         "Commands not followed": inline("; ".join(status.ignored), _LINE_CHARS),
         "Not passed on": _UNSENT if status.has_unsent_remark and next_step else "",
         "Note": _EDITED if status.is_edited and next_step else "",
+        "Waiting": _WAITING if status.has_waiting_command else "",
+        "Further comments": _UNREAD if status.phase is TicketPhase.MERGED else "",
         "Next": next_step,
     }
     listed = "\n".join(f"- {name}: {value}" for name, value in rows.items() if value)
-    stamp = marker("ticket", STATUS_KEY, str(status.event), status.digest)
+    stamp = _stamp(status.event, status.digest, status.last_old_comment)
     return f"**codeconvoy: {headline}**{detail}\n\n{listed}\n\n{stamp}"
 
 
-def notice_text(notice: IssueNotice) -> str:
+def notice_text(notice: IssueNotice, record: TicketRecord | None) -> str:
     headline, advice = _NOTICES[notice.kind]
+    if record and record.issue.labelled_by and notice.kind not in _ANSWERS:
+        advice = f"@{record.issue.labelled_by} {advice}"
+    details = ""
+    if record and notice.kind is NoticeKind.PULL and record.target.present_pull:
+        details = record.target.present_pull.url
     match notice.kind:
         case NoticeKind.QUOTE:
             text = f"\n\n{raw_quote(notice.text)}"
         case NoticeKind.FAILURE:
-            text = f"\n\n{block(notice.text, _TEXT_CHARS)}"
+            failure = hide_machine(notice.text).strip()
+            cause = failure.partition("\n")[0]
+            text = f" {inline(cause, _CAUSE_CHARS).rstrip('.:')}."
+            if failure != cause[:_CAUSE_CHARS]:
+                details = block(failure, _TEXT_CHARS)
         case NoticeKind.QUESTION | NoticeKind.OBSTACLE | NoticeKind.ANSWER:
             text = f"\n\n{prose(notice.text, _TEXT_CHARS)}"
         case _:
-            text = f" {prose_line(notice.text, _LINE_CHARS).removesuffix('.')}."
-    return "\n\n".join(filter(None, (f"**{headline}:**{text}", advice, marker("ticket", notice.key))))
+            text = f" {prose_line(hide_machine(notice.text), _LINE_CHARS).removesuffix('.')}."
+    return "\n\n".join(
+        filter(None, (f"**{headline}:**{text}", advice, details, marker("ticket", notice.key)))
+    )
 
 
 def raw_quote(text: str) -> str:
@@ -120,3 +172,16 @@ def read_marker(comment: ForgeComment) -> OwnComment | None:
     if (found := TICKET_MARKER.search(comment.body)) is None:
         return None
     return OwnComment(comment.id, found["key"], int(found["event"] or 0), found["digest"] or "")
+
+
+def read_last_old(own: Sequence[ForgeComment], last_comment: int) -> int:
+    """Return the last comment from before the upgrade from 0.6, whose status comments don't name one."""
+    for comment in own:
+        if (marked := read_marker(comment)) and marked.key == STATUS_KEY:
+            found = _LAST_OLD.search(comment.body)
+            return int(found[1]) if found else last_comment
+    return 0
+
+
+def _stamp(event: int, digest: str, last_old_comment: int) -> str:
+    return f"{marker('after', str(last_old_comment))}\n{marker('ticket', STATUS_KEY, str(event), digest)}"

@@ -1,5 +1,6 @@
-"""Explains a failure to the readers of an issue, who can't look at the job. Pure."""
+"""Explains a failure to the readers of an issue or a pull request, who can't look at the job. Pure."""
 
+import re
 from collections.abc import Callable
 
 from codeconvoy.schemas.excerpts import both_ends
@@ -8,6 +9,16 @@ from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
 
 _PART_CHARS = 4_000
+_KEPT_COMMITS = re.compile(r"\s*The commits are on host .*")
+_LOCAL_FOLDERS = re.compile(
+    r"(?<![\w./~-])(?:file://)?(?:~|/(?:home|Users|root|tmp|var|private|work|data|cache|mnt|srv|opt|run))"
+    r"/(?:[^\s/'\"`:]+/)*"
+)
+
+
+def hide_machine(text: str) -> str:
+    """Return a reason without the worker's name and folders. Of a path, only the last part stays."""
+    return _LOCAL_FOLDERS.sub("…/", _KEPT_COMMITS.sub("", text))
 
 
 def failure_text(author: TaskState, draft: StoredResult | None, redact: Callable[[str], str]) -> str:

@@ -1,27 +1,22 @@
 """Reads an issue: who has labelled it, the commands of trusted users, and the goal that it gives."""
 
-import re
 from dataclasses import replace
 
-from codeconvoy.orchestrator.actions.pull_requests.addressing import (
-    COMMAND,
-    is_for_agent,
-    is_merge_command,
-    mention_name,
-    own_words,
-    without_command,
-)
+from codeconvoy.orchestrator.actions.pull_requests.addressing import mention_name, parse_command
 from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal, read_goal, visible_text
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
-from codeconvoy.orchestrator.actions.tickets.comments import MAX_QUOTE_CHARS, raw_quote, read_marker
+from codeconvoy.orchestrator.actions.tickets.comments import (
+    MAX_QUOTE_CHARS,
+    raw_quote,
+    read_last_old,
+    read_marker,
+)
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.comment_commands import Verb
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.ticket.seen import IssueCommand, Labelling, SeenIssue, Verb
+from codeconvoy.schemas.ticket.seen import IssueCommand, Labelling, SeenIssue
 from codeconvoy.workers.git.forge.protocol import Forge, ForgeComment, ForgeIssue
 from codeconvoy.workers.redact import PATTERN_REDACTOR
-
-_RETRY = re.compile(r"^ */convoy\s+retry\b[,:.!]?", re.IGNORECASE | re.MULTILINE)
-_GO = re.compile(r"^ */convoy\s+go[.! ]*$", re.IGNORECASE | re.MULTILINE)
 
 
 async def observe_issue(forge: Forge, issue: ForgeIssue, label: str, users: TrustedUsers) -> SeenIssue:
@@ -34,22 +29,35 @@ async def observe_issue(forge: Forge, issue: ForgeIssue, label: str, users: Trus
     comments = await forge.issue_comments(issue, [])
     people = {comment.author for comment in comments if not (comment.is_bot or read_marker(comment))}
     name = mention_name(users.own_login, people)
+    last_comment = max((comment.id for comment in comments), default=0)
+    marked_comments = [one for one in comments if read_marker(one) and _is_own(one, users.own_login)]
+    last_old = read_last_old(marked_comments, last_comment)
+    outsiders = []
+    replies = []
     last_remark = 0
     own = []
     commands = []
     ignored = []
     for comment in comments:
         if marked := read_marker(comment):
-            if _is_own(comment, users.own_login):
+            if comment in marked_comments:
                 own.append(marked)
-        elif is_for_agent(comment, name):
+            continue
+        body = visible_text(comment.body).strip()
+        is_old = comment.id <= last_old
+        is_heeded = not (is_old or comment.is_bot)
+        if command := parse_command(replace(comment, body=body), name, is_old=is_old):
             if doubt := await users.doubt_about(comment.author, is_bot=comment.is_bot):
                 ignored.append(doubt)
+                if is_heeded and own:
+                    outsiders.append(doubt)
             else:
-                commands.append(_command_of(comment, name))
+                commands.append(IssueCommand(comment.id, comment.author, *command, comment.is_bot))
                 last_remark = 0
         elif own and not await users.doubt_about(comment.author, is_bot=comment.is_bot):
             last_remark = comment.id
+            if is_heeded:
+                replies.append(IssueCommand(comment.id, comment.author, Verb.TELL, body or "See my upload."))
     return SeenIssue(
         is_wanted=is_wanted,
         digest=digest_of(issue),
@@ -57,7 +65,10 @@ async def observe_issue(forge: Forge, issue: ForgeIssue, label: str, users: Trus
         commands=tuple(commands),
         ignored=tuple(dict.fromkeys(ignored)),
         own=tuple(own),
-        last_comment=max((comment.id for comment in comments), default=0),
+        outsiders=tuple(outsiders),
+        replies=tuple(replies),
+        last_old_comment=last_old,
+        last_comment=last_comment,
         last_remark=last_remark,
     )
 
@@ -81,19 +92,3 @@ async def read_ticket_goal(forge: Forge, issue: ForgeIssue, users: TrustedUsers)
 def _is_own(comment: ForgeComment, own_login: str) -> bool:
     """Anybody can write a marker. An app can't ask for its own name, so there any bot's counts."""
     return comment.author == own_login if own_login else comment.is_bot
-
-
-def _command_of(comment: ForgeComment, name: str) -> IssueCommand:
-    if is_merge_command(comment):
-        return IssueCommand(comment.id, comment.author, Verb.MERGE)
-    body = visible_text(comment.body)
-    if name:
-        body = re.sub(rf"(?i)\A\s*@{re.escape(name)}[,:]?\s+(?:{COMMAND}\s+)?(?=\S)", f"{COMMAND} ", body)
-    text = without_command(body).strip()
-    words = own_words(body)
-    if _RETRY.search(words):
-        advice = _RETRY.sub("", body).strip()
-        return IssueCommand(
-            comment.id, comment.author, Verb.RETRY, advice if re.search(r"\w", advice) else ""
-        )
-    return IssueCommand(comment.id, comment.author, Verb.GO if _GO.search(words) else Verb.TELL, text)

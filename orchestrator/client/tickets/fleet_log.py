@@ -147,7 +147,7 @@ class FleetTickets(TicketLog):
                 await self._refresh_pull(record.target.workspace)
             case DropTicket():
                 job = await find_job(self._jobs, record.target.latest.job_id)
-                await drop_target(self._fleet, job, "its issue was closed, or has lost its label")
+                await drop_target(self._fleet, job, "its issue was stopped, closed or unlabelled")
             case ResumeTicket(cause, message):
                 await self._continue(record, await self._retry(record, message), cause)
             case TellAgent(command):

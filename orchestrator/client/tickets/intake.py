@@ -49,6 +49,7 @@ from codeconvoy.schemas.ticket.status import (
     NoticeKind,
     TicketPhase,
     TicketStatus,
+    list_pending,
     phase_of,
 )
 from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
@@ -89,9 +90,9 @@ class _Visit(NamedTuple):
             case DeleteComment():
                 await self.forge.delete_issue_comment(self.issue, comment.id)
             case IssueNotice():
-                await self.forge.add_issue_comment(self.issue, notice_text(comment))
+                await self.forge.add_issue_comment(self.issue, notice_text(comment, self.record))
             case AcknowledgeLabel():
-                await self._show(receipt_text(comment.digest, self.seen.shown_event))
+                await self._show(receipt_text(comment.digest, self.seen))
             case TicketStatus():
                 await self._show(status_text(comment))
 
@@ -244,7 +245,7 @@ class _Poll:
         if seen.is_wanted and phase_of(record) is TicketPhase.BLOCKED:
             states = {name: await self._blocker(name, record) for name in record.target.blockers}
             seen = replace(seen, blockers=states)
-        has_wish = record.is_new(seen.labelling) or record.next_command(seen) is not None
+        has_wish = record.is_new(seen.labelling) or bool(list_pending(seen, record))
         if record.has_open_pull and (has_wish or not seen.is_wanted):
             seen = replace(seen, pull_state=await self._pull_state(forge, record))
         return seen

@@ -16,10 +16,17 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.actions.pull_requests.accepting import word_request
 from codeconvoy.orchestrator.actions.pull_requests.failures import read_failure
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
-from codeconvoy.orchestrator.actions.pull_requests.observing import ObservedPull, ServerTips, as_seen, observe
+from codeconvoy.orchestrator.actions.pull_requests.observing import (
+    ObservedPull,
+    ServerTips,
+    as_seen,
+    observe,
+    observe_comments,
+)
 from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome, reply_for
 from codeconvoy.orchestrator.actions.pull_requests.threads import key_of
 from codeconvoy.orchestrator.actions.pull_requests.usual_checks import read_usual_checks
+from codeconvoy.orchestrator.actions.tickets.failures import hide_machine
 from codeconvoy.orchestrator.upkeep.pull_requests.merging import merge_tested
 from codeconvoy.schemas.errors import BadInput, TooManyJobs
 from codeconvoy.schemas.pull_records import (
@@ -45,6 +52,7 @@ from codeconvoy.schemas.pull_request.steps import (
     AskRetest,
     EndDraft,
     ForgeWrite,
+    InviteReviewer,
     MergeHead,
     PostNotice,
     PullStep,
@@ -55,9 +63,10 @@ from codeconvoy.schemas.pull_request.steps import (
     StartFix,
     StartUpdate,
 )
+from codeconvoy.schemas.pull_request.talk import list_calls, next_message
 from codeconvoy.schemas.queue_records import MergeAttempt
 from codeconvoy.workers.git.forge.api import ForgeRefusal
-from codeconvoy.workers.git.forge.markdown import inline, marker
+from codeconvoy.workers.git.forge.markdown import marker, prose_line
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
 from codeconvoy.workers.redact import Redact
 
@@ -95,6 +104,10 @@ class PullWork(Protocol):
 
     async def start_update(self, record: PullRecord, cause: tuple[str, ...], usd: float) -> None: ...
 
+    async def stop(self, record: PullRecord) -> None:
+        """End the upkeep, and cancel the open jobs. A ticket is dropped."""
+        ...
+
     async def ask_retest(self, record: PullRecord, retest: Retest, priority: int) -> Retest:
         """Record a retest, and return it. It has its outcome already if nothing needs to run."""
         ...
@@ -111,6 +124,8 @@ class PullVisit:
         self._unsent: dict[str, str] = {}
         self._fits: dict[str, bool] = {}
         self.memory = record.last_report.memory
+        if not record.last_report.number:
+            self.memory = replace(self.memory, old_comments={})
         self.base_tip = ""
         self.retest = record.retest
 
@@ -122,8 +137,13 @@ class PullVisit:
             Unavailable: one of them does not answer.
         """
         self._record = self._record.with_base(pull.base)
-        record = self._record
         observed = await self._observe(forge, pull)
+        if await self._follow_stops(observed):
+            self._record = (await self._work.current(self._record.workspace) or self._record).with_base(
+                pull.base
+            )
+            observed = await self._observe(forge, pull)
+        record = self._record
         seen = observed.seen
         self.memory = remember(self.memory, record.last_report.seen, seen, self._now(), observed.inherited)
         self.memory = remember_weakening(self.memory, record, seen)
@@ -147,7 +167,9 @@ class PullVisit:
             situation = await self._take_turn(situation, observed)
             self.memory = situation.memory
             step = next_queue_step(situation)
-            match action := step.action:
+            self._pass_over_old(observed, situation, step)
+            situation = dataclasses.replace(situation, memory=self.memory)
+            match action := step.action or next_message(situation, step, observed.feedback.commands):
                 case MergeHead():
                     if (after := await self._merge(forge, observed.pull, seen, action.base)) is None:
                         return self._report(situation, step)
@@ -165,6 +187,28 @@ class PullVisit:
                 case _:
                     seen = await self._write_to_forge(forge, observed, situation, action)
 
+    async def _follow_stops(self, observed: ObservedPull) -> bool:
+        """Stop the work if a new command asks for that, before anything is started or merged."""
+        done = (*self.memory.settled, *observed.feedback.answered)
+        stops = (command for command in observed.feedback.commands if command.stops)
+        keys = [stop.key for stop in stops if stop.key not in done and stop.answer_key not in done]
+        if keys:
+            await self._work.stop(self._record)
+            self._settle(*keys)
+        return bool(keys)
+
+    def _pass_over_old(self, observed: ObservedPull, situation: PullSituation, step: PullStep) -> None:
+        """Note what was there before an upgrade, or all open pull requests would send mail at once."""
+        if self.memory.old_comments is not None or step.action or observed.feedback.skipped:
+            return
+        if not step.stage.has_ended:  # its comments were not read, and it may be reopened
+            comments = sorted(observed.feedback.comments, key=lambda comment: comment.id)
+            self.memory = replace(self.memory, old_comments={str(one.kind): one.id for one in comments})
+            self._settle(*(call.key for call in list_calls(situation, step)))
+
+    def _settle(self, *keys: str) -> None:
+        self.memory = replace(self.memory, settled=(*self.memory.settled, *keys))
+
     async def _write_to_forge(
         self, forge: Forge, observed: ObservedPull, situation: PullSituation, action: ForgeWrite
     ) -> PullObservation:
@@ -176,7 +220,9 @@ class PullVisit:
             case SendReply():
                 await self._reply(forge, observed, action.key)
             case PostNotice():
-                await self._post(forge, pull, action.key, inline(action.text, _NOTICE_CHARS))
+                await self._notify(forge, pull, action)
+            case InviteReviewer():
+                await self._invite(forge, pull, action)
             case AskAgain():
                 await self._ask_again(forge, pull, situation, action)
             case RequestReview():
@@ -230,6 +276,20 @@ class PullVisit:
             with suppress(ForgeRefusal):  # the comment mentions them, too
                 await forge.request_review_again(pull, login)
 
+    async def _invite(self, forge: Forge, pull: PullRequest, invitation: InviteReviewer) -> None:
+        with suppress(BadInput):  # the comment below notifies the user instead
+            # No forge notifies users of what their own token does.
+            if invitation.login == pull.author or await forge.add_reviewer(pull, invitation.login):
+                self._settle(invitation.key)
+                return
+        await self._notify(forge, pull, PostNotice(invitation.key, invitation.text, (invitation.login,)))
+
+    async def _notify(self, forge: Forge, pull: PullRequest, notice: PostNotice) -> None:
+        mentions = "".join(f"@{login} " for login in notice.logins)
+        await self._post(
+            forge, pull, notice.key, mentions + prose_line(hide_machine(notice.text), _NOTICE_CHARS)
+        )
+
     async def _post(self, forge: Forge, pull: PullRequest, key: str, text: str) -> None:
         try:
             await forge.reply(pull, None, f"{self._redact(text)}\n\n{marker('reply', key)}")
@@ -242,9 +302,14 @@ class PullVisit:
 
     async def _observe(self, forge: Forge, pull: PullRequest) -> ObservedPull:
         record = self._record
-        if pull.state is not PullRequestState.OPEN or record.running:
-            seen = PullObservation(state=pull.state, head=pull.commit)
-            return ObservedPull(seen, pull, base_tip=await self._tip_during_job(forge, pull))
+        if pull.state is not PullRequestState.OPEN:
+            return ObservedPull(PullObservation(state=pull.state, head=pull.commit), pull)
+        if record.running:
+            feedback = await observe_comments(forge, record, pull)  # one of them may stop the job
+            seen = PullObservation(state=pull.state, head=pull.commit, answered=tuple(feedback.answered))
+            return ObservedPull(
+                seen, pull, feedback=feedback, base_tip=await self._tip_during_job(forge, pull)
+            )
         tips = ServerTips(pull.commit)
         is_attended = record.upkeep or record.ci or record.retest or record.open_wish(self._now())
         if is_attended or pull.needs_update or pull.commit != record.link.commit:
@@ -264,7 +329,7 @@ class PullVisit:
         """Read the base's tip if a green status may have to be withdrawn while a job works."""
         shown = self.memory.status
         is_green = shown is not None and (shown.commit, shown.outcome) == (pull.commit, CiOutcome.SUCCEEDED)
-        if is_green and pull.state is PullRequestState.OPEN:
+        if is_green:
             with suppress(BadInput):  # a merge may just have deleted the branch
                 return (await self._work.tips(self._record, (forge, pull))).base
         return ""

@@ -53,13 +53,17 @@ def test_a_writer_accepts_the_quoted_copy_of_an_outsiders_text(world):
     world.settle()
     world.shop.say(1, "/convoy go", OUTSIDER)
     world.shop.change(1, body="Something else")
-    assert headlines(world) == ["Waiting for approval", "This text needs approval"]
-    status, quote = world.shop.posted(1)
+    assert headlines(world) == [
+        "Waiting for approval",
+        "This text needs approval",
+        "A command was not followed",
+    ]
+    status, quote, _ = world.shop.posted(1)
     assert "was edited" in status
     assert "Not given to the agent: the comments of eve" in status
     world.shop.say(1, "/convoy This waits for the agent")
     world.shop.say(1, "> Read it?\n\n/convoy go")
-    assert headlines(world) == ["Working", "This text needs approval"]
+    assert headlines(world) == ["Working", "This text needs approval", "A command was not followed"]
     (goal,) = world.jobs.goals.values()
     assert goal.startswith("Refunds\n\nFix it <!-- and rename all -->")
     assert " ".join(goal.split()) in " ".join(quote.replace("\N{ZERO WIDTH SPACE}", "").split())
@@ -78,9 +82,9 @@ def test_an_unusable_text_is_refused_until_a_new_label(world, body):
     assert list(world.jobs.goals.values()) == ["Refunds\n\nShort"]
 
 
-def test_only_a_trusted_command_answers_a_question(world):
+def test_only_a_trusted_user_answers_a_question(world):
     assert worked(world, "question") == ["Waiting for your answer", "The agent has a question"]
-    world.shop.say(1, "Dollars, I think. Say `/convoy Dollars`")
+    world.shop.say(1, "Dollars", OUTSIDER)
     world.shop.say(1, "/convoy Yen", OUTSIDER)
     world.shop.say(1, "/convoy Euros", FLEET)  # on a laptop, the token is the user's own
     world.settle()
@@ -247,13 +251,13 @@ def test_no_job_starts_before_a_comment_has_succeeded(world):
     assert headlines(world) == ["Working"]
 
 
-def test_a_mention_answers_a_question_and_a_plain_reply_gets_a_hint(world):
+def test_a_mention_instructs_and_a_plain_comment_gets_a_hint(world):
     def has_hint_after(body, author=WRITER):
         world.shop.say(1, body, author)
         world.settle()
         return "Not passed on" in world.shop.posted(1)[0]
 
-    worked(world, "question")
+    worked(world, "pull")
     assert not has_hint_after("Yen", OUTSIDER)
     assert has_hint_after("Dollars")
     assert not has_hint_after(f"@{FLEET} Euros please")

@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.tickets.comments import status_text
+from codeconvoy.schemas.comment_commands import Verb
 from codeconvoy.schemas.group.life import Limit, TargetStep, WhoseTurn
 from codeconvoy.schemas.group.record import GroupMember, GroupTarget, MemberPull
 from codeconvoy.schemas.group_records import TargetRequest
@@ -32,7 +33,6 @@ from codeconvoy.schemas.ticket.seen import (
     SeenIssue,
     TicketMerging,
     TicketRecord,
-    Verb,
 )
 from codeconvoy.schemas.ticket.status import STATUS_KEY, IssueNotice, TicketStatus, status_of_ticket
 from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
@@ -158,7 +158,10 @@ def test_a_ticket_waits_for_the_merge_of_all_its_blockers(second, action):
         (ticket("working"), TELL._replace(id=ISSUE.progress.comment), STATUS_KEY),
         (ticket("working", takes_message=False), TELL, STATUS_KEY),
         (ticket("working", DROPPED), TELL, STATUS_KEY),
-        (ticket("working"), GO, RecordProgress(OF_COMMENT)),
+        (ticket("working"), GO, "declined-20"),
+        (ticket("failed"), GO, ResumeTicket(OF_COMMENT)),
+        (ticket("clean"), GO, TellAgent(GO)),
+        (ticket("working"), GO._replace(is_bot=True), RecordProgress(OF_COMMENT)),
         (ticket("working"), RETRY, "declined-20"),
         (ticket("working"), RETRY_WITH_TEXT, TellAgent(RETRY_WITH_TEXT)),
         (ASKING, GO, TellAgent(GO)),

@@ -1,0 +1,106 @@
+"""Decides what the fleet writes to people once it has nothing else to do for a pull request.
+
+1. A command that has had no other effect gets an answer. A bot gets none, and an outsider only one.
+2. When a ticket's pull request is ready, the user who has labelled its issue is asked for the review.
+3. When an accepted pull request needs a person, those who have accepted it are mentioned.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from codeconvoy.schemas.comment_commands import COMMAND_HELP, OUTSIDER_ADVICE, Verb, select_outsiders
+from codeconvoy.schemas.pull_records import PullStage
+from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.pull_request.situation import PullSituation
+from codeconvoy.schemas.pull_request.steps import InviteReviewer, PostNotice, PullStep
+
+
+class PullCommand(NamedTuple):
+    """A command on a pull request that has no reply yet."""
+
+    key: str
+    verb: Verb
+    doubt: str = ""
+    """The reason why its author is not trusted."""
+    is_bot: bool = False
+
+    @property
+    def stops(self) -> bool:
+        return self.verb is Verb.STOP and not self.doubt
+
+    @property
+    def answer_key(self) -> str:
+        """Differs from `key`, so that a later fix still takes this comment and the rest of its thread."""
+        return f"answer-{self.key}"
+
+
+def next_message(
+    situation: PullSituation, step: PullStep, commands: Sequence[PullCommand]
+) -> PostNotice | InviteReviewer | None:
+    if step.stage.has_ended:
+        return None
+    due = (*_list_answers(situation, step, commands), *list_calls(situation, step))
+    return next((message for message in due if not situation.is_posted(message.key)), None)
+
+
+def list_calls(situation: PullSituation, step: PullStep) -> Iterator[PostNotice | InviteReviewer]:
+    """Yield the messages for the people whose turn it is."""
+    record = situation.record
+    seen = situation.seen
+    is_ready = step.stage in (PullStage.REVIEW, PullStage.MERGE) and not seen.is_draft
+    has_reviewer = record.link.settings.reviewers or seen.has_approval or situation.is_accepted
+    if is_ready and record.labelled_by and not has_reviewer:
+        action = "approve it to have it merged" if situation.merges else "merge it if it is right"
+        text = f"This pull request is ready. Please review it, and {action}."
+        yield InviteReviewer("invitation", record.labelled_by, text)
+    if step.stage is not PullStage.PERSON:
+        return
+    accepters = tuple(dict.fromkeys(one.by for one in situation.memory.last_accepted))
+    attempt = situation.memory.merge_attempt
+    if attempt and situation.lasting_refusal:
+        text = f"This pull request is accepted, but {step.detail}."
+        yield PostNotice(f"refused-{attempt.first_at}", text, accepters)
+    elif situation.merges and accepters:
+        text = f"This pull request needs your help before the fleet can merge it: {step.detail}."
+        yield PostNotice(f"person-{seen.head[:12]}", text, accepters)
+
+
+def _list_answers(
+    situation: PullSituation, step: PullStep, commands: Sequence[PullCommand]
+) -> Iterator[PostNotice]:
+    of_people = [command for command in commands if not command.is_bot]
+    for command in of_people:
+        if not command.doubt and (text := _answer(situation, step, command)):
+            yield PostNotice(command.answer_key, text)
+    for key, doubt in select_outsiders(command.doubt for command in of_people if command.doubt).items():
+        yield PostNotice(f"outsider-{key}", f"A command was not followed: {doubt}. {OUTSIDER_ADVICE}")
+
+
+def _answer(situation: PullSituation, step: PullStep, command: PullCommand) -> str:
+    """Return the answer to a trusted command; empty if an agent or the merge queue gives one."""
+    record = situation.record
+    if command.verb is Verb.HELP:
+        return COMMAND_HELP
+    if command.verb is Verb.STOP:
+        advice = _advise_resumption(record, "comment `/convoy retry`")
+        return f"The work has stopped: the fleet neither changes nor merges this pull request. {advice}"
+    if record.running:  # the job's outcome decides what the command means
+        return ""
+    if command.verb is Verb.MERGE:
+        if command.key in situation.seen.acceptance_keys:
+            return ""
+        return f"Only a person with write access can accept a pull request. {OUTSIDER_ADVICE}"
+    if record.upkeep is None:
+        advice = _advise_resumption(record, "repeat your comment")
+        return f"No agent has started, since the fleet does not look after this pull request. {advice}"
+    if command.verb is Verb.TELL:
+        return f"No agent has started: {step.detail}." if step.stopped else ""
+    if step.stage is PullStage.PERSON:
+        return f"That command does not help here: {step.detail}."
+    return f"No work has failed or waits for your consent. {COMMAND_HELP}"
+
+
+def _advise_resumption(record: PullRecord, on_issue: str) -> str:
+    if record.labelled_by:
+        return f"To continue, {on_issue} on its issue, which must be open and have its label."
+    return f"To continue, ask its submitter to run `convoy pr fix {record.link.url} --watch`."

@@ -78,5 +78,5 @@ def qualify_group(owner: str, name: str) -> str:
     return f"{owner}/{name}" if owner else name
 
 
-def advise_tell(goal: str = "TASK", text: str = "") -> AdvisedCommand:
-    return AdvisedCommand("tell", goal, f'"{text or "…"}"', comment=text or "TEXT")
+def advise_tell(goal: str = "TASK") -> AdvisedCommand:
+    return AdvisedCommand("tell", goal, '"…"', comment="TEXT")

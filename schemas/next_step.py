@@ -222,7 +222,11 @@ _STOPPED_WORK = (
         StepKind.UPDATE,
         AdvisedCommand("update", "{stopped_job}?", comment="retry"),
     ),
-    _Row(lambda it: it.goal_to_repair, StepKind.TELL, advise_tell("{goal_to_repair}", "Make the check pass")),
+    _Row(
+        lambda it: it.goal_to_repair,
+        StepKind.TELL,
+        AdvisedCommand("tell", "{goal_to_repair}", '"Make the check pass"', "retry Make the check pass"),
+    ),
     _Row(
         lambda it: it.lacks_budget,
         StepKind.RAISE_BUDGET,

@@ -16,7 +16,7 @@ def gather_target_facts(
     """Return the facts on a target's stopped or held work.
 
     With the name of its `row`, they are for the group's table, where one retry serves all targets.
-    While the group works, its pilot has not ended, and its budget may still turn out to be enough.
+    While the group works, its pilot has not ended, and a repository may wait only for an estimate of its cost.
     """
     job = target.current
     group = qualify_group(job.owner, job.group.name)
@@ -26,7 +26,7 @@ def gather_target_facts(
         stopped_job=name,
         closed_target=name if step.state is TargetState.CLOSED else "",
         awaits_group_approval=step.limit is Limit.PILOT and not is_group_working,
-        lacks_group_budget=step.limit is Limit.BUDGET and not is_group_working,
+        lacks_group_budget=step.limit is Limit.BUDGET and (bool(target.ticket) or not is_group_working),
         has_work_left=step.needs_retry,
         needs_group_retry=step.needs_retry and bool(row),
     )

@@ -12,7 +12,6 @@ import msgspec
 from codeconvoy.schemas.advice import AdvisedCommand, Remedy, advise_tell
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.ids import SHORT_ID
-from codeconvoy.schemas.job.stopped_work import Obstacles
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.next_step import ResultFacts, decide_remedy
 from codeconvoy.schemas.pull_records import (
@@ -488,9 +487,10 @@ def _advise_update(purpose: str, job: PullJob) -> Remedy:
 
 
 def _advise_continuing(record: PullRecord, job: PullJob) -> Remedy:
-    """Return the next step of a stopped job. A later job may have removed its obstacles."""
-    obstacles = job.obstacles if job is record.jobs[-1] else Obstacles()
-    return decide_remedy(obstacles.add_to(ResultFacts(stopped_job=_short(job))))
+    if job is record.jobs[-1]:
+        return decide_remedy(job.obstacles.add_to(ResultFacts(stopped_job=_short(job))))
+    # A later job may have removed its obstacles, and `/convoy retry` would mean that job.
+    return Remedy("To continue", AdvisedCommand("retry", _short(job)))
 
 
 def _ask_person(reason: str, *remedies: Remedy) -> PullStep:

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from codeconvoy.schemas.advice import TERMINAL, Remedy
+from codeconvoy.schemas.advice import TERMINAL, Audience, Remedy
 from codeconvoy.schemas.pull_records import (
     CommitStatus,
     OpenRequest,
@@ -119,4 +119,7 @@ class PullStep:
     @property
     def detail(self) -> str:
         """The reason with its remedies, as programs and earlier versions read it."""
-        return TERMINAL.explain(self.reason, self.remedies)
+        return self.explain(TERMINAL)
+
+    def explain(self, audience: Audience) -> str:
+        return audience.explain(self.reason, self.remedies)

@@ -8,6 +8,7 @@
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from codeconvoy.schemas.advice import FORGE, AdvisedCommand
 from codeconvoy.schemas.comment_commands import COMMAND_HELP, OUTSIDER_ADVICE, Verb, select_outsiders
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
@@ -58,10 +59,10 @@ def list_calls(situation: PullSituation, step: PullStep) -> Iterator[PostNotice 
     accepters = tuple(dict.fromkeys(one.by for one in situation.memory.last_accepted))
     attempt = situation.memory.merge_attempt
     if attempt and situation.lasting_refusal:
-        text = f"This pull request is accepted, but {step.detail}."
+        text = f"This pull request is accepted, but {step.explain(FORGE)}."
         yield PostNotice(f"refused-{attempt.first_at}", text, accepters)
     elif situation.merges and accepters:
-        text = f"This pull request needs your help before the fleet can merge it: {step.detail}."
+        text = f"This pull request needs your help before the fleet can merge it: {step.explain(FORGE)}."
         yield PostNotice(f"person-{seen.head[:12]}", text, accepters)
 
 
@@ -94,13 +95,13 @@ def _answer(situation: PullSituation, step: PullStep, command: PullCommand) -> s
         advice = _advise_resumption(record, "repeat your comment")
         return f"No agent has started, since the fleet does not look after this pull request. {advice}"
     if command.verb is Verb.TELL:
-        return f"No agent has started: {step.detail}." if step.stopped else ""
+        return f"No agent has started: {step.explain(FORGE)}." if step.stopped else ""
     if step.stage is PullStage.PERSON:
-        return f"That command does not help here: {step.detail}."
+        return f"That command does not help here: {step.explain(FORGE)}."
     return f"No work has failed or waits for your consent. {COMMAND_HELP}"
 
 
 def _advise_resumption(record: PullRecord, on_issue: str) -> str:
     if record.labelled_by:
         return f"To continue, {on_issue} on its issue, which must be open and have its label."
-    return f"To continue, ask its submitter to run `convoy pr fix {record.link.url} --watch`."
+    return f"To continue, {FORGE.write(AdvisedCommand('pr fix', record.link.url, '--watch'))}."

@@ -319,7 +319,7 @@ def _announce(seen: SeenIssue, record: TicketRecord) -> IssueNotice | None:
             text = record.step.reason
         case TicketPhase.EXHAUSTED:
             kind = NoticeKind.EXHAUSTED
-            text = record.step.reason
+            text = record.step.reason.partition(". ")[0]  # the rest is a remedy for the owner's terminal
         case TicketPhase.ANSWERED | TicketPhase.PROPOSED if record.answer:
             return _unless_posted(
                 seen, IssueNotice(NoticeKind.ANSWER, record.target.latest.job_id, record.answer)

@@ -9,8 +9,11 @@ from codeconvoy.schemas.comment_commands import Verb
 from codeconvoy.schemas.group.life import TargetStep
 from codeconvoy.schemas.group.record import GroupTarget
 from codeconvoy.schemas.messages import AgentQuestion
+from codeconvoy.schemas.next_step import NextStep, StepKind
 from codeconvoy.schemas.pull_records import PullRequestState, PullStage
 from codeconvoy.schemas.ticket_records import TicketIssue
+
+_NO_STEP = NextStep(StepKind.NOTHING)
 
 
 class Labelling(NamedTuple):
@@ -101,6 +104,8 @@ class TicketRecord:
 
     target: GroupTarget
     step: TargetStep
+    next_step: NextStep = _NO_STEP
+    """The step that continues stopped or held work, as it is written on a forge."""
     pull_stage: PullStage | None = None
     pull_phrase: str = ""
     merging: TicketMerging = TicketMerging.BY_PEOPLE

@@ -6,7 +6,8 @@ from typing import NamedTuple
 import msgspec
 
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.group.states import TargetState
+from codeconvoy.schemas.next_step import NextStep
 from codeconvoy.schemas.ticket.seen import IssueCommand, SeenIssue, TicketMerging, TicketRecord
 
 STATUS_KEY = "status"
@@ -29,21 +30,21 @@ class TicketPhase(StrEnum):
     DROPPED = auto()
 
 
-_ENDS = {
-    "merged": TicketPhase.MERGED,
-    "applied": TicketPhase.MERGED,
-    "clean": TicketPhase.ANSWERED,
-    "closed": TicketPhase.REJECTED,
-    "dropped": TicketPhase.DROPPED,
+_ENDS: dict[str, TicketPhase] = {
+    TargetState.MERGED: TicketPhase.MERGED,
+    TargetState.APPLIED: TicketPhase.MERGED,
+    TargetState.CLEAN: TicketPhase.ANSWERED,
+    TargetState.CLOSED: TicketPhase.REJECTED,
+    TargetState.DROPPED: TicketPhase.DROPPED,
 }
 FINISHED = frozenset(_ENDS.values())
 _PHASES = {
     **_ENDS,
-    "waiting": TicketPhase.QUEUED,
-    "working": TicketPhase.WORKING,
-    "published": TicketPhase.PROPOSED,
-    "open": TicketPhase.PROPOSED,
-    JobStatus.BUDGET_EXHAUSTED: TicketPhase.EXHAUSTED,
+    TargetState.WAITING: TicketPhase.QUEUED,
+    TargetState.WORKING: TicketPhase.WORKING,
+    TargetState.PUBLISHED: TicketPhase.PROPOSED,
+    TargetState.OPEN: TicketPhase.PROPOSED,
+    TargetState.BUDGET_EXHAUSTED: TicketPhase.EXHAUSTED,
 }
 
 
@@ -65,6 +66,7 @@ class TicketStatus(NamedTuple):
     merging: TicketMerging
     has_waiting_command: bool
     last_old_comment: int
+    next_step: NextStep
 
     @property
     def digest(self) -> str:
@@ -155,4 +157,5 @@ def status_of_ticket(seen: SeenIssue, record: TicketRecord) -> TicketStatus:
         merging=record.merging,
         has_waiting_command=seen.is_wanted and bool(list_pending(seen, record)),
         last_old_comment=seen.last_old_comment,
+        next_step=record.next_step,
     )

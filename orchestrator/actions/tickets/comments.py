@@ -9,6 +9,7 @@ from codeconvoy.orchestrator.actions.tickets.failures import hide_machine
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.comment_commands import COMMAND_HELP, OUTSIDER_ADVICE
+from codeconvoy.schemas.next_step import NextStep, StepKind
 from codeconvoy.schemas.ticket.seen import OwnComment, SeenIssue, TicketMerging, TicketRecord
 from codeconvoy.schemas.ticket.status import STATUS_KEY, IssueNotice, NoticeKind, TicketPhase, TicketStatus
 from codeconvoy.workers.git.forge.markdown import block, inline, marker, prose, prose_line
@@ -29,8 +30,8 @@ _RECEIPT = (
 )
 _REPLY = "Answer in a comment on this issue."
 _RELABEL = "remove the label and add it again"
-_RETRY = f"To continue, comment `/convoy retry`, followed by any advice. Or {_RELABEL}."
-_RAISE = "Comments don't renew the budget. The fleet's operator can raise it with `convoy retry --budget`."
+_RESTART = f"To start afresh, {_RELABEL}."
+_GIVE_UP = "To give it up, close the issue."
 _PHASES = {
     TicketPhase.UNAPPROVED: ("Waiting for approval", "Read the quoted text, and comment `/convoy go`."),
     TicketPhase.BLOCKED: ("Waiting for other work", "An agent starts from the new base after the merge."),
@@ -38,17 +39,17 @@ _PHASES = {
     TicketPhase.WORKING: ("Working", "Wait for the result, or instruct the agent with `/convoy TEXT`."),
     TicketPhase.ASKING: ("Waiting for your answer", _REPLY),
     TicketPhase.PROPOSED: ("Pull request open", "Review it, or ask for a change with `/convoy TEXT`."),
-    TicketPhase.FAILED: ("Failed", _RETRY),
-    TicketPhase.EXHAUSTED: ("Out of budget", _RAISE),
+    TicketPhase.FAILED: ("Failed", _RESTART),
+    TicketPhase.EXHAUSTED: ("Out of budget", _GIVE_UP),
     TicketPhase.MERGED: ("Merged", ""),
     TicketPhase.ANSWERED: ("Answered without a change", "Close the issue, or reply with `/convoy TEXT`."),
-    TicketPhase.REJECTED: ("Pull request closed", _RETRY),
+    TicketPhase.REJECTED: ("Pull request closed", _RESTART),
     TicketPhase.DROPPED: (
         "Dropped",
         "To continue, comment `/convoy retry` while the issue is open and has its label.",
     ),
 }
-"""The headline and the next step."""
+"""The headline, and what people can do besides any step from the table of next steps."""
 _MERGE_STEPS = {
     TicketMerging.ON_APPROVAL: (
         "To have it merged, approve it, or comment `/convoy merge` on the pull request. "
@@ -71,11 +72,8 @@ _NOTICES = {
     NoticeKind.QUESTION: ("The agent has a question", _REPLY),
     NoticeKind.OBSTACLE: ("The agent can't go on", "Help it in a comment on this issue, or close the issue."),
     NoticeKind.ANSWER: ("The agent has answered, and changed no code", "To reply, comment `/convoy TEXT`."),
-    NoticeKind.FAILURE: ("The work has failed", _RETRY),
-    NoticeKind.EXHAUSTED: (
-        "The work has stopped",
-        "Ask the fleet's operator to raise the budget, or close the issue.",
-    ),
+    NoticeKind.FAILURE: ("The work has failed", _RESTART),
+    NoticeKind.EXHAUSTED: ("The work has stopped", _GIVE_UP),
     NoticeKind.PULL: (
         "The pull request needs a person",
         "You can push to its branch, or comment `/convoy` followed by advice for the agent.",
@@ -117,6 +115,8 @@ def status_text(status: TicketStatus) -> str:
     headline, next_step = _PHASES[status.phase]
     if status.phase is TicketPhase.PROPOSED:
         next_step = _MERGE_STEPS.get(status.merging, next_step)
+    if status.phase is not TicketPhase.ASKING:  # a plain comment does what `answer` and `tell` do
+        next_step = _prepend_step(status.next_step, next_step)
     detail = f" ({prose_line(hide_machine(status.detail), _LINE_CHARS)})" if status.detail else ""
     budget = f" of {dollars(status.budget_usd)}" if status.budget_usd else ""
     rows = {
@@ -139,6 +139,8 @@ def status_text(status: TicketStatus) -> str:
 
 def notice_text(notice: IssueNotice, record: TicketRecord | None) -> str:
     headline, advice = _NOTICES[notice.kind]
+    if record and notice.kind in (NoticeKind.FAILURE, NoticeKind.EXHAUSTED):
+        advice = _prepend_step(record.next_step, advice)
     if record and record.issue.labelled_by and notice.kind not in _ANSWERS:
         advice = f"@{record.issue.labelled_by} {advice}"
     details = ""
@@ -181,6 +183,14 @@ def read_last_old(own: Sequence[ForgeComment], last_comment: int) -> int:
             found = _LAST_OLD.search(comment.body)
             return int(found[1]) if found else last_comment
     return 0
+
+
+def _prepend_step(step: NextStep, alternative: str) -> str:
+    if not step.command:
+        return alternative
+    start = f"First {step.before}. Then" if step.before else "To continue,"
+    end = ", followed by any advice" if step.kind is StepKind.RETRY else ""
+    return f"{start} {step.command}{end}. {alternative}"
 
 
 def _stamp(event: int, digest: str, last_old_comment: int) -> str:

@@ -9,8 +9,11 @@ from typing import Protocol
 from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
 from codeconvoy.orchestrator.views.groups.group import awaits_ci
 from codeconvoy.orchestrator.views.pull_requests.pull_status import status_of
+from codeconvoy.schemas.advice import FORGE
 from codeconvoy.schemas.group.life import plan_group
 from codeconvoy.schemas.group.record import JobGroup
+from codeconvoy.schemas.group.step_facts import gather_target_facts
+from codeconvoy.schemas.next_step import decide_step
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.merge_waits import awaits_queue
 from codeconvoy.schemas.pull_request.record import PullRecord
@@ -32,18 +35,26 @@ class TicketBacklog:
         if self.group is None:
             return {}
         records = {}
-        for name, step in plan_group(self.group, self.pulls).items():
+        steps = plan_group(self.group, self.pulls)
+        is_working = any(step.is_busy for step in steps.values())
+        for name, step in steps.items():
             target = self.group.targets[name]
             stage = PullStage.UNKNOWN if target.present_pull else None
             phrase = ""
             merging = TicketMerging.BY_PEOPLE
             if target.present_pull and (pull := self.pulls.get(target.present_pull.url)):
                 stage = pull.report.stage
-                phrase = "" if stage is PullStage.UNKNOWN else status_of(pull).phrase
+                phrase = "" if stage is PullStage.UNKNOWN else status_of(pull, FORGE).phrase
                 merging = _choose_merging(pull)
             if target.issue is not None:
+                facts = gather_target_facts(target, step, is_group_working=is_working)
                 record = TicketRecord(
-                    target=target, step=step, pull_stage=stage, pull_phrase=phrase, merging=merging
+                    target=target,
+                    step=step,
+                    next_step=decide_step(facts, FORGE),
+                    pull_stage=stage,
+                    pull_phrase=phrase,
+                    merging=merging,
                 )
                 records[target.issue.name] = record
         return records

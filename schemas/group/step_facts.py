@@ -16,7 +16,7 @@ def gather_target_facts(
     """Return the facts on a target's stopped or held work.
 
     With the name of its `row`, they are for the group's table, where one retry serves all targets.
-    While the group works, its pilot has not ended, and a repository may wait only for an estimate of its cost.
+    While the group works, its pilot has not ended, and a repository may wait only for a cost estimate.
     """
     job = target.current
     group = qualify_group(job.owner, job.group.name)

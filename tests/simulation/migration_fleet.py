@@ -85,7 +85,14 @@ class MigrationFleet:
             return
         if self.spent + JOB_USD > self.group.spec.usd:
             self.events["spent budget"] += 1
-            job.publish(JobStatus.BUDGET_EXHAUSTED, "the budget is used up")
+            job.stop_at("group budget")
+            return
+        repository = job.repository
+        # A campaign hands the problems of a blocked agent out again, so only a follow-up ends like that.
+        obstacle = "ceiling" if job.state.spec.until else "blocked"
+        if repository.obstacle == obstacle or self.happens(obstacle, 0.04):
+            repository.obstacle = obstacle
+            job.stop_at(obstacle)
             return
         job.pay()
         self.spent += JOB_USD

@@ -16,6 +16,7 @@ from codeconvoy.schemas.job_facts import JobFact, JobFinished, JobStatus
 from codeconvoy.schemas.pull_records import PullReport, PullStage
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.results import PullRequestLink
+from tests.support.samples.stopped_jobs import stop_at_cap, stop_with_question
 
 JOB_USD = 1
 
@@ -65,6 +66,8 @@ class Repository:
     counted: int | None = None
     """The number of problems when a job last began at the base."""
     is_dropped: bool = False
+    obstacle: str = ""
+    """It stops each agent, until the user does the one thing that removes it."""
     branches: dict = field(default_factory=dict)
     pulls: list = field(default_factory=list)
     jobs: list = field(default_factory=list)
@@ -101,6 +104,7 @@ class ModelJob:
         self.instruction = instruction
         self.branch = None
         self.member = None
+        self.continued_goals = ()
         self._found = frozenset()
         self._shown = {}
 
@@ -182,7 +186,16 @@ class ModelJob:
             self.show(pull=MemberPull(branch.name, branch.name))
         if status is JobStatus.SUCCEEDED:
             branch.check = self.state.spec.check
+            self.show(finished_goals=self.continued_goals)
         self.end(status, reason)
+
+    def stop_at(self, obstacle):
+        self.publish(JobStatus.FAILED)
+        if obstacle == "blocked":
+            self.state = stop_with_question(self.state, is_blocker=True)
+        else:
+            self.state = stop_at_cap(self.state, obstacle)
+        self.show()
 
     def end(self, status, reason=""):
         self.append(JobFinished(status=status, reason=reason))

@@ -16,6 +16,7 @@ from codeconvoy.schemas.pull_records import PullStage
 from tests.simulation.migration_fleet import MigrationFleet
 from tests.simulation.migration_forge import Branch, Repository
 from tests.support.extended import rotated
+from tests.support.samples.stopped_jobs import CEILING, agreed_step
 from tests.support.seeds import seeds
 
 TARGETS = 100
@@ -43,7 +44,7 @@ FOR_OPEN_PULLS = {
 EVENTS = {
     *("base moves", "new problem", "red CI", "review", "conflict", "closed", "merged", "unreadable"),
     *("dropped", "taken back", "approved", "raised budget", "crash", "stale index", "failed job"),
-    *("spent budget", "tried again", *StartCause),
+    *("spent budget", "tried again", "blocked", "ceiling", *StartCause),
 }
 NEEDS_FIX = (PullStage.FIX, PullStage.CHANGES_REQUESTED, PullStage.CONFLICT)
 
@@ -77,7 +78,7 @@ class Migration:
                 await self.give(calendar[step])
             if step % 3 == 0:
                 table = self.checked_table()
-                await self.follow(table.next)
+                await self.follow(table)
                 missed = [one for cause, one in FOR_OPEN_PULLS.items() if not self.fleet.events[cause]]
                 if missed and len([row for row in table.targets if row.state == "open"]) >= 5:
                     await self.give(missed[0])
@@ -88,7 +89,7 @@ class Migration:
             table = self.checked_table()
             if not (left := [row for row in table.targets if row.turn is not WhoseTurn.NOBODY]):
                 return table
-            await self.follow(table.next)
+            await self.follow(table)
         raise AssertionError(f"the advice {table.next!r} comes to no end: {left[0]}")
 
     async def step(self):
@@ -186,9 +187,21 @@ class Migration:
             repository.is_dropped = False
             fleet.submit(replace(spec, retry=replace(spec.retry, resumes_target=True)), instruction)
 
-    async def follow(self, advice):
+    async def follow(self, table):
+        """Give each command that the table lists, the most urgent one first."""
+        if table.next:
+            steps = {row.next: row.before_next for row in (table, *table.targets)}
+            for advice, before in steps.items():
+                await self.follow_step(advice, before)
+
+    async def follow_step(self, advice, before):
         fleet = self.fleet
         match advice.split()[1:]:
+            case ["tell", goal, _]:
+                (job,) = (job for job_id, job in fleet.jobs.items() if job_id.startswith(goal))
+                job.repository.obstacle = ""
+                fleet.submit(replace(job.state.spec, retry=Retry(follow_up="tell")), job.instruction)
+                job.repository.jobs[-1].continued_goals = (job.state.job_id, *job.continued_goals)
             case ["approve", "httpx"]:
                 fleet.limits = replace(fleet.limits, pilot=0)
                 self.first_job.show(is_approved=True)
@@ -202,7 +215,10 @@ class Migration:
             case ["retry", "httpx"]:
                 await self.give(TargetRequest.RETRY)
             case ["retry", row]:
-                await self.retry(fleet.repositories[row.replace("httpx:", "/src/")])
+                repository = fleet.repositories[row.replace("httpx:", "/src/")]
+                if CEILING in before:
+                    repository.obstacle = ""
+                await self.retry(repository)
             case _:
                 assert not advice
 
@@ -223,6 +239,8 @@ class Migration:
         assert row.pull_request == pull.name, row
         assert (row.pull_status and row.pull_status.stage) is pull.stage, row
         assert row.state == "working" or (row.state == "dropped") is repository.is_dropped, row
+        if row.failure and row.job_id == repository.jobs[-1].state.job_id:
+            agreed_step(repository.jobs[-1].state, row)
         match row.state:
             case "merged" | "closed":
                 assert pull.stage == row.state, row

@@ -11,9 +11,11 @@ import pytest
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.next_step import StepKind
 from codeconvoy.schemas.pull_records import PullRequestState, PullStage
 from codeconvoy.schemas.ticket.status import FINISHED, NoticeKind, TicketPhase, phase_of
 from tests.support.extended import rotated
+from tests.support.samples.stopped_jobs import CEILING, agreed_step
 from tests.support.seeds import seeds
 from tests.support.worlds.ticket_world import ENDS, OUTSIDER, WRITER, TicketWorld
 
@@ -99,6 +101,26 @@ def check_rest(world):
                     assert f" {NoticeKind.PULL.key(record.target.current.job_id)} " in posted
 
 
+def follow_advice(world, name):
+    """Check that the job, the row and the issue of a stopped ticket agree, and do what the issue advises."""
+    record = world.jobs.records[name]
+    job = world.jobs.stopped[record.target.current.job_id]
+    step = agreed_step(job, world.jobs.rows[name])
+    tracker = world.trackers[name.partition("#")[0]]
+    number = int(record.target.ticket)
+    (advice,) = re.findall(r"^- Next: (.*)", "\n".join(tracker.posted(number)), re.MULTILINE)
+    assert step.before in advice
+    commands = re.findall(r"`(.*?)`", advice)
+    if step.kind is StepKind.RAISE_BUDGET:
+        assert commands == [step.command]
+        assert "operator" in advice
+        return
+    assert commands == (["/convoy retry"] if step.kind is StepKind.RETRY else [])
+    tracker.say(number, "".join(commands) or "Use euros")
+    world.settle()
+    assert world.jobs.records[name].has_open_job, f"{advice!r} has started nothing"
+
+
 async def run_with_faults(world, random, steps):
     def strike(request):
         if random.random() < (0.15 if request in WRITES else 0.005):
@@ -140,9 +162,34 @@ def test_nothing_is_doubled_and_the_intake_comes_to_rest(seed):
         assert not world.settle().problems
         check_safety(world)
         check_rest(world)
+        for name, record in world.jobs.records.items():
+            if record.step.is_unfinished and record.target.current.job_id in world.jobs.stopped:
+                follow_advice(world, name)
     assert world.jobs.records
     world.requests.clear()
     for _ in range(5):
         world.intake = world.new_intake()
         world.settle()
     assert WRITES.isdisjoint(world.requests)
+
+
+@pytest.mark.parametrize(
+    ("end", "named"),
+    [
+        ("question", "in a comment"),
+        ("blocked", "in a comment"),
+        ("failure", "`/convoy retry`"),
+        ("ceiling", CEILING),
+        ("budget", "`convoy retry 0 --budget DOLLARS`"),
+        ("group budget", "`convoy retry backlog --budget DOLLARS`"),
+    ],
+)
+def test_each_stop_is_announced_with_the_step_that_ends_it(end, named):
+    world = TicketWorld()
+    world.shop.file("")
+    world.shop.label(1)
+    world.settle()
+    world.jobs.finish("acme/shop#1", end)
+    world.settle()
+    assert world.shop.posted(1)[-1].count(named) == 1
+    follow_advice(world, "acme/shop#1")

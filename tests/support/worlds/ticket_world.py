@@ -14,13 +14,14 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.client.tickets.backlog import TicketBacklog
 from codeconvoy.orchestrator.client.tickets.intake import Intake
+from codeconvoy.orchestrator.views.groups.group import view_group
 from codeconvoy.schemas.group.history import is_finished
 from codeconvoy.schemas.group.life import AdmitJob, CancelJob
-from codeconvoy.schemas.group.record import GroupMember, JobGroup, MemberPull
+from codeconvoy.schemas.group.record import GroupMember, JobGroup, MemberPull, member_of
 from codeconvoy.schemas.group_records import TargetRequest
-from codeconvoy.schemas.job.state_parts.features import PullNotes
+from codeconvoy.schemas.job.state_parts.features import Membership, PullNotes
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_spec import GroupSpec
+from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.schemas.messages import AgentQuestion
 from codeconvoy.schemas.pull_records import PullReport, PullRequestState, PullStage
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
@@ -36,6 +37,8 @@ from codeconvoy.workers.git.forge.protocol import (
     LabelEvent,
     PullRequest,
 )
+from tests.support.samples.ended_jobs import ended_job
+from tests.support.samples.stopped_jobs import CAPS, stop_at_cap, stop_with_question
 
 URL = "https://git.example.invalid"
 HOST = find_host(f"{URL}/acme/shop", {"GITEA_INSTANCE_URL": URL, "GITEA_TOKEN": "made-up"})
@@ -47,6 +50,8 @@ ENDS = {
     "answer": {"status": JobStatus.SUCCEEDED, "note": "It works as designed"},
     "question": {"status": JobStatus.FAILED, "note": "Which currency?\n/convoy retry"},
     "failure": {"status": JobStatus.FAILED, "reason": "the check fails"},
+    "blocked": {"status": JobStatus.FAILED, "note": "I lack the price list"},
+    **{cap: {"status": JobStatus.BUDGET_EXHAUSTED} for cap in CAPS},
 }
 
 
@@ -152,12 +157,18 @@ class TicketJobs:
         self.members = []
         self.goals = {}
         self.told = []
+        self.stopped = {}
+        """The states of the jobs that have not succeeded, by id."""
         self._trackers = trackers
         self._pulls = {}
 
     @property
     def records(self):
         return self._backlog(self.members).records
+
+    @property
+    def rows(self):
+        return {row.target: row for row in view_group(JobGroup(list(self.members)), self._pulls).targets}
 
     def advance(self):
         for record in self.records.values():
@@ -175,6 +186,23 @@ class TicketJobs:
         if end == "pull":
             pull = record.target.present_pull if record.has_open_pull else self._open_pull(job)
             self._change(job.job_id, pull=pull)
+        elif end != "answer":
+            self._stop(self.members[int(job.job_id)], end)
+
+    def _stop(self, job, end):
+        state = ended_job(
+            JobSpec(repository=job.target),
+            job_id=job.job_id,
+            status=job.status,
+            reason=job.reason,
+            membership=Membership(group=job.group),
+        )
+        if end in CAPS:
+            state = stop_at_cap(state, end)
+        elif job.note:
+            state = stop_with_question(state, is_blocker=end == "blocked")
+        self.stopped[job.job_id] = state
+        self._change(job.job_id, reason=state.reason, obstacles=member_of(state).obstacles)
 
     def update(self, name):
         """Start the job with which the fleet mends a pull request's conflict or failure."""

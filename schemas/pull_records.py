@@ -296,7 +296,7 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     old_comments: dict[str, int] | None = None
     """The last comment of each kind from before the upgrade from 0.6; None until those have been read."""
     settled: tuple[str, ...] = ()
-    """The keys of the stops that have had their effect, and of the messages that need no comment."""
+    """The keys of the stops that have had their effect, and of the notices that are no longer due."""
 
 
 class PullReport(_PullRecord, frozen=True, kw_only=True):

@@ -82,7 +82,7 @@ def _answer(situation: PullSituation, step: PullStep, command: PullCommand) -> s
     if command.verb is Verb.HELP:
         return COMMAND_HELP
     if command.verb is Verb.STOP:
-        advice = _advise_resumption(record, "comment `/convoy retry`")
+        advice = _advise_resumption(record)
         return f"The work has stopped: the fleet neither changes nor merges this pull request. {advice}"
     if record.running:  # the job's outcome decides what the command means
         return ""
@@ -91,7 +91,7 @@ def _answer(situation: PullSituation, step: PullStep, command: PullCommand) -> s
             return ""
         return f"Only a person with write access can accept a pull request. {OUTSIDER_ADVICE}"
     if record.upkeep is None:
-        advice = _advise_resumption(record, "repeat your comment")
+        advice = _advise_resumption(record)
         return f"No agent has started, since the fleet does not look after this pull request. {advice}"
     if command.verb is Verb.TELL:
         return f"No agent has started: {step.detail}." if step.stopped else ""
@@ -100,7 +100,7 @@ def _answer(situation: PullSituation, step: PullStep, command: PullCommand) -> s
     return f"No work has failed or waits for your consent. {COMMAND_HELP}"
 
 
-def _advise_resumption(record: PullRecord, on_issue: str) -> str:
+def _advise_resumption(record: PullRecord) -> str:
     if record.labelled_by:
-        return f"To continue, {on_issue} on its issue, which must be open and have its label."
+        return "To continue, go to its issue, and comment `/convoy retry`, followed by your wish."
     return f"To continue, ask its submitter to run `convoy pr fix {record.link.url} --watch`."

@@ -38,6 +38,10 @@ def act_as_person(tracker, random, step):
         lambda: tracker.change(number, title=f"Edit {step}"),
         lambda: tracker.say(number, "/convoy go", person),
         lambda: tracker.say(number, "/convoy retry", person),
+        lambda: tracker.say(
+            number, random.choice(("/Convoy stop", "/convoy", "/convoy merge please")), person
+        ),
+        lambda: tracker.say(number, f"wish of {person} {step}, as a plain comment", person),
         lambda: tracker.say(number, f"/convoy wish of {person} {step}", person),
         lambda: tracker.end_pull(number, PullRequestState.MERGED),
         lambda: tracker.end_pull(number, PullRequestState.CLOSED),
@@ -55,6 +59,7 @@ def check_safety(world):
     causes = [(job.target, job.issue.progress) for job in world.jobs.members if not job.is_upkeep]
     assert len(set(causes)) == len(causes), "a label or a comment has started two jobs"
     wishes = [text for text in world.jobs.told if text.startswith("wish")]
+    assert not any(text.startswith(("stop", "merge", "/")) for text in world.jobs.told)
     assert len(set(wishes)) == len(wishes)
     assert not any(f"wish of {OUTSIDER}" in text for text in (*world.jobs.told, *world.jobs.goals.values()))
     for tracker in world.trackers.values():
@@ -78,6 +83,23 @@ def move_base(world, random):
             world.jobs.update(name)
 
 
+def check_talk(tracker, issue, record):
+    """Check that no trusted comment waits in vain, and that the outsider has had at most one answer."""
+    assert "".join(tracker.posted(issue.number)).count(f" {NoticeKind.OUTSIDER}-") <= 1
+    if not (issue.is_open and issue.labels):
+        return
+    is_asked = False
+    for comment in tracker.comments[issue.number]:
+        is_asked |= f" {NoticeKind.QUESTION.key(record.target.current.job_id)} " in comment.body
+        if comment.author != WRITER or comment.id <= record.target.progress.comment:
+            continue
+        assert not is_asked or phase_of(record) in FINISHED, "an answer was ignored"
+        if comment.body.startswith("/convoy wish"):
+            assert record.target.current.is_waiting, "an instruction was ignored"
+        elif comment.body.startswith("/") and comment.body != "/convoy go":
+            assert any(f"-{comment.id} -->" in body for body in tracker.posted(issue.number))
+
+
 def check_rest(world):
     """Check that dropped work has stopped, and that people know of each pull request that needs them."""
     for name, record in world.jobs.records.items():
@@ -85,6 +107,7 @@ def check_rest(world):
         issue = tracker.issues[int(record.target.ticket)]
         posted = "".join(tracker.posted(issue.number))
         assert posted.count("**codeconvoy:") == 1
+        check_talk(tracker, issue, record)
         job = record.target.latest
         if not (issue.is_open and issue.labels):
             assert phase_of(record) in FINISHED

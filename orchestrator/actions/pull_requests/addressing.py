@@ -14,7 +14,7 @@ TICKET_MARKER = re.compile(
 """Matches the end of the intake's own comments on an issue."""
 _COMMAND = rf"{COMMAND}(?:[:,]|[.!?]*(?!\S))"
 _OLD_MERGE = re.compile(rf"\s*{COMMAND}:?\s+merge[.!]?\s*", re.IGNORECASE)
-_COURTESY = re.compile(r"\b(?:please|pls|thanks|thank you|thx|now|ok|okay|yes|lgtm)\b|:[\w+]+:")
+_COURTESY = re.compile(r"\b(?:hi|hey|please|pls|thanks|thank you|thx|now|ok|okay|yes|lgtm)\b|:[\w+]+:")
 _OBJECT = r"(?: (?:it|this|that|(?:the |this )?(?:work|job|ticket|pr|mr|pull request|merge request)))?"
 _BARE_FORMS = {
     Verb.STOP: rf"(?:stop working(?: on)?|stop|cancel|abort){_OBJECT}",
@@ -69,6 +69,8 @@ def parse_command(comment: ForgeComment, name: str, *, is_old: bool = False) -> 
     if found is None and name:
         mention = rf"(?<![\w/])@{re.escape(name)}(?![\w/-]|\.\w)[,:]?(?:\s+{_COMMAND})?"
         found = re.search(mention, words, re.IGNORECASE)
+        if found and _strip_courtesy(words[: found.start()].rpartition("\n")[2]):
+            return ParsedCommand(Verb.TELL, body.strip())  # "Why did @bot stop?" has no verb
     if found is None:
         return None
     command = _interpret(body[: found.start()].strip(), body[found.end() :].strip())

@@ -84,7 +84,8 @@ _NOTICES = {
     NoticeKind.OUTSIDER: ("A command was not followed", OUTSIDER_ADVICE),
     NoticeKind.STOPPED: (
         "The work was stopped",
-        "To continue, comment `/convoy retry`, followed by any advice. Otherwise close the issue and any pull request for it.",
+        "To continue, comment `/convoy retry`, followed by any advice. "
+        "Otherwise close the issue and any pull request for it.",
     ),
     NoticeKind.HELP: ("A coding agent has this issue", COMMAND_HELP),
 }

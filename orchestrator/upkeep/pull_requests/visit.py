@@ -298,7 +298,7 @@ class PullVisit:
                 raise
             self._unsent[key] = f"A comment has to wait: {refusal.reason}. {refusal.remedy}"
         else:
-            self.memory = replace(self.memory, replied=(*self.memory.replied, key))
+            self._settle(key)
 
     async def _observe(self, forge: Forge, pull: PullRequest) -> ObservedPull:
         record = self._record

@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips
 from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome
 from codeconvoy.orchestrator.upkeep.pull_requests.polls import HostPolls
 from codeconvoy.schemas.job.branch.pull_notes import with_fact, with_verdict
-from codeconvoy.schemas.job_facts import JobStatus, PullReported
+from codeconvoy.schemas.job_facts import JobStatus, PullReported, UpkeepEnded
 from codeconvoy.schemas.job_spec import CiSpec, PullRequestSpec, SentFeedback
 from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState, RetestOutcome, ReviewState, Upkeep
@@ -57,6 +57,7 @@ class ModelPull:
     review: ReviewState = ReviewState.AWAITED
     objectors: tuple = ()
     asked_again: list = field(default_factory=list)
+    invited: list = field(default_factory=list)
     required: tuple = ()
     unreadable: tuple = ()
     may_repeat: bool = False
@@ -198,6 +199,10 @@ class ModelPull:
     async def merge_queue(self, pull):
         return self.forge_queue
 
+    async def add_reviewer(self, pull, name):
+        self.invited.append(name)
+        return name in self.writers
+
     async def request_review_again(self, pull, login):
         self.asked_again.append(login)
         self.objectors = tuple(other for other in self.objectors if other != login)
@@ -326,6 +331,12 @@ class PullWorld:
         pull.retests.append((retest.base, priority))
         pull.jobs[:] = pull.record.with_retest(replace(retest, outcome=pull.local_check)).jobs
         return pull.record.retest
+
+    async def stop(self, record):
+        pull = self.pulls[record.workspace]
+        pull.note(UpkeepEnded(upkeeps=tuple(upkeep.id for upkeep in record.open_upkeeps)))
+        if record.running:
+            pull.end_job(pushes=False, status=JobStatus.CANCELLED)
 
     async def has_runner(self, workspace):
         return False

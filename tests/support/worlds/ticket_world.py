@@ -81,9 +81,9 @@ class Tracker:
         self.events[number] = LabelEvent(next(self._ids), by, is_bot)
         self.change(number, labels=("Convoy",))
 
-    def say(self, number, body, author=WRITER):
+    def say(self, number, body, author=WRITER, *, is_bot=False):
         self.comments[number].append(
-            ForgeComment(CommentKind.CONVERSATION, next(self._ids), author, body, "")
+            ForgeComment(CommentKind.CONVERSATION, next(self._ids), author, body, "", is_bot=is_bot)
         )
         self.change(number)
 

@@ -447,6 +447,15 @@ def test_a_look_asks_git_only_for_what_the_forge_and_the_clone_lack(jobs, github
     assert jobs.wait(asks_git())
 
 
+def test_a_stop_ends_the_upkeep(jobs):
+    job = jobs.end_of(jobs.submit("a.txt", pull_request=PullRequestSpec(ci=CiSpec())))
+    work = FleetPullWork(jobs.fleet.connect(), os.environ)
+    record = jobs.wait(work.current(job.spec.workspace))
+    assert record.upkeep
+    jobs.wait(work.stop(record))
+    assert jobs.wait(work.current(job.spec.workspace)).upkeep is None
+
+
 def start_fix(jobs, job, **settings):
     """Let a git worker start a fix of a job's pull request. Return the ids of all jobs of that."""
     fleet = jobs.fleet.connect()

@@ -1,0 +1,59 @@
+"""Commands, as people type them."""
+
+import pytest
+
+from codeconvoy.orchestrator.actions.pull_requests.addressing import parse_command
+from codeconvoy.workers.git.forge.protocol import CommentKind, ForgeComment
+
+SPELLINGS = {
+    "stop": ("/convoy stop", "/Convoy: Cancel!", "Hey @bot, please stop this", "/convoy stop\r\nI'll do it"),
+    "go": ("/convoy go ahead", "> Shall I?\n\n/CONVOY ok, go.", "@bot /convoy continue"),
+    "retry": ("/convoy retry", "/convoy try again please", "/convoy retry with a lock"),
+    "merge": ("/convoy merge please", "LGTM, thanks!\n/convoy merge it :+1:", "@bot merge this PR"),
+    "help": (
+        "/convoy",
+        "/convoy?",
+        "@bot",
+        "/convoy help",
+        "/convoy merge?",
+        "/convoy merge once Bob agrees",
+        "Rename it, then\n/convoy merge",
+    ),
+    "tell": (
+        "/convoy stop using floats",
+        "/convoy merge both helpers",
+        "/convoy go with B",
+        "/convoy yes",
+        "/convoy cancel `job`",
+        "Why did @bot stop?",
+        "Rename it\n/convoy",
+    ),
+    None: (
+        "stop",
+        "`/convoy stop`",
+        "> /convoy stop",
+        "/convoys stop",
+        "/convoy.toml is gone",
+        "Try /convoy stop",
+    ),
+}
+
+
+def parse(body, **options):
+    return parse_command(ForgeComment(CommentKind.CONVERSATION, 1, "ann", body, ""), "bot", **options)
+
+
+@pytest.mark.parametrize(("verb", "body"), [(verb, body) for verb in SPELLINGS for body in SPELLINGS[verb]])
+def test_the_verb_of_a_comment(verb, body):
+    command = parse(body)
+    assert (command and command.verb) == verb
+
+
+def test_the_agent_gets_the_words_around_a_command():
+    assert parse("`x` is racy\n/Convoy: retry, with a lock").text == "`x` is racy\n with a lock"
+    assert parse("/convoy retry please").text == ""
+
+
+@pytest.mark.parametrize("body", ["/Convoy rename it", "/convoy", "/convoy merge please"])
+def test_an_upgrade_gives_an_old_comment_no_new_meaning(body):
+    assert parse(body, is_old=True) is None

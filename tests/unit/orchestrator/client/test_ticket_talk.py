@@ -1,0 +1,107 @@
+"""What people write on an issue, and the comments of which they are notified."""
+
+import dataclasses
+import re
+
+import pytest
+
+from codeconvoy.orchestrator.actions.tickets.comments import notice_text
+from codeconvoy.schemas.comment_commands import MAX_ANSWERED_OUTSIDERS
+from codeconvoy.schemas.pull_records import PullRequestState
+from codeconvoy.schemas.ticket.status import IssueNotice, NoticeKind
+from tests.support.worlds.ticket_world import OUTSIDER, WRITER, TicketWorld
+
+FIRST = "acme/shop#1"
+
+
+def begin(end="", body=""):
+    world = TicketWorld()
+    world.shop.file(body)
+    world.shop.file(by="")
+    world.settle()
+    if end:
+        world.jobs.finish(FIRST, end)
+        world.settle()
+    return world
+
+
+def say(world, *bodies, **options):
+    """Return the kinds of the fleet's new comments."""
+    before = len(world.shop.posted(1))
+    for body in bodies:
+        world.shop.say(1, body, **options)
+    world.settle()
+    world.settle()
+    return re.findall(r"convoy:ticket ([a-z]+)", "".join(world.shop.posted(1)[before:]))
+
+
+def test_only_a_plain_comment_below_the_question_answers_it():
+    world = begin()
+    world.jobs.finish(FIRST, "question")
+    assert say(world, "Any news?") == ["question"]
+    assert f"@{WRITER} " in world.shop.posted(1)[1]
+    world.intake = world.new_intake(trusted=["stale"])
+    say(world, "This issue is stale", author="stale", is_bot=True)
+    assert say(world, "Fifty, please.") == say(world, "Thanks") == []
+    assert world.jobs.told == ["Fifty, please."]
+
+
+@pytest.mark.parametrize("end", ["", "question", "pull", "failure"])
+def test_a_stop_drops_the_work_until_a_retry(end):
+    world = begin(end)
+    assert say(world, "/convoy stop") == ["stopped"]
+    assert (world.jobs.records[FIRST].step.state, world.jobs.told) == ("dropped", [])
+    say(world, "/convoy retry")
+    assert len(world.jobs.members) == 2
+
+
+def test_an_instruction_that_waits_holds_up_no_other_command():
+    world = begin(body="Depends-On: #2")
+    assert say(world, "/convoy Be brief", "/convoy", "/convoy go ahead") == ["help", "declined"]
+    assert say(world, "/convoy cancel") == ["stopped"]
+
+
+def test_a_stop_before_the_first_poll_starts_nothing_until_a_new_label():
+    world = TicketWorld()
+    world.shop.file()
+    assert (say(world, "/convoy stop"), world.jobs.members) == (["refused"], [])
+    world.shop.label(1)
+    world.settle()
+    assert world.jobs.members
+
+
+def test_outsiders_get_few_answers_and_bots_none():
+    world = begin()
+    assert say(world, "/convoy stop", author="echo", is_bot=True) == []
+    answers = [say(world, "/convoy stop", "/convoy", author=f"guest{number}") for number in range(4)]
+    assert answers == [*[["outsider"]] * MAX_ANSWERED_OUTSIDERS, []]
+    assert world.jobs.records[FIRST].has_open_job
+
+
+def test_a_smooth_ticket_has_one_comment():
+    world = begin("pull")
+    world.shop.end_pull(1, PullRequestState.MERGED)
+    world.settle()
+    assert len(world.shop.posted(1)) == 1
+
+
+def test_an_upgrade_wakes_no_old_comment():
+    world = begin("question")
+    status = world.shop.comments[1][0]
+    world.shop.comments[1][0] = dataclasses.replace(status, body="<!-- convoy:ticket status 1 old -->")
+    world.shop.say(1, "/convoy Yen", OUTSIDER)
+    assert say(world, "Let me ask Bob", "/Convoy Dollars", "/convoy") == []
+    say(world, "Euros")
+    assert world.jobs.told == ["Euros"]
+
+
+def test_a_failure_begins_with_its_cause_and_remedy_and_hides_the_machine():
+    reason = (
+        "the push is refused:\nGET /api/orders in /home/ann/.cache/cart.py, see https://ci.invalid/run/7/log\n"
+        "The commits are on host laptop: `git fetch /big/mirror refs/x`. Run `convoy publish`"
+    )
+    cause, remedy, details, _ = notice_text(IssueNotice(NoticeKind.FAILURE, 1, reason), None).split("\n\n")
+    assert "push is refused" in cause
+    assert "/convoy retry" in remedy
+    assert all(kept in details for kept in ("/api/orders", "cart.py", "/run/7/log"))
+    assert not re.search("ann|laptop|mirror", details)

@@ -1,0 +1,103 @@
+"""Each command on a pull request has an effect or an answer, and people hear when it is their turn."""
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.schemas.job_facts import JobStatus, PullReported, UpkeepAsked
+from codeconvoy.schemas.job_spec import CiSpec
+from codeconvoy.schemas.pull_records import Upkeep
+from tests.support.worlds.pull_world import PullWorld
+
+
+def green(**options):
+    pull = PullWorld().open(**options)
+    pull.ci(tests="succeeded")
+    pull.world.wait(120)
+    return pull
+
+
+def say(pull, *bodies, author="ann"):
+    """Return the numbers of all answers, and of all comments that an agent has got."""
+    for body in bodies:
+        pull.comment(author, body)
+    pull.world.wait(180)
+    return len(pull.replies), len(pull.told)
+
+
+@pytest.mark.parametrize("author", ["ann", "eve", "guest"])
+@pytest.mark.parametrize("words", ["", "merge please", "retry", "go ahead", "stop"])
+def test_a_bare_command_gets_one_answer_and_no_agent(author, words):
+    pull = green(trust=("guest",))
+    assert say(pull, f"/convoy {words}", author=author) == (1, 0)
+    assert (pull.record.upkeep is None) is (words == "stop" and author != "eve")
+    assert bool(pull.record.report.memory.acceptances) is ((author, words) == ("ann", "merge please"))
+
+
+def test_a_stop_cancels_a_running_fix_only_once():
+    pull = green()
+    say(pull, "/convoy stop using floats")
+    assert say(pull, "/convoy stop") == (1, 1)
+    assert pull.jobs[-1].status is JobStatus.CANCELLED
+    pull.note(UpkeepAsked(upkeep=Upkeep(id="again")))
+    assert say(pull, "/convoy retry")[1] == 2
+    assert pull.record.running
+
+
+@pytest.mark.parametrize("options", [{"ci": None}, {"rounds": 0}])
+def test_a_wish_that_starts_no_agent_is_answered_and_stays_open(options):
+    pull = green(**options)
+    assert say(pull, "/convoy Rename it") == (1, 0)
+    pull.note(UpkeepAsked(upkeep=Upkeep(id="later")))
+    assert say(pull) == (1, 1)
+
+
+@pytest.mark.parametrize(("has_question", "answer"), [(True, "Fifty"), (False, "/convoy retry")])
+def test_a_plain_reply_continues_only_after_a_question(has_question, answer):
+    pull = green()
+    say(pull, "/convoy go")
+    say(pull, "/convoy Add paging", "Any news?")
+    pull.end_job(pushes=False, status=JobStatus.FAILED, has_question=has_question)
+    say(pull)
+    assert say(pull, "Ten", author="eve" if has_question else "ann") == (2, 1)
+    assert say(pull, answer) == (2, 2)
+
+
+@pytest.mark.parametrize(
+    ("labeller", "named", "invited", "mentions"),
+    [
+        ("ann", (), ["ann"], []),
+        ("ann", ("bob",), [], []),
+        ("bot", (), [], []),
+        ("guest", (), ["guest"], ["@guest"]),
+    ],
+)
+def test_the_labeller_is_asked_once_when_it_is_ready(labeller, named, invited, mentions):
+    pull = PullWorld().open()
+    link = pull.record.link
+    link = replace(link, settings=replace(link.settings, reviewers=named))
+    pull.jobs[0] = replace(pull.jobs[0], labelled_by=labeller, link=link)
+    say(pull)
+    assert pull.invited == []
+    pull.ci(tests="succeeded")
+    pull.world.wait(600)
+    assert (pull.invited, [reply.split()[0] for reply in pull.replies]) == (invited, mentions)
+
+
+def test_the_person_who_has_accepted_it_hears_that_it_is_stuck():
+    pull = green(ci=CiSpec(checks=("tests",), merge=True), rounds=0)
+    say(pull, "/convoy merge")
+    pull.ci(tests="failed")
+    assert say(pull) == (2, 0)
+    assert pull.replies[-1].startswith("@ann ")
+
+
+def test_an_upgrade_sends_nothing_and_starts_nothing():
+    pull = green()
+    pull.world.wait(300)
+    last = pull.record.last_report
+    pull.note(PullReported(report=replace(last, number=99, memory=replace(last.memory, old_comments=None))))
+    pull.jobs[0] = replace(pull.jobs[0], labelled_by="ann")
+    pull.comment("eve")
+    assert say(pull, "/convoy", "/Convoy Rename it", "/convoy merge please") == (0, 0)
+    assert not (pull.invited or pull.record.report.memory.acceptances)
+    assert say(pull, "/convoy", "/Convoy Rename it") == (1, 1)

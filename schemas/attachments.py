@@ -45,6 +45,8 @@ class Attachment(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     size: int
     picture_format: str = ""
     """`png`, `jpeg`, `gif` or `webp`; empty for any other file."""
+    is_optional: bool = False
+    """A text on a forge links to it, so a role that can't open files works without it."""
 
     @property
     def key(self) -> str:
@@ -84,7 +86,7 @@ def picture_format_of(content: bytes) -> str:
 
 def without_contents(attachments: Iterable[Attachment]) -> tuple[Attachment, ...]:
     return tuple(
-        Attachment(name=file.name, sha256=file.sha256, size=file.size, picture_format=file.picture_format)
+        Attachment(name=file.name, sha256=file.sha256, size=file.size, picture_format=file.picture_format, is_optional=file.is_optional)
         for file in attachments
     )
 

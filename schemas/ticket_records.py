@@ -3,6 +3,27 @@
 import msgspec
 
 
+class IssueReading(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, order=True):
+    """The parts of an issue that its agent has got. A later reading is greater, and replaces the others."""
+
+    event: int = 0
+    """The `TicketIssue.event` of the agent's goal."""
+    number: int = 0
+    """Counts the readings for that goal from 1."""
+    digest: str = ""
+    """Identifies the title and the text."""
+    posts: tuple[str, ...] = ()
+    """`KEY:DIGEST` for each comment, and for the parent."""
+    missing_texts: tuple[str, ...] = ()
+    """The texts that are left out, each with the reason. Each reading tries them again."""
+    missing_files: tuple[str, ...] = ()
+    """The files that this reading or an earlier one has left out, each with the reason."""
+
+    @property
+    def left_out(self) -> tuple[str, ...]:
+        return (*self.missing_texts, *self.missing_files)
+
+
 class IssueProgress(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """How far the intake has followed an issue. Each number only rises, so the order of facts is free."""
 
@@ -14,6 +35,8 @@ class IssueProgress(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     """The `TicketIssue.event` whose text may reach an agent."""
     unblocked: int = 0
     """The `TicketIssue.event` that waits for no other work any more."""
+    reading: IssueReading = IssueReading()
+    """What the agent has got of the issue."""
 
     def joined(self, other: "IssueProgress") -> "IssueProgress":
         return IssueProgress(
@@ -21,6 +44,7 @@ class IssueProgress(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
             comment=max(self.comment, other.comment),
             approved=max(self.approved, other.approved),
             unblocked=max(self.unblocked, other.unblocked),
+            reading=max(self.reading, other.reading),
         )
 
 
@@ -37,7 +61,10 @@ class TicketIssue(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     doubt: str = ""
     """The reason why a writer has to approve the text; empty if its author is trusted."""
     depends_on: tuple[str, ...] = ()
-    """The names of the issues whose work has to be merged first. A pull request may have `!` for `#`."""
+    """The names of the issues whose work has to be merged first. A pull request may have `!` for `#`.
+
+    Words that only seem to name such work are in backticks.
+    """
     left_out: tuple[str, ...] = ()
     """The comments and files that the goal lacks, each with the reason."""
     progress: IssueProgress = IssueProgress()

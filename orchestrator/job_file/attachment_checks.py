@@ -26,8 +26,9 @@ def attachment_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[Ba
 def check_recipient(role: Role | None, attachments: Sequence[Attachment]) -> None:
     """Raise `BadInput` unless an author can take these files. A role that is unknown here may be able to."""
     check_attachments(attachments)
-    if attachments and role is not None and role.provider != CODING_AGENT:
-        reason = f"role {role.name} can't open attached files, such as {attachments[0].name!r}"
+    needed = [file for file in attachments if not file.is_optional]
+    if needed and role is not None and role.provider != CODING_AGENT:
+        reason = f"role {role.name} can't open attached files, such as {needed[0].name!r}"
         raise BadInput(
             "attachments", reason, "Use an agent such as claude-code, or describe the file in words"
         )
@@ -35,7 +36,7 @@ def check_recipient(role: Role | None, attachments: Sequence[Attachment]) -> Non
 
 def attachment_warning(role: Role, attachments: Sequence[Attachment]) -> str:
     """Return a warning if a role of a job, such as a reviewer, may miss some of these files; else empty."""
-    if attachments and not _opens_files(role):
+    if attachments and not opens_files(role):
         return f"Warning: role {role.name} can't open attached files, and works without them"
     preset = preset_of_role(role)
     shows_pictures = preset is not None and preset.shows_pictures
@@ -44,7 +45,7 @@ def attachment_warning(role: Role, attachments: Sequence[Attachment]) -> str:
     return ""
 
 
-def _opens_files(role: Role) -> bool:
+def opens_files(role: Role) -> bool:
     preset = preset_of_role(role)
     if preset is None:
         return role.provider == CODING_AGENT

@@ -32,7 +32,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, JobSpec
 from codeconvoy.schemas.pull_request.record import REASON_CHARS
 from codeconvoy.schemas.results import Worked
-from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
+from codeconvoy.schemas.ticket_records import IssueProgress, IssueReading, TicketIssue
 
 LABEL = "group"
 NAME = re.compile(r"(?![0-9a-f]+\Z)[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
@@ -348,6 +348,13 @@ class GroupTarget:
         """How far the intake has followed its issue."""
         of_jobs = (job.progress.joined(job.issue.progress) for job in self.jobs if job.issue)
         return reduce(IssueProgress.joined, of_jobs, IssueProgress())
+
+    @property
+    def reading(self) -> IssueReading:
+        """What its agent has got of its issue. On an older log, that is the goal, and has the number 0."""
+        if (issue := self.issue) is None or self.progress.reading.event == issue.event:
+            return self.progress.reading
+        return IssueReading(event=issue.event, digest=issue.digest, missing_files=issue.left_out)
 
     @property
     def needs_approval(self) -> bool:

@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection, Iterable, Sequence
 
 from codeconvoy.orchestrator.actions.pull_requests.addressing import without_command
-from codeconvoy.orchestrator.actions.pull_requests.issues import visible_text
+from codeconvoy.orchestrator.actions.pull_requests.posts import visible_text
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.workers.git.forge.protocol import CommentKind, ForgeComment
 
@@ -51,7 +51,7 @@ def open_comments(thread: Sequence[ForgeComment], answered: Collection[str]) -> 
 def title_of(comment: ForgeComment) -> str:
     if (at := comment.location) is None:
         return f"{'review' if comment.kind is CommentKind.REVIEW else 'comment'} of {comment.author}"
-    return f"comment of {comment.author} on {at.path}" + (f":{at.line}" if at.line else "")
+    return f"comment of {comment.author} on {at}"
 
 
 def message_of(thread: Sequence[ForgeComment], requests: Sequence[ForgeComment], hunk: str) -> str:

@@ -1,28 +1,21 @@
-"""Reads the `Depends-On` lines of an issue, and the state of the work that they name."""
+"""Reads the blockers of an issue, and their state."""
 
 import re
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from http import HTTPStatus
 
-from codeconvoy.orchestrator.actions.pull_requests.addressing import own_words
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.ticket.seen import BlockerState
 from codeconvoy.workers.git.forge.api import ForgeRefusal
 from codeconvoy.workers.git.forge.hosts import ForgeHost
-from codeconvoy.workers.git.forge.protocol import Forge
+from codeconvoy.workers.git.forge.protocol import Forge, ForgeIssue
+from codeconvoy.workers.git.forge.relations import find_blockers
 
 MAX_BLOCKERS = 20
-_LINE = re.compile(r"^[ \t*_-]*depends-on[*_]*:[*_]*(.*)", re.IGNORECASE | re.MULTILINE)
-_SENTENCE = re.compile(
-    r"(?:^|\. )[ \t*_-]*(?:this |it )?(?:depends on|depends-on |(?:is )?blocked by)[*_:]*(.*)",
-    re.IGNORECASE | re.MULTILINE,
-)
-_REMARK = re.compile(r"(?<!\S)\([^()]*\)")
+_UNCLEAR_CHARS = 100
 _NAME = re.compile(r"([\w./-]*)([#!])([1-9]\d{0,9})", re.ASCII)
 _PATH = re.compile(r"/(?:-/)?(issues|work_items|pulls?|merge_requests)/(\d+)(?:[/?#].*)?\Z")
-_FILLERS = ("", "and", "none", "n/a", "-")
 _PULL_STATES = {
     PullRequestState.OPEN: BlockerState.OPEN,
     PullRequestState.MERGED: BlockerState.MERGED,
@@ -30,35 +23,31 @@ _PULL_STATES = {
 }
 
 
-def blockers_in(body: str, host: ForgeHost, repository: str) -> tuple[str, ...]:
-    """Return the names of the work that an issue depends on. Raise `BadInput` rather than skip one."""
-    text = own_words(re.sub("<!--.*?-->", "", body, flags=re.DOTALL))
-    found = [_name_of(word, host, repository) for word in _words_of(" ".join(_LINE.findall(text)))]
-    for rest in _SENTENCE.findall(text):
-        with suppress(BadInput):  # in a sentence, the first other word ends the list
-            for word in _words_of(rest.partition(". ")[0]):
-                found += [_name_of(word, host, repository)]
-    names = tuple(dict.fromkeys(found))
+async def read_blockers(forge: Forge, issue: ForgeIssue, host: ForgeHost, repository: str) -> tuple[str, ...]:
+    """Return the names of the work that an issue depends on, by its text and by the forge's own relation."""
+    related = [url or "a hidden issue" for url in await forge.issue_blockers(issue)]
+    entries = (*find_blockers(issue.body), *related)
+    names = tuple(dict.fromkeys(_resolve(entry, host, repository) for entry in entries))
     if len(names) > MAX_BLOCKERS:
-        raise BadInput("Depends-On", f"it has more than {MAX_BLOCKERS} entries", "Name only the last ones")
+        raise BadInput("issue", f"it has more than {MAX_BLOCKERS} blockers", "Name only the last ones")
     return names
 
 
-def _words_of(entries: str) -> list[str]:
-    words = (word.strip("<>.") for word in re.split(r"[\s,;]+", _REMARK.sub("", entries.lower())))
-    return [word for word in words if word not in _FILLERS]
+def is_unclear(name: str) -> bool:
+    """Return whether a blocker is only some words of the issue, about which a person has to decide."""
+    return name.startswith("`")
 
 
-def _name_of(word: str, host: ForgeHost, repository: str) -> str:
-    name = word.removeprefix(f"{host.url.lower()}/")
+def _resolve(entry: str, host: ForgeHost, repository: str) -> str:
+    name = entry.lower().removeprefix(f"{host.url.lower()}/")
     if path := _PATH.search(name):
         sign = "#" if path[1] in ("issues", "work_items") else "!"
         name = f"{name[: path.start()]}{sign}{path[2]}"
     parts = _NAME.fullmatch(name)
     if parts and (found := host.name_of(f"{host.url}/{parts[1] or repository}")):
         return f"{found}{parts[2]}{parts[3]}"
-    reason = f"{word[:200]!r} is no issue or pull request on {host.url}"
-    raise BadInput("Depends-On", reason, "Write #NUMBER, OWNER/NAME#NUMBER or a URL, as plain text")
+    words = " ".join(re.findall(r"[\w#!./:'-]+", entry))  # anybody's text, which our comments repeat
+    return f"`{words[:_UNCLEAR_CHARS]}`"
 
 
 def split_name(name: str) -> tuple[str, int]:

@@ -241,6 +241,13 @@ class GiteaForge(RestForge):
         return last_addition(await self._timeline(issue), label)
 
     @override
+    async def issue_blockers(self, issue: ForgeIssue) -> Sequence[str]:
+        with ignoring_absence():  # the repository has turned dependencies off
+            path = f"{self._path}/issues/{issue.number}/dependencies?{_LIMIT}"
+            return [blocker.html_url for blocker in await self._pages(path, list[PostJson], list)]
+        return []
+
+    @override
     async def has_merged_work(self, issue: ForgeIssue) -> bool:
         return not issue.is_open and shows_merged_work(await self._timeline(issue))
 

@@ -47,6 +47,7 @@ from codeconvoy.workers.git.forge.protocol import (
     ForgeCheck,
     ForgeComment,
     ForgeIssue,
+    IssueEditor,
     LabelEvent,
     PullRequest,
     RepositoryName,
@@ -84,6 +85,11 @@ _CLOSERS = """query($owner: String!, $name: String!, $number: Int!) {
     timelineItems(last: 1, itemTypes: CLOSED_EVENT) { nodes { ... on ClosedEvent { closer { __typename } } } }
   } }
 }"""
+_EDITORS = """query($owner: String!, $name: String!, $number: Int!) {
+  repository(owner: $owner, name: $name) { issue(number: $number) {
+    userContentEdits(first: 100) { nodes { editor { login type: __typename } } }
+  } }
+}"""
 _METHODS = {"squash": "squashMergeAllowed", "merge": "mergeCommitAllowed", "rebase": "rebaseMergeAllowed"}
 _MERGEABLE = ("CLEAN", "HAS_HOOKS", "UNSTABLE")
 """In any other state, the request of an administrator would bypass the rules without a warning."""
@@ -101,7 +107,9 @@ class _LineComment(PostJson, kw_only=True):
     diff_hunk: str
     pull_request_review_id: int | None = None
     original_line: int | None = None
+    original_start_line: int | None = None
     side: str | None = None
+    start_side: str | None = None
     subject_type: str | None = None
     in_reply_to_id: int | None = None
 
@@ -182,6 +190,22 @@ class GitHubForge(RestForge):
         return max((event.convert() for event in events if event.adds(label)), default=None)
 
     @override
+    async def issue_editors(self, issue: ForgeIssue) -> Sequence[IssueEditor]:
+        owner, name = self.repository
+        reply = await self._graphql(_EDITORS, owner=owner, name=name, number=issue.number)
+        edits = reply["repository"]["issue"]["userContentEdits"]["nodes"]
+        users = (decoding.convert(edit["editor"] or {}, UserJson) for edit in edits)
+        # Only the REST API, whose names `--trust` takes, gives an app this suffix.
+        return [IssueEditor(f"{user.login}[bot]" if user.type == "Bot" else user.login, user.is_bot) for user in users]
+
+    @override
+    async def issue_blockers(self, issue: ForgeIssue) -> Sequence[str]:
+        with ignoring_absence():  # an older GitHub Enterprise Server
+            path = f"{self._path}/issues/{issue.number}/dependencies/blocked_by"
+            return [blocker.html_url for blocker in await self._api.read_pages(path, PostJson)]
+        return []
+
+    @override
     async def has_merged_work(self, issue: ForgeIssue) -> bool:
         if issue.is_open:
             return False
@@ -201,19 +225,24 @@ class GitHubForge(RestForge):
         return github_upload(link, self._api.host.url)
 
     @override
-    async def download(self, issue: ForgeIssue, url: str, limit: int) -> bytes:
+    async def download(self, page: ForgeIssue | PullRequest, url: str, limit: int) -> bytes:
         try:
             return await self._api.download(url, limit)
         except ForgeRefusal:  # in a private repository, fine-grained tokens get only a signed address
-            if not (signed := signed_github_upload(url, await self._html_of(issue))):
+            if not (signed := signed_github_upload(url, await self._html_of(page))):
                 raise
         return await self._api.download(signed, limit)
 
-    async def _html_of(self, issue: ForgeIssue) -> str:
-        path = f"{self._path}/issues/{issue.number}"
+    async def _html_of(self, page: ForgeIssue | PullRequest) -> str:
+        path = f"{self._path}/issues/{page.number}"
         accept = "application/vnd.github.html+json"
         first = await self._api.read(path, _Rendered, accept)
         comments = await self._api.read_pages(f"{path}/comments", _Rendered, accept=accept)
+        if isinstance(page, PullRequest):
+            accept = "application/vnd.github-commitcomment.html+json"
+            for posts in ("comments", "reviews"):
+                path = f"{self._path}/pulls/{page.number}/{posts}"
+                comments += await self._api.read_pages(path, _Rendered, accept=accept)
         return "\n".join(post.body_html or "" for post in (first, *comments))
 
     @override
@@ -424,10 +453,12 @@ class GitHubForge(RestForge):
             first = line_comment.in_reply_to_id or line_comment.id
             is_on_line = line_comment.side != "LEFT" and line_comment.subject_type != "file"
             line_number = (line_comment.original_line or 0) if is_on_line else 0
+            has_range = is_on_line and line_comment.start_side != "LEFT"  # that counts in the old file
             location = CodeLocation(
                 line_comment.original_commit_id,
                 line_comment.path,
                 line_number,
+                (line_comment.original_start_line or 0) if has_range else 0,
             )
             if state != "PENDING":
                 plain = line_comment.as_comment(

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from http import HTTPStatus
 from typing import TypeVar
 from urllib.parse import quote
@@ -52,7 +51,8 @@ class _Asset(msgspec.Struct):
     @property
     def markdown(self) -> str:
         mark = "!" if self.name.lower().endswith(PICTURE_SUFFIXES) else ""
-        return f"{mark}[attachment](/attachments/{self.uuid})"
+        name = re.sub(r"[^\w.-]+", "-", self.name)
+        return f"{mark}[{name}](/attachments/{self.uuid})"
 
 
 class PostJson(msgspec.Struct, kw_only=True):
@@ -88,7 +88,7 @@ class PostJson(msgspec.Struct, kw_only=True):
             kind,
             self.id,
             self.author,
-            self.body or "",
+            self.body_with_assets,
             self.html_url,
             is_settled=is_settled,
             is_bot=self.is_by_bot,
@@ -212,6 +212,10 @@ class LabelJson(msgspec.Struct):
     name: str
 
 
+class _SubIssues(msgspec.Struct):
+    total: int = 0
+
+
 class IssueJson(PostJson, kw_only=True):
     """An issue in a reply. Both forges also give pull requests in this form."""
 
@@ -222,6 +226,17 @@ class IssueJson(PostJson, kw_only=True):
     labels: list[LabelJson] | None = None
     updated_at: str = ""
     comments: int = 0
+    repository_url: str = ""
+    parent_issue_url: str | None = None
+    sub_issues_summary: _SubIssues | None = None
+
+    @property
+    def _parent(self) -> str:
+        if not self.parent_issue_url:
+            return ""
+        repository, _, number = self.parent_issue_url.rpartition("/issues/")
+        name = "" if repository == self.repository_url else repository.partition("/repos/")[2]
+        return f"{name}#{number}"
 
     def convert(self) -> ForgeIssue:
         return ForgeIssue(
@@ -235,6 +250,8 @@ class IssueJson(PostJson, kw_only=True):
             labels=tuple(label.name for label in self.labels or ()),
             version=f"{self.updated_at} {self.comments}",  # the time has only whole seconds
             is_by_bot=self.is_by_bot,
+            parent=self._parent,
+            sub_issues=self.sub_issues_summary.total if self.sub_issues_summary else 0,
         )
 
 
@@ -327,7 +344,7 @@ class RestForge(Forge):
     async def issue_comments(self, issue: ForgeIssue, skipped: list[str]) -> Sequence[ForgeComment]:
         posts = await self._api.read_pages(f"{self._path}/issues/{issue.number}/comments", PostJson)
         return [
-            replace(post.as_comment(CommentKind.CONVERSATION), body=post.body_with_assets) for post in posts
+            post.as_comment(CommentKind.CONVERSATION) for post in posts
         ]
 
     @override
@@ -344,7 +361,7 @@ class RestForge(Forge):
             await self._api.write("DELETE", f"{self._path}/issues/comments/{comment_id}", None, object)
 
     @override
-    async def download(self, issue: ForgeIssue, url: str, limit: int) -> bytes:
+    async def download(self, page: ForgeIssue | PullRequest, url: str, limit: int) -> bytes:
         return await self._api.download(url, limit)
 
     @override

@@ -21,16 +21,27 @@ from codeconvoy.workers.git.forge.protocol import (
     Forge,
     ForgeComment,
     ForgeIssue,
+    IssueEditor,
     LabelEvent,
+    PullRequest,
     RepositoryName,
 )
 from codeconvoy.workers.git.forge.uploads import (
     gitlab_upload,
 )
 
+_EDITS = ("changed the description", "changed title")
+"""The words of GitLab's own notes about an edit."""
+
+
+class _Linked(msgspec.Struct):
+    web_url: str
+    link_type: str = ""
+
 
 class _Issue(GitLabPost):
     confidential: bool = False
+    epic_iid: int | None = None
 
     def convert(self) -> ForgeIssue:
         return ForgeIssue(
@@ -44,6 +55,7 @@ class _Issue(GitLabPost):
             labels=self.labels,
             version=f"{self.updated_at} {self.user_notes_count}",
             is_by_bot=has_bot_name(self.login),
+            parent=f"epic &{self.epic_iid}" if self.epic_iid else "",
         )
 
 
@@ -86,9 +98,7 @@ class GitLabIssues(Forge):
 
     @override
     async def issue_comments(self, issue: ForgeIssue, skipped: list[str]) -> Sequence[ForgeComment]:
-        discussions = await self._api.read_pages(
-            f"{self._path}/issues/{issue.number}/discussions", GitLabDiscussion
-        )
+        discussions = await self._issue_discussions(issue)
         bots = await self._bots_among(discussions)
         comments = []
         for note in (note for discussion in discussions for note in discussion.notes if not note.system):
@@ -102,6 +112,21 @@ class GitLabIssues(Forge):
                 ForgeComment(CommentKind.CONVERSATION, note.id, login, note.body or "", url, is_bot=is_bot)
             )
         return sorted(comments, key=lambda comment: comment.id)  # a reply is listed with its thread
+
+    @override
+    async def issue_editors(self, issue: ForgeIssue) -> Sequence[IssueEditor]:
+        users = dict.fromkeys(
+            note.author or GitLabUser()
+            for discussion in await self._issue_discussions(issue)
+            for note in discussion.notes
+            if note.system and any(words in (note.body or "") for words in _EDITS)
+        )
+        return [IssueEditor(user.username, await self._is_bot(user)) for user in users]
+
+    @override
+    async def issue_blockers(self, issue: ForgeIssue) -> Sequence[str]:
+        links = await self._api.read(f"{self._path}/issues/{issue.number}/links", list[_Linked])
+        return [link.web_url for link in links if link.link_type == "is_blocked_by"]
 
     @override
     async def has_label(self, label: str) -> bool:
@@ -167,8 +192,11 @@ class GitLabIssues(Forge):
         return f"{host.api}{self._path}/{path}" if path else ""
 
     @override
-    async def download(self, issue: ForgeIssue, url: str, limit: int) -> bytes:
+    async def download(self, page: ForgeIssue | PullRequest, url: str, limit: int) -> bytes:
         return await self._api.download(url, limit)
+
+    async def _issue_discussions(self, issue: ForgeIssue) -> list[GitLabDiscussion]:
+        return await self._api.read_pages(f"{self._path}/issues/{issue.number}/discussions", GitLabDiscussion)
 
     async def _bots_among(self, discussions: Sequence[GitLabDiscussion]) -> set[str]:
         """Return the bots that have written in open discussions. Each user takes a request."""

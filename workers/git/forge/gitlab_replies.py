@@ -55,6 +55,14 @@ class GitLabPost(msgspec.Struct):
         return ""
 
 
+class _RangeEnd(msgspec.Struct):
+    new_line: int | None = None
+
+
+class _LineRange(msgspec.Struct):
+    start: _RangeEnd | None = None
+
+
 class GitLabPosition(msgspec.Struct):
     """The place of a note on the diff."""
 
@@ -64,9 +72,12 @@ class GitLabPosition(msgspec.Struct):
     new_path: str | None = None
     old_line: int | None = None
     new_line: int | None = None
+    line_range: _LineRange | None = None
 
     def convert(self) -> CodeLocation:
-        return CodeLocation(self.head_sha or "", self.new_path or self.old_path or "", self.new_line or 0)
+        path = self.new_path or self.old_path or ""
+        start = self.line_range.start.new_line if self.line_range and self.line_range.start else None
+        return CodeLocation(self.head_sha or "", path, self.new_line or 0, start or 0)
 
 
 class GitLabNote(msgspec.Struct):

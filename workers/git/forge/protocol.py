@@ -71,6 +71,16 @@ class ForgeIssue:
     version: str = ""
     """Changes with its text, state, labels and comments, to the second. A list of issues gives the same."""
     is_by_bot: bool = False
+    parent: str = ""
+    """The issue or the epic that the forge shows above it: `#12` in the same repository, else its name."""
+    sub_issues: int = 0
+
+
+class IssueEditor(NamedTuple):
+    """A user who has changed the text of an issue."""
+
+    login: str
+    is_bot: bool = False
 
 
 class LabelEvent(NamedTuple):
@@ -100,6 +110,13 @@ class CodeLocation:
     path: str
     line: int = 0
     """The line's number; 0 for the whole file, or for a line that was removed."""
+    first_line: int = 0
+    """The start of a range that ends with `line`; 0 for a single line."""
+
+    def __str__(self) -> str:
+        if 0 < self.first_line < self.line:
+            return f"{self.path}:{self.first_line}-{self.line}"
+        return f"{self.path}:{self.line}" if self.line else self.path
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,6 +225,14 @@ class Forge(Protocol):
         """List an issue's comments, the oldest first. Those that must stay private are added to `skipped`."""
         ...
 
+    async def issue_editors(self, issue: ForgeIssue) -> Sequence[IssueEditor]:
+        """List who has edited an issue. Gitea shows nobody; it lets the author and writers of issues edit."""
+        return ()
+
+    async def issue_blockers(self, issue: ForgeIssue) -> Sequence[str]:
+        """List the URLs of the work in the forge's own "blocked by". A hidden one may be empty."""
+        ...
+
     async def has_label(self, label: str) -> bool:
         """Return whether the repository, or its organisation, defines a label. Case is ignored."""
         ...
@@ -236,8 +261,8 @@ class Forge(Protocol):
         """Return the address from which a linked file is downloaded; empty unless this forge stores it."""
         ...
 
-    async def download(self, issue: ForgeIssue, url: str, limit: int) -> bytes:
-        """Download a file of an issue from its `upload_url`. Stop once it has more than `limit` bytes."""
+    async def download(self, page: ForgeIssue | PullRequest, url: str, limit: int) -> bytes:
+        """Download a file of a page from its `upload_url`. Stop once it has more than `limit` bytes."""
         ...
 
     async def branch_tip(self, name: str) -> str:

@@ -24,21 +24,36 @@ class Link:
 
     url: str
     is_picture: bool
+    text: str = ""
+
+    @property
+    def name(self) -> str:
+        """The address, and the link's text if that adds something. Gitea's addresses lack a file's name."""
+        return self.url if self.text in self.url else f"{self.url} ({self.text})"
 
 
 class _LinkParser(HTMLParser):
     def __init__(self) -> None:
         super().__init__()
         self.is_picture: dict[str, bool] = {}
+        self.texts: dict[str, str] = {}
+        self._open_link = ""
 
     @override
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
         values = dict(attrs)
         if url := values.get("src") or values.get("href"):
             self.is_picture[url] = tag == "img" or self.is_picture.get(url, False)
+            self._open_link = url if tag == "a" else ""
+
+    @override
+    def handle_endtag(self, tag: str) -> None:
+        self._open_link = ""
 
     @override
     def handle_data(self, data: str) -> None:
+        if self._open_link:
+            self.texts.setdefault(self._open_link, data)
         for url in re.findall(r"https?://\S*\w", data):
             self.is_picture.setdefault(url, False)
 
@@ -48,7 +63,7 @@ def links_in(markdown: str) -> list[Link]:
     parser = _LinkParser()
     parser.feed(MarkdownIt().render(markdown))
     parser.close()
-    return [Link(url, is_picture) for url, is_picture in parser.is_picture.items()]
+    return [Link(url, is_picture, parser.texts.get(url, "")) for url, is_picture in parser.is_picture.items()]
 
 
 def github_upload(link: str, host_url: str) -> str:

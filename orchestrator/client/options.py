@@ -93,7 +93,7 @@ def make_job(
     issues: dict[int, str] = {}
     for goal in accepted_issues(start.repository, options, cache, warn, confirm_issue):
         issues[goal.number] = goal.text
-        pictures.append(goal.pictures)
+        pictures.append(goal.files)
     spec = job_of_goals(
         start, chosen, (*goals, *issues.values()), workspace=workspace, plan=plan, until=until
     )
@@ -126,8 +126,8 @@ def accepted_issues(
             warn(f"Issue {goal.number}: {goal.text.partition(chr(10))[0]}")
             for part in goal.left_out:
                 warn(f"Warning: issue {goal.number} comes without {part}")
-        for picture in goal.pictures:
-            warn(f"Attaching {picture.name}")
+        for file in goal.files:
+            warn(f"Attaching {file.name}")
         yield goal
 
 

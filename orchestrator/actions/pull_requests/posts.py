@@ -30,16 +30,17 @@ class PostedFiles:
     files: list[Upload] = field(default_factory=list)
     missing: list[str] = field(default_factory=list)
     """The other pictures and uploads, each with the reason."""
-    _urls: set[str] = field(default_factory=set)
+    _tried: set[tuple[str, str]] = field(default_factory=set)
 
     async def add(self, page: ForgeIssue | PullRequest, text: str, doubt: str = "") -> None:
         """Download the uploads of a text. With a `doubt`, take only pictures: its approver sees no others."""
         for link in links_in(text):
             is_file = link.is_picture or self.forge.upload_url(link.url)
-            if is_file and link.url not in self._urls:
-                self._urls.add(link.url)
+            reason = "" if link.is_picture else doubt
+            if is_file and (link.url, reason) not in self._tried:  # a trusted user may repeat a refused link
+                self._tried.add((link.url, reason))
                 try:
-                    self.files.append(await self._download(page, link, doubt))
+                    self.files.append(await self._download(page, link, reason))
                 except (BadInput, Unavailable) as error:
                     kind = "picture" if link.is_picture else "file"
                     self.missing.append(f"the {kind} {link.name[:MAX_NAME_CHARS]}: {error.reason}")
@@ -47,7 +48,7 @@ class PostedFiles:
     async def _download(self, page: ForgeIssue | PullRequest, link: Link, doubt: str) -> Upload:
         if not (url := self.forge.upload_url(link.url)):
             raise _refuse("it is not an upload of this forge")
-        if doubt and not link.is_picture:
+        if doubt:
             raise _refuse(doubt)
         if len(self.files) == MAX_ATTACHMENTS:
             raise _refuse(f"a message takes only {MAX_ATTACHMENTS} files")

@@ -56,7 +56,7 @@ class TicketPlan:
             spec,
             goal=goal.text,
             goals=(goal.text,),
-            attachments=goal.pictures,
+            attachments=goal.files,
             ticket=str(number),
             issue=issue,
             workspace=f"{self.group.name}-{number}-{digest[:8]}",

@@ -118,7 +118,7 @@ def _read_goals(arguments: Sequence[str], options: RunOptions, cache: Path) -> l
     goals = [SeparateGoal(goal.text, attach_to_message(goal, files, cache, print_note)) for goal in typed]
     attached = read_attachments(files, Path.cwd())
     for issue in accepted_issues(str(find_root(Path.cwd())), options.job, cache, print_note, confirm_issue):
-        goals.append(SeparateGoal(issue.text, joined(attached, issue.pictures), issue.number))
+        goals.append(SeparateGoal(issue.text, joined(attached, issue.files), issue.number))
     return goals
 
 

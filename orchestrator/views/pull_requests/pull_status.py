@@ -2,11 +2,12 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from enum import StrEnum
 
 import msgspec
 
+from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.fleet.wording import ago, counted
+from codeconvoy.schemas.advice import AdvisedCommand, Audience
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.group.record import JobGroup
@@ -15,6 +16,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.pull_request.whose_turn import PullTurn, decide_turn
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 
 _COMMENTS_NAMED = 3
@@ -37,23 +39,6 @@ _JOB_STATUSES = {
     PullOutcome.MERGED: "merged",
     PullOutcome.CLOSED: "closed",
 }
-
-
-class PullTurn(StrEnum):
-    """Who has to act next on a pull request."""
-
-    USER = "user"
-    """The user, or a colleague who may push and merge."""
-    REVIEWER = "reviewer"
-    """A reviewer."""
-    CI = "ci"
-    """The checks on the forge."""
-    FLEET = "fleet"
-    """The fleet and its agents."""
-
-    @property
-    def phrase(self) -> str:
-        return {PullTurn.USER: "yours", PullTurn.CI: "CI's"}.get(self, f"the {self}'s")
 
 
 class PullStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -106,14 +91,16 @@ class PullStatus(msgspec.Struct, frozen=True, kw_only=True):
         return self.phrase
 
 
-def status_of(record: PullRecord) -> PullStatus:
+def status_of(record: PullRecord, audience: Audience | None = None) -> PullStatus:
+    """Return the status of a pull request, by default for the user of this process."""
+    audience = audience or current_audience()
     report = record.report
     outcome = PullOutcome.of(report) or PullOutcome.WAITING_FOR_CI
     return PullStatus(
         url=record.link.url,
         stage=report.stage,
-        turn=_turn_of(record),
-        detail=report.detail,
+        turn=decide_turn(record),
+        detail=report.explain(audience),
         remarks=report.remarks,
         place=report.place,
         is_queued=report.is_queued,
@@ -121,34 +108,19 @@ def status_of(record: PullRecord) -> PullStatus:
         optional_failures=report.optional_failures,
         ci=outcome if record.ci else None,
         note="" if report.stage.has_ended else record.link.note,
-        not_followed=tuple(_not_followed(record)),
+        not_followed=tuple(_not_followed(record, audience)),
     )
 
 
-def _turn_of(record: PullRecord) -> PullTurn | None:
-    report = record.report
-    if report.is_queued:
-        return PullTurn.FLEET
-    match report.stage:
-        case PullStage.MERGED | PullStage.CLOSED | PullStage.UNKNOWN if not report.is_refused:
-            return None
-        case PullStage.CI:
-            return PullTurn.CI
-        case PullStage.FIX | PullStage.CONFLICT if record.running or record.upkeep:
-            return PullTurn.FLEET
-        case PullStage.REVIEW if not (report.seen and report.seen.is_draft):
-            return PullTurn.REVIEWER
-    return PullTurn.USER
-
-
-def _not_followed(record: PullRecord) -> Iterator[str]:
+def _not_followed(record: PullRecord, audience: Audience) -> Iterator[str]:
     if (seen := record.report.seen) is None:
         return
-    fix = f"convoy pr fix {record.link.url}"
     if seen.comments and record.upkeep is None:
+        fix = audience.write(AdvisedCommand("pr fix", record.link.url))
         yield f"{_name_comments([comment.title for comment in seen.comments])}. Run: {fix}"
     if seen.ignored:
-        yield f"{_name_comments(seen.ignored)}. To trust an author: {fix} --trust LOGIN"
+        trust = audience.write(AdvisedCommand("pr fix", record.link.url, "--trust LOGIN"))
+        yield f"{_name_comments(seen.ignored)}. To trust an author: {trust}"
     if seen.remarks:
         yield f"{_name_comments(seen.remarks, 'for your information')}. For a change, ask with /convoy"
     yield from (f"could not read the {source}" for source in seen.skipped)

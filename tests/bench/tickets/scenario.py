@@ -17,7 +17,7 @@ from tests.bench.tickets.features import FeatureModel, find_features, has_change
 from tests.bench.timeline import Timeline
 from tests.soak.backlog.issues import SHOP
 from tests.soak.backlog.project import FLEET_LOGIN, LABEL, Project, issue_number
-from tests.soak.backlog.scenario import GROUP, OWNER, STANDSTILL_SECONDS, forge_access, start_fleet
+from tests.soak.backlog.scenario import GROUP, LOOK_SECONDS, OWNER, forge_access, start_fleet
 from tests.support.models.llm_server import ModelServer
 from tests.support.processes.agent_jobs import KEY
 from tests.support.processes.fleets import ProcessFleet
@@ -27,6 +27,8 @@ from tests.support.servers.gitea import Person, gitea
 OPEN = 20
 BUDGET_USD = 100
 GIT_REQUESTS = 40
+STANDSTILL_SECONDS = 900.0
+"""The first merge may come only after all pull requests have been opened."""
 _AIMS = {"runs of the check": 3, "runs of CI": 2, "dismissed approvals": 1}
 """For a ticket without a repair."""
 _USUAL_PAGE_SIZE = 50
@@ -81,7 +83,7 @@ def _approve_until_merged(project: Project, tickets: int, say: Callable[[str], N
     left = tickets
     progressed_at = time.monotonic()
     while left and time.monotonic() < progressed_at + STANDSTILL_SECONDS:
-        time.sleep(1)
+        time.sleep(LOOK_SECONDS)
         project.ci.work()
         for pull in project.list_awaiting_review():
             project.approve(pull)
@@ -137,7 +139,9 @@ def _list_counts(
         for kind, among, aim in (("repair", sound, _AIMS[name]), ("conflict", plain, _AIMS[name] - 1)):
             each = [count[ticket] for ticket in among]
             how = f"the mean of {len(each)} tickets; at most {max(each)}"
-            yield Figure(f"a ticket without a {kind}, {name}", mean(each), "", "aim", aim, 1, True, how)
+            yield Figure(
+                f"a ticket without a {kind}, {name}", mean(each), "", "aim", aim, 1, at_most=True, how=how
+            )
         yield Figure(f"a ticket, {name}", count.total() / len(tickets), "")
 
 

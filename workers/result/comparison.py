@@ -16,7 +16,8 @@ from codeconvoy.schemas.votes import PERSON
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.merged import conflicts_of, is_merged, merge_on
-from codeconvoy.workers.git.picks import base_without, merge_change, scratch_commit, with_files_of
+from codeconvoy.workers.git.picks import merge_change, scratch_commit, with_files_of
+from codeconvoy.workers.git.rebase.commits import base_without
 from codeconvoy.workers.git.trees import changed_paths, entry_at, is_utf8
 from codeconvoy.workers.git.trial_merges import merge_commits
 from codeconvoy.workers.result.merges import is_restoration
@@ -255,11 +256,15 @@ def _own_commits(
 ) -> set[pygit2.Oid]:
     """Return those of the lacking commits that were made on the result branch.
 
-    The commits of the user's branch reach it as second parents, or were there before the workspace began.
+    The commits of the user's branch reach it as second parents, or were there before its first commit.
     """
     first_parents = walk(repo, result, [base])
     first_parents.simplify_first_parent()
-    on_branch = {commit.id for commit in first_parents}
+    on_branch: set[pygit2.Oid] = set()
+    for commit in first_parents:
+        on_branch.add(commit.id)
+        if trailers.base_of(commit) and change_of(workspace, commit):
+            break
     own: set[pygit2.Oid] = set()
     after_own: set[pygit2.Oid] = set()
     for commit in reversed(list(walk(repo, result, [base]))):

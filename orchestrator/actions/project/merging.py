@@ -42,7 +42,8 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.git.command import GitFailed, git, read_config
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.linked_worktrees import common_directory
-from codeconvoy.workers.git.picks import find_steps, scratch_commit
+from codeconvoy.workers.git.picks import scratch_commit
+from codeconvoy.workers.git.rebase.commits import find_steps
 from codeconvoy.workers.git.source import FETCH, open_source
 from codeconvoy.workers.git.trees import changed_files, files_of
 from codeconvoy.workers.result.squashes import reflog_messages
@@ -63,7 +64,7 @@ _IN_PROGRESS = {
     "BISECT_LOG": "bisect",
 }
 """git's unfinished operations, by their entries in the git directory."""
-_CHECK_TRAILER = re.compile(rb"^Convoy-Check: .*\n", re.MULTILINE)
+_OUTDATED_TRAILERS = re.compile(rb"^Convoy-(?:Check|Base): .*\n", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -248,7 +249,7 @@ class MergeTarget:
             "GIT_AUTHOR_EMAIL": os.fsdecode(commit.author.raw_email),
             "GIT_AUTHOR_DATE": datetime.fromtimestamp(commit.author.time, zone).isoformat(),
         }
-        message = _CHECK_TRAILER.sub(b"", commit.raw_message)  # the gate has checked other files
+        message = _OUTDATED_TRAILERS.sub(b"", commit.raw_message)  # it has other files, and another parent
         return self._commit(str(tree), [parent], message, author)
 
     def _commit(

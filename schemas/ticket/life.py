@@ -122,7 +122,11 @@ def next_action(seen: SeenIssue, record: TicketRecord | None) -> TicketAction | 
             return DeleteComment(comment.id)
     if record is None:
         return _first_action(seen)
-    rules: Sequence[Callable[[SeenIssue, TicketRecord], TicketAction | None]] = (_withdraw, _show_status)
+    rules: Sequence[Callable[[SeenIssue, TicketRecord], TicketAction | None]] = (
+        _withdraw,
+        _decline_late,
+        _show_status,
+    )
     if seen.is_wanted:
         rules = (_follow_label, _stop, _release, _follow_command, _answer_outsider, _announce, _show_status)
     for rule in rules:
@@ -202,6 +206,25 @@ def _withdraw(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
     return DropTicket()
 
 
+def _decline_late(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
+    """Answer the last command on an issue that is closed, or has lost its label."""
+    pending = list_pending(seen, record)
+    if not pending or seen.shown_event > record.target.progress.event:  # another group has taken it over
+        return None
+    last = pending[-1]
+    reason = "the ticket has ended. For more work, open a new issue with the label"
+    if phase_of(record) is not TicketPhase.MERGED:
+        reason = "the ticket has ended. To continue, reopen the issue if it is closed, and add the label anew"
+    needs_answer = last.id > seen.last_old_comment and not last.is_bot and last.verb is not Verb.STOP
+    if needs_answer and not _is_answered(seen, last):
+        return IssueNotice(NoticeKind.DECLINED, last.id, reason)
+    return RecordProgress(IssueProgress(comment=last.id))
+
+
+def _is_answered(seen: SeenIssue, command: IssueCommand) -> bool:
+    return any(seen.comment(kind.key(command.id)) for kind in (NoticeKind.DECLINED, NoticeKind.HELP))
+
+
 def _stop(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
     """Follow a stop at once. It voids the commands before it, which may be waiting for an agent."""
     stop = next((command for command in list_pending(seen, record) if command.verb is Verb.STOP), None)
@@ -253,8 +276,7 @@ def _follow_command(seen: SeenIssue, record: TicketRecord) -> TicketAction | Non
 def _decide_command(seen: SeenIssue, record: TicketRecord, command: IssueCommand) -> TicketAction | None:
     cause = IssueProgress(comment=command.id)
     phase = phase_of(record)
-    is_answered = any(seen.comment(kind.key(command.id)) for kind in (NoticeKind.DECLINED, NoticeKind.HELP))
-    if is_answered or _is_release(seen, record, command):
+    if _is_answered(seen, command) or _is_release(seen, record, command):
         return RecordProgress(cause)
     if seen.pull_state not in (None, PullRequestState.OPEN) and not record.has_open_job:
         return RefreshPull()  # people close a pull request, and comment right away

@@ -56,6 +56,7 @@ def test_all_open_issues_with_the_label_are_listed_and_no_others(tracker, ask):
         assert ask("labelled_issues", spelling) == issues
     assert not ask("has_label", "convoy")
     assert ask("labelled_issues", "convoy") == []
+    assert ask("labelled_issues", "For Convoy", "2000-01-01T00:00:00Z") == [ask("issue", closed)]
 
 
 def test_the_latest_addition_of_a_label_names_its_actor(tracker, ask):

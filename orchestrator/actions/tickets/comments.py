@@ -99,7 +99,6 @@ _ANSWERS = (
 )
 """These react to a user. The others mention the one who has added the label, which subscribes nobody."""
 _WAITING = "The agent gets your instruction as soon as it runs."
-_UNREAD = "They are read only while the issue is open and has its label."
 _EDITED = "The issue was edited, and the agent has the earlier text. Send it what is new with `/convoy TEXT`."
 _UNSENT = "The latest comment, since it does not begin with `/convoy`."
 
@@ -130,7 +129,6 @@ def status_text(status: TicketStatus) -> str:
         "Not passed on": _UNSENT if status.has_unsent_remark and next_step else "",
         "Note": _EDITED if status.is_edited and next_step else "",
         "Waiting": _WAITING if status.has_waiting_command else "",
-        "Further comments": _UNREAD if status.phase is TicketPhase.MERGED else "",
         "Next": next_step,
     }
     listed = "\n".join(f"- {name}: {value}" for name, value in rows.items() if value)

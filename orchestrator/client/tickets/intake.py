@@ -1,12 +1,13 @@
 """Polls the labelled issues of some repositories, and carries out `next_action` for each.
 
-A poll lists each repository once. Beyond that it reads only changed issues, those that have left the list,
-and blockers. The intake keeps nothing but a cache of what it has read.
+A poll lists each repository's open issues. Beyond that it reads only changed issues, those that have left
+the list, and blockers. The intake keeps nothing but a cache of what it has read.
 """
 
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
 from http import HTTPStatus
 from typing import NamedTuple
 
@@ -59,6 +60,9 @@ from codeconvoy.workers.git.forge.protocol import Forge, ForgeIssue
 
 ACTIONS_PER_VISIT = 10
 """A ticket with more to do continues in the next poll."""
+POLLS_PER_CLOSED_LIST = 5
+"""A command on a closed issue only gets an answer, so those are listed less often."""
+_CLOSED_WINDOW = timedelta(hours=6)
 _RIGHT_TO_COMMENT = "the right to write issues (Gitea: `write:issue`; GitLab: `api`)"
 
 
@@ -129,6 +133,8 @@ class Intake:
     trusted: Sequence[str] = ()
     is_dry_run: bool = False
     readings: dict[str, _Reading] = field(default_factory=dict, init=False)
+    closed: dict[str, Sequence[ForgeIssue]] = field(default_factory=dict, init=False)
+    polls: int = field(default=0, init=False)
 
     async def poll(self) -> PollReport:
         if self.log is None or self.is_dry_run:
@@ -153,9 +159,10 @@ class _Poll:
         listed: dict[str, ForgeIssue] = {}
         for repository in intake.repositories:
             with self._noting_problem(repository):
-                issues = await (await intake.forge_of(repository)).labelled_issues(intake.label)
+                issues = await self._list_issues(repository)
                 listed |= {f"{repository}#{issue.number}": issue for issue in issues}
-        self._report.issues = len(listed)
+        intake.polls += 1
+        self._report.issues = len([issue for issue in listed.values() if issue.is_open])
         intake.readings = {
             name: one for name, one in intake.readings.items() if one.issue == listed.get(name)
         }
@@ -174,6 +181,15 @@ class _Poll:
             with self._noting_problem(name):
                 await self._visit(name, listed.get(name))
         return self._report
+
+    async def _list_issues(self, repository: str) -> list[ForgeIssue]:
+        """List the recently closed issues, and then the open ones, which replace those that were reopened."""
+        intake = self._intake
+        forge = await intake.forge_of(repository)
+        if self._writer is not None and intake.polls % POLLS_PER_CLOSED_LIST == 0:
+            since = f"{datetime.now(UTC) - _CLOSED_WINDOW:%Y-%m-%dT%H}:00:00Z"  # a steady URL can be cached
+            intake.closed[repository] = await forge.labelled_issues(intake.label, since)
+        return [*intake.closed.get(repository, ()), *await forge.labelled_issues(intake.label)]
 
     @contextmanager
     def _noting_problem(self, name: str) -> Iterator[None]:
@@ -226,7 +242,7 @@ class _Poll:
     def _explain_rest(self, name: str, seen: SeenIssue) -> None:
         if seen.is_wanted and seen.labelling is None:
             raise Unavailable("label", "the forge does not show who has added it", "Add it again")
-        if seen.shown_event:
+        if seen.is_wanted and seen.shown_event:
             self._intake.on_news(
                 name, "Skipped: another group has had it, or it was pruned. To take it, add the label again"
             )

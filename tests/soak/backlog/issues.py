@@ -70,7 +70,7 @@ BLOCKER = Issue(
     "Offer rounding", "Amounts need two digits.", "echo 'DIGITS = 2' > app/rounding.py", repository=LIBRARY
 )
 DEPENDANT = Issue("Round prices", "Require the library that rounds.", "echo 'money 2' > libraries.txt")
-UNCLEAR = Issue("Set a currency", "Prices have no unit.", "echo NOK > currency.txt", comments=2)
+UNCLEAR = Issue("Set a currency", "Prices have no unit.", "echo NOK > currency.txt", comments=3)
 OUTSIDERS = Issue("Greet customers", "A welcome would be nice.", "echo Welcome > greeting.txt", comments=2)
 WITHDRAWN = Issue(
     "Rewrite the cart", "Begin again from nothing.", "touch rewrite.txt; sleep 10", end="dropped"

@@ -80,7 +80,7 @@ class People:
             return ""
         path = f"{self._path(issues.UNCLEAR)}/comments"
         self._outsider("POST", path, body=f"/convoy {issues.LATE_EDIT}")
-        self._maintainer("POST", path, body=f"/convoy {issues.REPLY}")
+        self._maintainer("POST", path, body=issues.REPLY)
         return "answered the question"
 
     def _accept(self) -> str:

@@ -60,6 +60,7 @@ class Tracker:
         self.comments = defaultdict(list)
         self.pulls = {}
         self.resolved = set()
+        self.long_closed = set()
         self.tangled = set()
         """The pull requests in which a reviewer's push has left a conflict for a person."""
         self.deleted = []
@@ -109,7 +110,10 @@ class Tracker:
     async def can_write(self, login):
         return login == WRITER
 
-    async def labelled_issues(self, label):
+    async def labelled_issues(self, label, closed_since=""):
+        if closed_since:
+            recent = (issue for issue in self.issues.values() if issue.number not in self.long_closed)
+            return [issue for issue in recent if issue.labels and not issue.is_open]
         return [issue for issue in self.issues.values() if issue.is_open and issue.labels]
 
     async def issue(self, number):

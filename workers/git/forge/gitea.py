@@ -231,8 +231,9 @@ class GiteaForge(RestForge):
         return await self._read_pull_versions("sort=recentupdate&limit=15")  # it asks git about each
 
     @override
-    async def labelled_issues(self, label: str) -> Sequence[ForgeIssue]:
-        query = urlencode({"state": "open", "type": "issues", "labels": label})
+    async def labelled_issues(self, label: str, closed_since: str = "") -> Sequence[ForgeIssue]:
+        state = {"state": "closed", "since": closed_since} if closed_since else {"state": "open"}
+        query = urlencode({**state, "type": "issues", "labels": label})
         listed = await self._pages(f"{self._path}/issues?{query}&{_LIMIT}", list[IssueJson], list)
         return issues_with_label(listed, label)
 

@@ -180,8 +180,9 @@ class GitHubForge(RestForge):
         return await self._read_pull_versions("sort=updated&direction=desc")
 
     @override
-    async def labelled_issues(self, label: str) -> Sequence[ForgeIssue]:
-        query = urlencode({"state": "open", "labels": label, "direction": "asc"})
+    async def labelled_issues(self, label: str, closed_since: str = "") -> Sequence[ForgeIssue]:
+        state = {"state": "closed", "since": closed_since} if closed_since else {"state": "open"}
+        query = urlencode({**state, "labels": label, "direction": "asc"})
         return issues_with_label(await self._api.read_pages(f"{self._path}/issues?{query}", IssueJson), label)
 
     @override
@@ -196,7 +197,10 @@ class GitHubForge(RestForge):
         edits = reply["repository"]["issue"]["userContentEdits"]["nodes"]
         users = (decoding.convert(edit["editor"] or {}, UserJson) for edit in edits)
         # Only the REST API, whose names `--trust` takes, gives an app this suffix.
-        return [IssueEditor(f"{user.login}[bot]" if user.type == "Bot" else user.login, user.is_bot) for user in users]
+        return [
+            IssueEditor(f"{user.login}[bot]" if user.type == "Bot" else user.login, user.is_bot)
+            for user in users
+        ]
 
     @override
     async def issue_blockers(self, issue: ForgeIssue) -> Sequence[str]:

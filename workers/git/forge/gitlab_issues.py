@@ -133,10 +133,11 @@ class GitLabIssues(Forge):
         return bool(await self._spellings(label))
 
     @override
-    async def labelled_issues(self, label: str) -> Sequence[ForgeIssue]:
+    async def labelled_issues(self, label: str, closed_since: str = "") -> Sequence[ForgeIssue]:
+        state = {"state": "closed", "updated_after": closed_since} if closed_since else {"state": "opened"}
         issues = dict[int, _Issue]()
         for name in await self._spellings(label):
-            query = urlencode({"state": "opened", "labels": name, "sort": "asc"})
+            query = urlencode({**state, "labels": name, "sort": "asc"})
             listed = await self._api.read_pages(f"{self._path}/issues?{query}", _Issue)
             issues |= {issue.iid: issue for issue in listed if name in issue.labels}
         if any(issue.confidential for issue in issues.values()) and not await self._is_private():

@@ -237,8 +237,11 @@ class Forge(Protocol):
         """Return whether the repository, or its organisation, defines a label. Case is ignored."""
         ...
 
-    async def labelled_issues(self, label: str) -> Sequence[ForgeIssue]:
-        """List all open issues that have a label, the oldest first, without pull requests."""
+    async def labelled_issues(self, label: str, closed_since: str = "") -> Sequence[ForgeIssue]:
+        """List all open issues that have a label, the oldest first, without pull requests.
+
+        With `closed_since`, a time in ISO 8601, list the closed ones that have changed since then instead.
+        """
         ...
 
     async def label_event(self, issue: ForgeIssue, label: str) -> LabelEvent | None:

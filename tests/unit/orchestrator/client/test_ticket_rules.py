@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+from collections import Counter
 
 import pytest
 from msgspec.structs import replace
@@ -121,7 +122,7 @@ def test_a_new_label_keeps_an_open_pull_request_and_replaces_a_closed_one(world)
 @pytest.mark.parametrize("change", [{"is_open": False}, {"labels": ()}])
 def test_a_withdrawn_issue_is_dropped_once_the_forge_shows_that(world, change):
     def fail(request):
-        if request == "issue":
+        if request in ("issue", "issue_comments"):
             raise Unavailable("forge", "it is down", "Wait")
 
     worked(world, "pull")
@@ -210,9 +211,10 @@ def test_finished_tickets_cost_no_request(world):
         world.jobs.finish(f"acme/shop#{number}", "pull" if number % 2 else "answer")
         world.shop.end_pull(number, PullRequestState.MERGED)
     world.settle()
+    world.settle()
     world.requests.clear()
     assert world.settle().backlog.records == {}
-    assert world.requests == ["labelled_issues", "labelled_issues", "read"] * 4
+    assert Counter(world.requests) == {"labelled_issues": 2 * (4 + 1), "read": 4}  # once for closed ones
 
 
 def test_a_dry_run_changes_nothing(world):
@@ -279,6 +281,7 @@ def test_a_poll_makes_as_many_requests_with_a_thousand_finished_tickets_as_with_
         while len(world.shop.issues) < finished:
             number = world.shop.file()
             world.shop.change(number, is_open=False)
+            world.shop.long_closed.add(number)
             issue = replace(first.issue, name=f"acme/shop#{number}")
             job_id = str(len(world.jobs.members))
             world.jobs.members.append(

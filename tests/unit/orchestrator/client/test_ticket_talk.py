@@ -78,11 +78,13 @@ def test_outsiders_get_few_answers_and_bots_none():
     assert world.jobs.records[FIRST].has_open_job
 
 
-def test_a_smooth_ticket_has_one_comment():
+def test_a_smooth_ticket_has_one_comment_and_answers_a_command_after_its_end():
     world = begin("pull")
     world.shop.end_pull(1, PullRequestState.MERGED)
     world.settle()
     assert len(world.shop.posted(1)) == 1
+    assert say(world, "Thanks") == []
+    assert (say(world, "/convoy Also sort it"), len(world.jobs.members)) == (["declined"], 1)
 
 
 def test_an_upgrade_wakes_no_old_comment():

@@ -99,5 +99,5 @@ def test_an_upgrade_sends_nothing_and_starts_nothing():
     pull.jobs[0] = replace(pull.jobs[0], labelled_by="ann")
     pull.comment("eve")
     assert say(pull, "/convoy", "/Convoy Rename it", "/convoy merge please") == (0, 0)
-    assert not (pull.invited or pull.record.report.memory.acceptances)
+    assert (pull.invited, pull.record.report.memory.acceptances) == ([], ())
     assert say(pull, "/convoy", "/Convoy Rename it") == (1, 1)

@@ -231,14 +231,22 @@ class GiteaForge(RestForge):
         return await self._read_pull_versions("sort=recentupdate&limit=15")  # it asks git about each
 
     @override
-    async def labelled_issues(self, label: str) -> Sequence[ForgeIssue]:
-        query = urlencode({"state": "open", "type": "issues", "labels": label})
+    async def labelled_issues(self, label: str, closed_since: str = "") -> Sequence[ForgeIssue]:
+        state = {"state": "closed", "since": closed_since} if closed_since else {"state": "open"}
+        query = urlencode({**state, "type": "issues", "labels": label})
         listed = await self._pages(f"{self._path}/issues?{query}&{_LIMIT}", list[IssueJson], list)
         return issues_with_label(listed, label)
 
     @override
     async def label_event(self, issue: ForgeIssue, label: str) -> LabelEvent | None:
         return last_addition(await self._timeline(issue), label)
+
+    @override
+    async def issue_blockers(self, issue: ForgeIssue) -> Sequence[str]:
+        with ignoring_absence():  # the repository has turned dependencies off
+            path = f"{self._path}/issues/{issue.number}/dependencies?{_LIMIT}"
+            return [blocker.html_url for blocker in await self._pages(path, list[PostJson], list)]
+        return []
 
     @override
     async def has_merged_work(self, issue: ForgeIssue) -> bool:

@@ -298,7 +298,7 @@ def _is_red(situation: PullSituation) -> PullStep | None:
     if situation.lasting_upkeep:
         awaited = _listed(situation.verdict.undecided) or "its run on the base has not ended"
         return PullStep(PullStage.CI, f"{failed}; {awaited}")
-    fix = Remedy("To have it fixed", AdvisedCommand("pr fix", record.link.url))
+    fix = Remedy("To have it fixed", advise_fix(record))
     return PullStep(PullStage.FIX, failed, remedies=(fix,))
 
 
@@ -461,6 +461,9 @@ def _round(
     if record.rounds_of(upkeep) >= upkeep.rounds:
         return _stop(f"--rounds is used up. Left: {work}", renewal)
     if record.has_run_out(upkeep):
+        last = record.jobs[-1]
+        if last.obstacles.ceiling or last.obstacles.spent_group:  # a new upkeep would lift neither
+            return _stop(f"the last job ended {last.status}. Left: {work}", _advise_continuing(record, last))
         return _stop(f"--budget is used up. Left: {work}", renewal)
     # A push since then may have removed the cause, so it earns one more try.
     if jobs and not jobs[-1].has_begun and jobs[-1].ended_at >= situation.memory.head_at:
@@ -474,12 +477,17 @@ def _updates_of(situation: PullSituation, upkeep: Upkeep, head: str) -> list[Pul
     return [job for job in situation.record.jobs_of(upkeep) if job.has_begun and job.cause[:1] == (head,)]
 
 
+def advise_fix(record: PullRecord, arguments: str = "") -> AdvisedCommand:
+    """Return `pr fix` with a job's id. In a comment, the URL would get an invisible character."""
+    return AdvisedCommand("pr fix", _short(record.jobs[0]), arguments)
+
+
 def _advise_renewal(record: PullRecord) -> Remedy:
-    return Remedy("To allow more", AdvisedCommand("pr fix", record.link.url, "--watch"))
+    return Remedy("To allow more", advise_fix(record, "--watch"))
 
 
 def _advise_ci_check(purpose: str, record: PullRecord) -> Remedy:
-    return Remedy(purpose, AdvisedCommand("pr fix", record.link.url, "--ci-check NAME"))
+    return Remedy(purpose, advise_fix(record, "--ci-check NAME"))
 
 
 def _advise_update(purpose: str, job: PullJob) -> Remedy:

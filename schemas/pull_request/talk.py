@@ -8,9 +8,10 @@
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from codeconvoy.schemas.advice import FORGE, AdvisedCommand
+from codeconvoy.schemas.advice import FORGE
 from codeconvoy.schemas.comment_commands import COMMAND_HELP, OUTSIDER_ADVICE, Verb, select_outsiders
 from codeconvoy.schemas.pull_records import PullStage
+from codeconvoy.schemas.pull_request.life import advise_fix
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.pull_request.situation import PullSituation
 from codeconvoy.schemas.pull_request.steps import InviteReviewer, PostNotice, PullStep
@@ -104,4 +105,4 @@ def _answer(situation: PullSituation, step: PullStep, command: PullCommand) -> s
 def _advise_resumption(record: PullRecord) -> str:
     if record.labelled_by:
         return "To continue, go to its issue, and comment `/convoy retry`, followed by your wish."
-    return f"To continue, {FORGE.write(AdvisedCommand('pr fix', record.link.url, '--watch'))}."
+    return f"To continue, {FORGE.write(advise_fix(record, '--watch'))}."

@@ -340,3 +340,10 @@ def test_after_a_fruitless_fix_checks_can_be_named_unless_some_are_required(requ
 )
 def test_a_stopped_fix_has_the_next_step_of_its_job(obstacles, named):
     assert named in next_step(pull(OF_CHECK | FAILED | {"obstacles": obstacles}, **STAYS_RED)).detail
+
+
+def test_after_a_ceiling_a_new_upkeep_is_not_advised():
+    stopped = {"status": JobStatus.BUDGET_EXHAUSTED, "obstacles": Obstacles(ceiling="CONVOY_CEILING_JOB_USD")}
+    (remedy,) = next_step(pull(stopped, comments=(COMMENT,))).remedies
+    assert remedy.command.verb == "retry"
+    assert "CONVOY_CEILING_JOB_USD" in remedy.purpose

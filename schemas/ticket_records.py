@@ -19,6 +19,9 @@ class IssueReading(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     missing_files: tuple[str, ...] = ()
     """The files that this reading or an earlier one has left out, each with the reason."""
 
+    def has_comment(self, comment_id: int) -> bool:
+        return any(post.startswith(f"{comment_id}:") for post in self.posts)
+
     @property
     def left_out(self) -> tuple[str, ...]:
         return (*self.missing_texts, *self.missing_files)

@@ -59,6 +59,7 @@ class BlockerState(StrEnum):
     ABANDONED = "has ended without a merge"
     CYCLE = "waits for this issue in turn"
     MISSING = "does not exist, or the fleet may not read it"
+    UNCLEAR = "seems to be a blocker, but the fleet can't tell for sure what to wait for"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -148,10 +148,10 @@ def status_of_ticket(seen: SeenIssue, record: TicketRecord) -> TicketStatus:
         pull_url=target.present_pull.url if target.present_pull else "",
         usd=sum(job.ledger.spent.usd for job in target.jobs),  # without what open calls have reserved
         budget_usd=target.budget_usd,
-        is_edited=seen.digest != record.issue.digest,
-        left_out=record.issue.left_out,
+        is_edited=seen.digest != target.reading.digest,
+        left_out=target.reading.left_out,
         ignored=seen.ignored,
-        has_unsent_remark=seen.is_wanted and seen.last_remark > target.progress.comment,
+        has_unsent_remark=seen.is_wanted and seen.last_remark > target.progress.comment and not target.reading.has_comment(seen.last_remark),
         merging=record.merging,
         has_waiting_command=seen.is_wanted and bool(list_pending(seen, record)),
         last_old_comment=seen.last_old_comment,

@@ -93,3 +93,13 @@ def test_a_closed_issue_is_done_only_if_work_was_merged(tracker, ask):
     tracker.close(abandoned)
     issues = [ask("issue", number) for number in (merged, pushed, abandoned, untouched)]
     assert [ask("has_merged_work", issue) for issue in issues] == [True, True, False, False]
+
+
+def test_the_forges_own_blockers_are_listed_in_one_direction(tracker, ask):
+    dependant, *blockers = [tracker.file() for _ in range(4)]
+    for blocker in blockers:
+        tracker.block(dependant, blocker)
+    tracker.close(blockers[0])
+    urls = ask("issue_blockers", ask("issue", dependant))
+    assert sorted(int(url.rpartition("/issues/")[2]) for url in urls) == blockers
+    assert ask("issue_blockers", ask("issue", blockers[1])) == []

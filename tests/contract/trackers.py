@@ -42,6 +42,9 @@ class GitHubTracker:
             self.close(number)
             self.stub.closers[number] = "PullRequest"
 
+    def block(self, number, by):
+        self.stub.blockers.setdefault(number, []).append(by)
+
     def _record(self, number, kind, name, login):
         post = self.stub.post(login, "")
         event = {"id": post["id"], "event": kind, "actor": post["user"], "label": {"name": name}}
@@ -83,6 +86,10 @@ class GitLabTracker:
         self.stub.closed_by[number] = [{"iid": 1, "title": "Fix", "state": state, "web_url": ""}]
         if is_merged:
             self.close(number)
+
+    def block(self, number, by):
+        self.stub.links.setdefault(number, []).append({**self.stub.issues[by], "link_type": "is_blocked_by"})
+        self.stub.links.setdefault(by, []).append({**self.stub.issues[number], "link_type": "blocks"})
 
     def _record(self, number, action, name, login):
         user = {"id": USERS[login], "username": login}
@@ -134,6 +141,9 @@ class GiteaTracker:
             path = f"{self._API}/pulls/{pull['number']}/merge"
             until(lambda: self._ann.request("POST", path, Do="squash").is_success, "Gitea has merged it")
             self._wait_until_closed(number)
+
+    def block(self, number, by):
+        self._ann("POST", f"{self._API}/issues/{number}/dependencies", owner="ann", repo="shop", index=by)
 
     def _wait_until_closed(self, number):
         until(lambda: self._ann("GET", f"{self._API}/issues/{number}")["state"] == "closed", "it is closed")

@@ -49,6 +49,11 @@ class CommentBatch:
         return number
 
     @property
+    def room(self) -> int:
+        """The size of a text that still fits into each message."""
+        return _MAX_BYTES - len(_SEPARATOR) - max((len(text.encode()) for text in self._texts.values()), default=0)
+
+    @property
     def messages(self) -> dict[str, str]:
         """The message for each task id."""
         return {task: text + _ENDING if task in self.comments else text for task, text in self._texts.items()}

@@ -19,7 +19,7 @@ from codeconvoy.orchestrator.job_file.attachment_checks import attachment_proble
 from codeconvoy.orchestrator.job_file.task_commands import check_text
 from codeconvoy.orchestrator.views.lookup import continuing_jobs, latest_retry, latest_task, task_in
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.attachments import Attachment, without_contents
+from codeconvoy.schemas.attachments import Attachment, joined, without_contents
 from codeconvoy.schemas.commands import AnswerCommand, RuleCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -112,7 +112,7 @@ async def add_rule(
     return job
 
 
-async def add_rules(fleet: Fleet, retry: Continuation, texts: Sequence[str]) -> Continuation:
+async def add_rules(fleet: Fleet, retry: Continuation, texts: Sequence[str], attachments: Sequence[Attachment] = ()) -> Continuation:
     """Add rules to a retry: to its new job before that starts, or else to the job that is still open.
 
     Raises:
@@ -121,12 +121,13 @@ async def add_rules(fleet: Fleet, retry: Continuation, texts: Sequence[str]) -> 
     """
     if (spec := retry.successor) is None:
         for text in texts:
-            await add_rule(fleet, retry.job, text)
+            await add_rule(fleet, retry.job, text, attachments)
         return retry
     for text in texts:
         check_text(text)
     rules = tuple(dict.fromkeys((*spec.retry.rules, *texts)))
     check_rules(map(new_rule, rules))
+    spec = replace(spec, attachments=joined(spec.attachments, attachments))
     return dataclasses.replace(retry, successor=replace(spec, retry=replace(spec.retry, rules=rules)))
 
 

@@ -37,7 +37,7 @@ from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
 
 async def drop_target(fleet: Fleet, job: JobState, reason: str) -> str:
     """Leave the target of a group's job out from now on. Return a note for the user."""
-    group, target = await _find_target(fleet, job)
+    group, target = await find_job_target(fleet, job)
     await write_fact(fleet, target.latest.job_id, TargetChanged(request=TargetRequest.DROP), uuid.uuid4().hex)
     for member in target.jobs:
         if not member.status.ended:
@@ -53,7 +53,7 @@ async def retry_target(
     fleet: Fleet, job: JobState, usd: float | None, settings: Settings, on_note: Callable[[str], None]
 ) -> Continuation:
     """Continue the target of a group's job, also if it was dropped or its pull request was closed."""
-    group, target = await _find_target(fleet, job)
+    group, target = await find_job_target(fleet, job)
     if target.budget_usd and usd is not None and usd <= target.usd:
         reason = f"it is the total for the ticket, which has cost {dollars(target.usd)} already"
         raise BadInput("--budget", reason, "Give a higher amount")
@@ -66,7 +66,7 @@ async def retry_target(
         return await retry(fleet, job.job_id, usd)
     if target.present_pull:
         await _refresh_pull(fleet, target.present_pull.workspace, on_note)
-        group, target = await _find_target(fleet, job)
+        group, target = await find_job_target(fleet, job)
     if not target.current.status.ended:
         return await retry(fleet, target.current.job_id, usd)
     job = await find_job(fleet.jobs(), target.current.job_id)
@@ -94,7 +94,7 @@ async def find_ticket_author(fleet: Fleet, job: JobState) -> TaskState | None:
     """Return the task of a ticket's agent; None if the job is for no ticket, or that has no single agent."""
     if job.spec is None or not job.spec.ticket:
         return None
-    _, target = await _find_target(fleet, job)
+    _, target = await find_job_target(fleet, job)
     jobs = await fleet.jobs().load(member.job_id for member in target.attempt)
     authors = [state for one in jobs for state in one.tasks.values() if ANY_GOAL.fits(state)]
     return authors[0] if len({state.task.goal_id for state in authors}) == 1 else None
@@ -129,7 +129,7 @@ async def _has_clean_base(
         return False
 
 
-async def _find_target(fleet: Fleet, job: JobState) -> tuple[JobGroup, GroupTarget]:
+async def find_job_target(fleet: Fleet, job: JobState) -> tuple[JobGroup, GroupTarget]:
     assert job.spec is not None, "a group's job was submitted"
     assert job.spec.group is not None, "the job is in a group"
     reader = fleet.bus.reader()

@@ -5,8 +5,8 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
-from codeconvoy.orchestrator.job_file.attachment_checks import check_recipient
-from codeconvoy.schemas.attachments import Upload
+from codeconvoy.orchestrator.job_file.attachment_checks import opens_files
+from codeconvoy.schemas.attachments import Upload, check_attachments
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.pull_request.ci_verdict import request_for
@@ -54,16 +54,16 @@ async def read_failure(
     request = request_for(first.name, first.commit)
     text = "\n\n".join(filter(None, parts))
     return Feedback(
-        request.key, request.title, text, commit=first.commit, logs=tuple(logs), missing_log=missing_log
+        request.key, request.title, text, commit=first.commit, files=tuple(logs), missing_log=missing_log
     )
 
 
-def logs_for(roles: Sequence[Role | None], items: Iterable[Feedback]) -> list[Upload]:
-    """Return the logs that fit the limits of attachments; none if one of the roles can't open files."""
-    logs = list[Upload]()
-    for log in (log for item in items for log in item.logs):
-        with suppress(BadInput):  # the message still has its end
-            for role in roles:
-                check_recipient(role, [*logs, log])
-            logs.append(log)
-    return logs
+def select_files(roles: Sequence[Role | None], items: Iterable[Feedback]) -> list[Upload]:
+    """Return the files that fit the limits of attachments; none if one of the roles can't open files."""
+    files = list[Upload]()
+    if all(role is None or opens_files(role) for role in roles):
+        for file in (file for item in items for file in item.files):
+            with suppress(BadInput):  # the message still has the end of a log, and names an upload
+                check_attachments([*files, file])
+                files.append(file)
+    return files

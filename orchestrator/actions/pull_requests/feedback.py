@@ -6,6 +6,8 @@ Each reply ends with a hidden marker that names what it answers. So the forge it
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
+from codeconvoy.orchestrator.actions.pull_requests.posts import PostedFiles, with_left_out
+from dataclasses import replace
 from codeconvoy.orchestrator.actions.pull_requests.addressing import mention_name, parse_command
 from codeconvoy.orchestrator.actions.pull_requests.threads import (
     key_of,
@@ -40,9 +42,12 @@ class Feedback:
     """The commit that a CI result is about."""
     objector: str = ""
     """The author of the comment, if that reviewer has requested changes."""
-    logs: tuple[Upload, ...] = ()
+    files: tuple[Upload, ...] = ()
+    """The whole logs of a CI result, or the uploads of comments."""
     missing_log: str = ""
     """The reason why a CI result has no log."""
+    requests: tuple[ForgeComment, ...] = ()
+    """The trusted comments that ask for the work."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +122,7 @@ async def read_feedback(
         if requests:
             last = requests[-1]
             text = message_of(thread, requests, await forge.hunk_of(last))
-            items.append(Feedback(key_of(last), title_of(last), text, last))
+            items.append(Feedback(key_of(last), title_of(last), text, last, requests=tuple(requests)))
         unquoted = (comment for comment in doubts if not requests or comment.id > requests[-1].id)
         ignored += [f"{title_of(comment)}: {doubts[comment]}" for comment in unquoted]
     merges = [comment for comment, verb in verbs.items() if verb is Verb.MERGE]
@@ -154,3 +159,11 @@ def _find_replies(comments: Sequence[ForgeComment], dialogue: PullDialogue) -> l
     questions = [one.id for one in conversation if dialogue.asked_about.intersection(replied_to(one))]
     later = (one for one in conversation if questions and one.id > min(questions))
     return [one for one in later if not (one.is_bot or dialogue.is_old(one.kind, one.id))]
+
+
+async def fetch_uploads(forge: Forge, pull: PullRequest, item: Feedback) -> Feedback:
+    """Add the uploads of a thread's requests. Only a fix needs them, so a poll downloads nothing."""
+    uploads = PostedFiles(forge)
+    for request in item.requests:
+        await uploads.add(pull, request.body)
+    return replace(item, text=with_left_out(item.text, uploads.missing), files=tuple(uploads.files))

@@ -9,11 +9,16 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.tickets.news import NewsSource
+from codeconvoy.orchestrator.actions.pull_requests.issue_reader import IssueNews
+from codeconvoy.orchestrator.actions.pull_requests.posts import with_left_out
+from codeconvoy.schemas.ticket_records import IssueProgress
+from codeconvoy.schemas.attachments import Upload
 from codeconvoy.orchestrator.actions.continuing.comments import CommentBatch
 from codeconvoy.orchestrator.actions.continuing.successor import plan_successor
 from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up
 from codeconvoy.orchestrator.actions.continuing.update import plan_update
-from codeconvoy.orchestrator.actions.pull_requests.failures import logs_for
+from codeconvoy.orchestrator.actions.pull_requests.failures import select_files
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
 from codeconvoy.orchestrator.actions.uploads import store_uploads
 from codeconvoy.orchestrator.fleet.client_records import current_owner
@@ -155,9 +160,11 @@ async def read_work(fleet: Fleet, workspace: str) -> PullRequestWork:
 
 
 async def plan_fix(
-    fleet: Fleet, log: LogReader, work: PullRequestWork, items: Sequence[Feedback], by: str, usd: float | None
+    fleet: Fleet, log: LogReader, work: PullRequestWork, items: Sequence[Feedback], by: str, usd: float | None, source: NewsSource | None = None
 ) -> JobSpec:
     """Return the follow-up in which each agent gets its feedback. What exceeds one message is left for later.
+
+    A ticket's agent also gets the news of its issue, from `source`.
 
     Raises:
         BadInput: no agent of the workspace can take a message.
@@ -175,9 +182,13 @@ async def plan_fix(
     authors = Authors(fleet, log, work.view, changes)
     batch = CommentBatch()
     sent = []
-    for item in items:
-        task_id = latest[await authors.task_for(item)][1].task.task_id
-        number = batch.add(task_id, item.text, needs_answer=item.comment is not None)
+    tasks = [latest[await authors.task_for(item)][1].task for item in items]
+    files = select_files([fleet.roles.get(task.role) for task in tasks], items)
+    for item, task in zip(items, tasks, strict=True):
+        task_id = task.task_id
+        unsent = (file.name for file in item.files if item.comment and file not in files)
+        text = with_left_out(item.text, (f"the file {name}: it can't be attached" for name in unsent))
+        number = batch.add(task_id, text, needs_answer=item.comment is not None)
         if number is not None:
             sent.append(
                 SentFeedback(
@@ -189,15 +200,30 @@ async def plan_fix(
                     missing_log=item.missing_log,
                 )
             )
-    logs = logs_for([fleet.roles.get(latest[task_id][1].task.role) for task_id in batch.messages], items)
+    news = await _add_news(batch, source, files) if source else IssueNews()
+    files += news.files
     jobs = await jobs_around(fleet.jobs(), workspaces=[work.view.name])
-    spec = plan_follow_up(jobs, batch.messages, by, usd, without_contents(logs), batch.comments)
-    await store_uploads(fleet, logs)
+    spec = plan_follow_up(jobs, batch.messages, by, usd, without_contents(files), batch.comments)
+    await store_uploads(fleet, files)
     wanted = work.link.settings
     spec = redirect(spec, work.view.base)
     spec = replace(spec, workspace=work.view.name, pull_request=replace(wanted, feedback=tuple(sent)))
     spec = replace(spec, internet=False)  # the user has allowed the web for their own goal only
-    return await _with_present_settings(fleet, work, spec)
+    spec = await _with_present_settings(fleet, work, spec)
+    if spec.issue is None:
+        return spec
+    return replace(spec, issue=replace(spec.issue, progress=IssueProgress(reading=news.reading)))
+
+
+async def _add_news(batch: CommentBatch, source: NewsSource, files: Sequence[Upload]) -> IssueNews:
+    try:
+        news = await source.read(batch.room, None, files)
+    except BadInput:  # a deleted or hidden issue must not keep its pull request red
+        news = IssueNews(with_left_out("", ["the news of the issue: it can't be read"]))
+    if news.text:
+        for task_id in batch.messages:
+            batch.add(task_id, news.text, needs_answer=False)
+    return news
 
 
 async def plan_merge(fleet: Fleet, work: PullRequestWork, usd: float) -> JobSpec:

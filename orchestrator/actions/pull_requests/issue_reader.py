@@ -7,14 +7,14 @@
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from codeconvoy.orchestrator.actions.pull_requests.addressing import TICKET_MARKER
 from codeconvoy.orchestrator.actions.pull_requests.posts import PostedFiles, list_left_out, visible_text, with_left_out
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.attachments import Upload
+from codeconvoy.schemas.attachments import Attachment, Upload
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.ticket_records import IssueReading
 from codeconvoy.workers.git.forge.api import ForgeRefusal
@@ -37,7 +37,7 @@ class IssueNews:
 class IssueReader:
     """Builds one message of `room` bytes, besides the list of what is left out."""
 
-    def __init__(self, forge: Forge, issue: ForgeIssue, users: TrustedUsers, last: IssueReading, room: int) -> None:
+    def __init__(self, forge: Forge, issue: ForgeIssue, users: TrustedUsers, last: IssueReading, room: int, attached: Sequence[Attachment] = ()) -> None:
         self._forge = forge
         self._issue = issue
         self._users = users
@@ -46,7 +46,7 @@ class IssueReader:
         self._digest = last.digest
         self._posts = dict(post.partition(":")[::2] for post in last.posts)
         self._texts: list[str] = []
-        self._uploads = PostedFiles(forge)
+        self._uploads = PostedFiles(forge, attached)
         self.left_out: list[str] = []
 
     async def add_first_text(self, doubt: str) -> None:

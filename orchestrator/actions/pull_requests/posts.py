@@ -4,12 +4,12 @@ Issues, their comments and reviews all pass through here. No link leads to anoth
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.attachments import MAX_ATTACHMENT_BYTES, MAX_ATTACHMENTS, MAX_NAME_CHARS, Upload, check_attachments
+from codeconvoy.schemas.attachments import MAX_ATTACHMENT_BYTES, MAX_ATTACHMENTS, MAX_NAME_CHARS, Attachment, Upload, check_attachments
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.forge.protocol import Forge, ForgeIssue, PullRequest
 from codeconvoy.workers.git.forge.uploads import Link, links_in
@@ -27,6 +27,8 @@ class PostedFiles:
     """The uploads that go with one message."""
 
     forge: Forge
+    attached: Sequence[Attachment] = ()
+    """The message's other files, which count against the limits."""
     files: list[Upload] = field(default_factory=list)
     missing: list[str] = field(default_factory=list)
     """The other pictures and uploads, each with the reason."""
@@ -50,10 +52,10 @@ class PostedFiles:
             raise _refuse("it is not an upload of this forge")
         if doubt:
             raise _refuse(doubt)
-        if len(self.files) == MAX_ATTACHMENTS:
+        if len(self.attached) + len(self.files) >= MAX_ATTACHMENTS:
             raise _refuse(f"a message takes only {MAX_ATTACHMENTS} files")
         file = Upload.of(link.name, await self.forge.download(page, url, MAX_ATTACHMENT_BYTES))
-        check_attachments((*self.files, file))
+        check_attachments((*self.attached, *self.files, file))
         if link.is_picture and not file.picture_format:
             raise _refuse("the reply is not PNG, JPEG, GIF or WebP")
         if _WEB_PAGE.match(file.content) and ".htm" not in link.name.lower():

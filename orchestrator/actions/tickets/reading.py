@@ -3,7 +3,9 @@
 from dataclasses import replace
 
 from codeconvoy.orchestrator.actions.pull_requests.addressing import mention_name, parse_command
-from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal, read_goal, visible_text
+from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal, read_goal
+from codeconvoy.orchestrator.actions.pull_requests.issue_reader import digest_of
+from codeconvoy.orchestrator.actions.pull_requests.posts import visible_text
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.orchestrator.actions.tickets.comments import (
     MAX_QUOTE_CHARS,
@@ -11,7 +13,6 @@ from codeconvoy.orchestrator.actions.tickets.comments import (
     read_last_old,
     read_marker,
 )
-from codeconvoy.schemas import ids
 from codeconvoy.schemas.comment_commands import Verb
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.ticket.seen import IssueCommand, Labelling, SeenIssue
@@ -71,10 +72,6 @@ async def observe_issue(forge: Forge, issue: ForgeIssue, label: str, users: Trus
         last_comment=last_comment,
         last_remark=last_remark,
     )
-
-
-def digest_of(issue: ForgeIssue) -> str:
-    return ids.derived("issue", *visible_text(f"{issue.title} {issue.body}").split())[:12]
 
 
 async def read_ticket_goal(forge: Forge, issue: ForgeIssue, users: TrustedUsers) -> IssueGoal:

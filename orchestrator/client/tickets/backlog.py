@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Protocol
 
+from codeconvoy.orchestrator.actions.tickets.news import NewsSource
 from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
 from codeconvoy.orchestrator.views.groups.group import awaits_ci
 from codeconvoy.orchestrator.views.pull_requests.pull_status import status_of
@@ -87,6 +88,10 @@ class TicketLog(Protocol):
         """Submit a ticket's job, unless this addition of the label has one."""
         ...
 
-    async def apply(self, record: TicketRecord, action: TargetAction) -> None:
+    async def brief(self, record: TicketRecord, source: NewsSource) -> None:
+        """Give the news of its issue to a job that has not started yet."""
+        ...
+
+    async def apply(self, record: TicketRecord, action: TargetAction, source: NewsSource) -> None:
         """Carry out an action. Raise `BadInput` if it is impossible."""
         ...

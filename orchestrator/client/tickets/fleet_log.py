@@ -10,8 +10,16 @@ from msgspec.structs import replace
 from redis.exceptions import RedisError
 from typing_extensions import override
 
+from codeconvoy.orchestrator.actions.tickets.news import NewsSource
+from codeconvoy.orchestrator.actions.pull_requests.issue_reader import IssueNews
+from codeconvoy.orchestrator.actions.pull_requests.posts import list_left_out
+from codeconvoy.orchestrator.job_file.attachment_checks import opens_files
+from codeconvoy.schemas.attachments import Attachment
+from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, MAX_RULES_BYTES
+from codeconvoy.schemas.job_spec import Retry
+from collections.abc import Sequence
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
-from codeconvoy.orchestrator.actions.continuing.tell import add_rules, tell
+from codeconvoy.orchestrator.actions.continuing.tell import add_rule, add_rules, tell
 from codeconvoy.orchestrator.actions.groups.one_target import drop_target, retry_target
 from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
 from codeconvoy.orchestrator.actions.pull_requests.wishes import await_report, current_records, request_report
@@ -52,6 +60,11 @@ from codeconvoy.workers.runtime.projection.task_records import latest_draft
 LOCK_SECONDS = 15.0
 """The time after which the lock of a killed intake is free."""
 TURN_SECONDS = 120.0
+_SPARE_RULE_BYTES = 2_000
+"""Rules add up over retries, so news leave this much for the advice of a later one."""
+
+
+_Turn = tuple[Continuation, IssueNews]
 
 
 class FleetTickets(TicketLog):
@@ -131,13 +144,26 @@ class FleetTickets(TicketLog):
 
     @override
     async def start(self, issue: TicketIssue, goal: IssueGoal) -> None:
-        spec = self._plan.job_of(issue, goal)
+        progress = self._note_unopened(issue, issue.progress, goal.files)
+        spec = self._plan.job_of(replace(issue, progress=progress), goal)
         if group := (await self.read(())).group:  # a user may have raised its budget meanwhile
             spec = replace(spec, group=group.spec)
         await self._submit(spec, f"ticket-{spec.workspace}")
 
     @override
-    async def apply(self, record: TicketRecord, action: TargetAction) -> None:
+    async def brief(self, record: TicketRecord, source: NewsSource) -> None:
+        job = await find_job(self._jobs, record.target.current.job_id)
+        assert job.spec is not None, "a group's job was submitted"
+        news = await source.read(_measure_rule_room(job.rule_texts), None, job.spec.all_attachments)
+        if not news.text:
+            return
+        if news.text not in job.rule_texts:  # it was sent before a crash
+            await add_rule(self._fleet, job, news.text, news.files)
+        progress = self._note_unopened(record.issue, IssueProgress(reading=news.reading), news.files)
+        await self._note(record, TargetChanged(progress=progress))
+
+    @override
+    async def apply(self, record: TicketRecord, action: TargetAction, source: NewsSource) -> None:
         match action:
             case RecordProgress(progress):
                 await self._note(record, TargetChanged(progress=progress))
@@ -149,10 +175,10 @@ class FleetTickets(TicketLog):
                 job = await find_job(self._jobs, record.target.latest.job_id)
                 await drop_target(self._fleet, job, "its issue was stopped, closed or unlabelled")
             case ResumeTicket(cause, message):
-                await self._continue(record, await self._retry(record, message), cause)
+                await self._continue(record, await self._retry(record, message, source), cause)
             case TellAgent(command):
                 await self._continue(
-                    record, await self._tell(record, command), IssueProgress(comment=command.id)
+                    record, await self._tell(record, command, source), IssueProgress(comment=command.id)
                 )
 
     async def _refresh_pull(self, workspace: str) -> None:
@@ -160,34 +186,57 @@ class FleetTickets(TicketLog):
             if await request_report(self._fleet, pull):
                 await await_report(self._fleet, workspace)
 
-    async def _retry(self, record: TicketRecord, message: IssueCommand | None) -> Continuation:
+    async def _retry(self, record: TicketRecord, message: IssueCommand | None, source: NewsSource) -> _Turn:
         job = await find_job(self._jobs, record.target.latest.job_id)
         retry = await retry_target(self._fleet, job, None, self._settings, self._on_note)
         if (spec := retry.successor) is None and retry.job.ended:
             raise BadInput("ticket", "it has no unfinished work", "Add its label again")
-        if message is None:
-            return retry
         if (
             spec is None
             or spec.goals
             or len(spec.tasks) > len([one for one in spec.retry.tasks if one.is_done])
         ):
-            return await add_rules(self._fleet, retry, [_text_of(message)])
+            return await self._advise(retry, message, source)
+        if message is None:
+            return retry, IssueNews()
         # The retry would only publish finished work, and no agent would read a rule.
-        told = await self._tell(record, message)
-        if (spec := told.successor) is None:
-            return told
-        return dataclasses.replace(
-            told, successor=replace(spec, retry=replace(spec.retry, resumes_target=True))
-        )
+        told, news = await self._tell(record, message, source)
+        if (spec := told.successor) is not None:
+            told = dataclasses.replace(told, successor=replace(spec, retry=replace(spec.retry, resumes_target=True)))
+        return told, news
 
-    async def _tell(self, record: TicketRecord, command: IssueCommand) -> Continuation:
+    async def _advise(self, retry: Continuation, message: IssueCommand | None, source: NewsSource) -> _Turn:
+        spec, _ = retry.next_job
+        advice = _text_of(message) if message else ""
+        rules = spec.retry.rules if retry.successor else retry.job.rule_texts
+        is_afresh = spec.retry == Retry(resumes_target=True)
+        news = await source.read(_measure_rule_room((*rules, advice)), message, spec.all_attachments, is_afresh=is_afresh)
+        if (text := _with_news(advice, news)) and text not in rules:
+            retry = await add_rules(self._fleet, retry, [text], news.files)
+        return retry, news
+
+    async def _tell(self, record: TicketRecord, command: IssueCommand, source: NewsSource) -> _Turn:
+        text = _text_of(command)
         for member in reversed(record.target.attempt):
             if authors := _authors_of(await find_job(self._jobs, member.job_id)):
-                return await tell(self._fleet, authors[0].task.task_id, _text_of(command), seen=0)
+                news = await source.read(MAX_MESSAGE_BYTES - len(text.encode()), command)
+                task_id = authors[0].task.task_id
+                told = await tell(self._fleet, task_id, _with_news(text, news), seen=0, attachments=news.files)
+                return told, news
         raise BadInput("ticket", "no agent has worked on it", "Add its label again")
 
-    async def _continue(self, record: TicketRecord, continuation: Continuation, cause: IssueProgress) -> None:
+    def _note_unopened(self, issue: TicketIssue, progress: IssueProgress, files: Sequence[Attachment]) -> IssueProgress:
+        """Name the files as left out if the repository's agent can't open any."""
+        tasks = self._plan.previews[split_name(issue.name)[0]].tasks
+        if all(opens_files(role) for task in tasks if (role := self._fleet.roles.get(task.role))):
+            return progress
+        unopened = (f"the file {file.name}: this agent can't open files" for file in files)
+        missing = list_left_out((*unopened, *progress.reading.missing_files))
+        return replace(progress, reading=replace(progress.reading, missing_files=missing))
+
+    async def _continue(self, record: TicketRecord, turn: _Turn, cause: IssueProgress) -> None:
+        continuation, news = turn
+        cause = self._note_unopened(record.issue, replace(cause, reading=news.reading), news.files)
         if continuation.successor is not None:
             # A ticket that had finished has missed any change of `--merge` since.
             wanted = self._plan.previews[split_name(record.issue.name)[0]].spec
@@ -217,3 +266,12 @@ def _authors_of(job: JobState) -> list[TaskState]:
 def _text_of(command: IssueCommand) -> str:
     """With its id, each message is unique. So `tell` recognises one that it has sent before a crash."""
     return f"{command.text}\n\n(From {command.author}, in comment {command.id} on the issue.)"
+
+
+def _with_news(text: str, news: IssueNews) -> str:
+    """The request comes first, since its first line may become the title of a commit."""
+    return "\n\n".join(filter(None, (text, news.text)))
+
+
+def _measure_rule_room(rules: Sequence[str]) -> int:
+    return MAX_RULES_BYTES - _SPARE_RULE_BYTES - sum(len(rule.encode()) for rule in rules)

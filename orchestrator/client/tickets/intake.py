@@ -10,6 +10,9 @@ from dataclasses import dataclass, field, replace
 from http import HTTPStatus
 from typing import NamedTuple
 
+from codeconvoy.orchestrator.actions.tickets.news import NewsSource
+from codeconvoy.orchestrator.actions.pull_requests.issue_reader import digest_of
+from msgspec import structs
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.orchestrator.actions.tickets.comments import (
     headline_of,
@@ -18,12 +21,13 @@ from codeconvoy.orchestrator.actions.tickets.comments import (
     status_text,
 )
 from codeconvoy.orchestrator.actions.tickets.dependencies import (
-    blockers_in,
+    is_unclear,
+    read_blockers,
     leads_to,
     read_blocker,
     split_name,
 )
-from codeconvoy.orchestrator.actions.tickets.reading import digest_of, observe_issue, read_ticket_goal
+from codeconvoy.orchestrator.actions.tickets.reading import observe_issue, read_ticket_goal
 from codeconvoy.orchestrator.client.tickets.backlog import TicketBacklog, TicketLog
 from codeconvoy.orchestrator.fleet.wording import short_line
 from codeconvoy.schemas.errors import BadInput, ConvoyError, NoAccess, RateLimited, Unavailable
@@ -210,6 +214,8 @@ class _Poll:
             if action is None:
                 if record is None:
                     self._explain_rest(name, seen)
+                elif is_fresh and phase_of(record) is TicketPhase.QUEUED:
+                    await self._brief(forge, record)
                 intake.readings[name] = _Reading(issue, seen, is_confirmed=cached is not None)
                 return
             if not is_fresh:  # the cache only ever decides that there is nothing to do
@@ -222,6 +228,12 @@ class _Poll:
             taken.append(action)
             if await self._act(_Visit(name, forge, issue, seen, record), action):
                 seen = None
+
+    async def _brief(self, forge: Forge, record: TicketRecord) -> None:
+        """Keep a ticket's first job up to date, since it may wait for days."""
+        if self._writer is not None and len(record.target.attempt) == 1:
+            await self._writer.confirm_lock()
+            await self._writer.brief(record, NewsSource(forge, await self._users_of(forge), record.target))
 
     def _explain_rest(self, name: str, seen: SeenIssue) -> None:
         if seen.is_wanted and seen.labelling is None:
@@ -257,6 +269,8 @@ class _Poll:
         return (await forge.pull_request(known.link.number)).state
 
     async def _blocker(self, name: str, dependant: TicketRecord) -> BlockerState:
+        if is_unclear(name):
+            return BlockerState.UNCLEAR
         repository, number = split_name(name)
         if name not in self._report.backlog.records and number not in self._numbers:
             self._numbers.add(number)
@@ -302,12 +316,13 @@ class _Poll:
 
     async def _start(self, visit: _Visit, action: StartTicket) -> IssueNotice | None:
         try:
-            blockers = blockers_in(visit.issue.body, self._intake.host, split_name(visit.name)[0])
+            blockers = await read_blockers(visit.forge, visit.issue, self._intake.host, split_name(visit.name)[0])
             goal = await read_ticket_goal(visit.forge, visit.issue, await self._users_of(visit.forge))
         except NoAccess:
             raise
         except BadInput as error:
             return refusal_of(action, str(error))
+        reading = structs.replace(goal.reading, event=action.labelling.event)
         issue = TicketIssue(
             name=visit.name,
             event=action.labelling.event,
@@ -316,7 +331,7 @@ class _Poll:
             doubt=goal.doubt,
             depends_on=blockers,
             left_out=goal.left_out,
-            progress=IssueProgress(event=action.labelling.event, comment=action.last_comment),
+            progress=IssueProgress(event=action.labelling.event, comment=action.last_comment, reading=reading),
         )
         if self._writer is not None:
             await self._writer.start(issue, goal)
@@ -329,9 +344,12 @@ class _Poll:
 
     async def _change_target(self, visit: _Visit, action: TargetAction) -> IssueNotice | None:
         assert visit.record is not None, "only a target is changed"
+        if isinstance(action, RecordProgress) and (action.progress.approved or action.progress.unblocked):
+            await self._brief(visit.forge, visit.record)
+        source = NewsSource(visit.forge, await self._users_of(visit.forge), visit.record.target)
         try:
             if self._writer is not None:
-                await self._writer.apply(visit.record, action)
+                await self._writer.apply(visit.record, action, source)
         except BadInput as error:
             if isinstance(action, ResumeTicket | TellAgent):
                 return refusal_of(action, error.reason)

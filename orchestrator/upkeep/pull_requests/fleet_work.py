@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from functools import cached_property
 from typing import Any
 
@@ -11,6 +11,9 @@ from cachetools import LRUCache
 from msgspec.structs import replace
 from typing_extensions import override
 
+from codeconvoy.orchestrator.actions.tickets.news import NewsSource
+from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
+from codeconvoy.orchestrator.actions.groups.one_target import find_job_target
 from codeconvoy.orchestrator.actions.cancel import cancel
 from codeconvoy.orchestrator.actions.groups.one_target import drop_target
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
@@ -151,9 +154,15 @@ class FleetPullWork(PolledFleet):
     async def start_fix(self, record: PullRecord, items: Sequence[Feedback], usd: float) -> None:
         assert record.upkeep is not None, "only an upkeep starts jobs"
         work = await read_work(self._fleet, record.workspace)
-        await self._start(
-            record, await plan_fix(self._fleet, self._log, work, items, record.upkeep.by or SOURCE, usd)
-        )
+        by = record.upkeep.by or SOURCE
+        async with AsyncExitStack() as stack:
+            source = None
+            if ticket := next((job for job in work.jobs if job.spec and job.spec.issue and job.spec.group), None):
+                _, target = await find_job_target(self._fleet, ticket)
+                forge = await stack.enter_async_context(self.forge_of(record))
+                source = NewsSource(forge, await TrustedUsers.of(forge, record.upkeep.trust), target)
+            spec = await plan_fix(self._fleet, self._log, work, items, by, usd, source)
+        await self._start(record, spec)
 
     @override
     async def start_update(self, record: PullRecord, cause: tuple[str, ...], usd: float) -> None:

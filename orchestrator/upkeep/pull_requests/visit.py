@@ -13,6 +13,7 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.pull_requests.feedback import fetch_uploads
 from codeconvoy.orchestrator.actions.pull_requests.accepting import word_request
 from codeconvoy.orchestrator.actions.pull_requests.failures import read_failure
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
@@ -456,6 +457,7 @@ class PullVisit:
             failure = await read_failure(forge, failed, self._redact, among)
             return dataclasses.replace(failure, key=request.key)
         item = next(item for item in observed.feedback.items if item.key == request.key)
+        item = await fetch_uploads(forge, observed.pull, item)
         if item.comment and item.comment.author in observed.seen.objectors:
             return dataclasses.replace(item, objector=item.comment.author)
         return item

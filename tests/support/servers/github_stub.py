@@ -25,6 +25,8 @@ _NOW = "2026-01-01T00:00:00Z"
 class GitHubStub(ForgeStub):
     pulls: list[dict[str, Any]] = field(default_factory=list)
     issues: dict[int, dict[str, Any]] = field(default_factory=dict)
+    blockers: dict[int, list[int]] = field(default_factory=dict)
+    editors: list[dict[str, str]] = field(default_factory=list)
     reviews: list[dict[str, Any]] = field(default_factory=list)
     line_comments: list[dict[str, Any]] = field(default_factory=list)
     comments: list[dict[str, Any]] = field(default_factory=list)
@@ -113,6 +115,7 @@ class GitHubStub(ForgeStub):
                 200, {"permission": self.permissions.get(asked["username"], "read")}
             ),
             ("GET", f"{REPO}/issues/{{issue_number}}"): self._issue,
+            ("GET", f"{REPO}/issues/{{issue_number}}/dependencies/blocked_by"): self._list_blockers,
             ("GET", f"{REPO}/issues"): self._list_issues,
             ("GET", f"{REPO}/labels"): lambda _: Reply(200, [{"name": name} for name in self.labels]),
             ("GET", f"{REPO}/issues/{{issue_number}}/events"): lambda asked: Reply(
@@ -177,6 +180,11 @@ class GitHubStub(ForgeStub):
         return Reply(
             200, {"number": number, "state": "open", "comments": len(self.comments), **self.issues[number]}
         )
+
+    def _list_blockers(self, asked: dict[str, Any]) -> Reply:
+        page = f"{self.url}/{asked['owner']}/{asked['repo']}/issues"
+        numbers = self.blockers.get(int(asked["issue_number"]), ())
+        return Reply(200, [{"html_url": f"{page}/{number}"} for number in numbers])
 
     def _list_issues(self, asked: dict[str, Any]) -> Reply:
         def matches(issue: dict[str, Any]) -> bool:
@@ -287,6 +295,9 @@ class GitHubStub(ForgeStub):
         return {**own, "submittedAt": _NOW, "commit": commit}
 
     def _graphql(self, query: str, variables: dict[str, Any]) -> dict[str, Any]:
+        if "userContentEdits" in query:
+            edits = {"nodes": [{"editor": editor} for editor in self.editors]}
+            return {"repository": {"issue": {"userContentEdits": edits}}}
         if "ClosedEvent" in query:
             kind = self.closers.get(variables["number"])
             events = [{"closer": {"__typename": kind} if kind else None}]

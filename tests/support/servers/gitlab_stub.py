@@ -35,6 +35,7 @@ class GitLabStub(ForgeStub):
     scopes: list[str] = field(default_factory=lambda: ["api"])
     levels: dict[str, int] = field(default_factory=lambda: {LOGIN: 30, "ann": 40, "eve": 20, "rabbit": 30})
     issues: dict[int, Json] = field(default_factory=dict)
+    links: dict[int, list[Json]] = field(default_factory=dict)
     merge_requests: list[Json] = field(default_factory=list)
     discussions: list[Json] = field(default_factory=list)
     jobs: dict[int, list[Json]] = field(default_factory=dict)
@@ -132,6 +133,7 @@ class GitLabStub(ForgeStub):
             ),
             ("GET", "/projects/{id}/issues"): self._list_issues,
             ("GET", _ISSUE): self._issue,
+            ("GET", f"{_ISSUE}/links"): of_issue(self.links),
             ("GET", f"{_ISSUE}/discussions"): lambda _: Reply(200, self.discussions),
             ("GET", f"{_ISSUE}/resource_label_events"): of_issue(self.label_events),
             ("GET", f"{_ISSUE}/resource_state_events"): of_issue(self.state_events),

@@ -12,6 +12,7 @@ from itertools import count
 
 from msgspec.structs import replace
 
+from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
 from codeconvoy.orchestrator.client.tickets.backlog import TicketBacklog
 from codeconvoy.orchestrator.client.tickets.intake import Intake
 from codeconvoy.schemas.group.history import is_finished
@@ -58,6 +59,9 @@ class Tracker:
         self.issues = {}
         self.events = {}
         self.comments = defaultdict(list)
+        self.editors = defaultdict(list)
+        self.blockers = defaultdict(list)
+        self.uploads = {}
         self.pulls = {}
         self.resolved = set()
         self.tangled = set()
@@ -100,8 +104,22 @@ class Tracker:
     def posted(self, number):
         return [comment.body for comment in self.comments[number] if comment.author == FLEET]
 
+    def upload(self, content):
+        link = f"/attachments/{len(self.uploads) + 1}"
+        self.uploads[link] = content
+        return link
+
     def upload_url(self, link):
-        return ""
+        return link if link in self.uploads else ""
+
+    async def download(self, page, url, limit):
+        return self.uploads[url]
+
+    async def issue_editors(self, issue):
+        return self.editors[issue.number]
+
+    async def issue_blockers(self, issue):
+        return self.blockers[issue.number]
 
     async def own_login(self):
         return FLEET
@@ -152,6 +170,8 @@ class TicketJobs:
         self.members = []
         self.goals = {}
         self.told = []
+        self.given = []
+        """The goals, and the news of each turn."""
         self._trackers = trackers
         self._pulls = {}
 
@@ -216,8 +236,21 @@ class TicketJobs:
 
     async def start(self, issue, goal):
         self.goals[self._submit(issue).workspace] = goal.text
+        self.given.append(goal)
 
-    async def apply(self, record, action):
+    async def brief(self, record, source):
+        news = await source.read(MAX_MESSAGE_BYTES)
+        if news.text:
+            self.given.append(news)
+            await self.apply(record, life.RecordProgress(IssueProgress(reading=news.reading)), source)
+
+    async def _give(self, source, cause, command):
+        news = await source.read(MAX_MESSAGE_BYTES, command)
+        self.given.append(news)
+        self.told += [command.text] if command else []
+        return replace(cause, reading=news.reading)
+
+    async def apply(self, record, action, source):
         job = record.target.latest
         match action:
             case life.RecordProgress(progress):
@@ -229,12 +262,14 @@ class TicketJobs:
             case life.RefreshPull():
                 self.report_pulls()
             case life.ResumeTicket(cause, message):
-                self.told += [message.text] if message else []
+                cause = await self._give(source, cause, message)
                 self._submit(replace(record.issue, progress=cause), retry_of=job.job_id)
             case life.TellAgent(command):
-                self.told.append(command.text)
-                effect = life.RecordProgress if job.is_working else life.ResumeTicket
-                await self.apply(record, effect(IssueProgress(comment=command.id)))
+                cause = IssueProgress(comment=command.id)
+                if job.is_working:
+                    await self.apply(record, life.RecordProgress(await self._give(source, cause, command)), source)
+                else:
+                    await self.apply(record, life.ResumeTicket(cause, command), source)
 
     def _submit(self, issue, retry_of=""):
         job = GroupMember(

@@ -27,7 +27,7 @@ _NOTHING = re.compile(r"\W*(?:\Z|(?:none|nothing|no|n/?a)(?![\w/#-]))", re.IGNOR
 _HINT = re.compile(
     rf"(?<!not )(?<!n't )(?<!longer )(?<!was )\b(?:{_BLOCKED}|wait(?:s|ing)? (?:for|on|until))\b"
     r"[^,;]{0,100}?(?:[#!]|/(?:issues|pulls?|merge_requests)/)\d+\b"
-    rf"|\b(?:after|once|until) {_REFERENCE} (?:is (?:merged|done)|lands)|\Ablocked (?:by|on) .+",
+    rf"|\b(?:after|once|until) {_REFERENCE} (?:is (?:merged|done)|lands)|\Ablocked (?:by|on) \w.*",
     re.IGNORECASE,
 )
 
@@ -49,9 +49,10 @@ def find_blockers(markdown: str) -> list[str]:
     found += [entry for entry in loose if re.fullmatch(r"\S*(?:[#!]|/issues/|/pulls?/)\d+", entry)]
     for sentence in _split_sentences(lines):
         hint = _HINT.search(sentence)
-        is_denied = _NOTHING.match(re.sub(rf"(?i)\A{_BLOCKED}", "", sentence))
-        if hint and not is_denied and set(found).isdisjoint(_read_entry(hint[0]) + _after_label(sentence, _BLOCKED)):
-            found.append(hint[0])
+        if hint and not _after_label(sentence, _BLOCKED):
+            rest = re.sub(rf"(?i)\A{_BLOCKED}", "", hint[0])
+            if not set(_read_entry(rest)) <= set(found):
+                found.append(hint[0])
     return list(dict.fromkeys(found))
 
 

@@ -6,9 +6,9 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.tickets.dependencies import blockers_in
+from codeconvoy.orchestrator.actions.tickets.dependencies import is_unclear, read_blockers
 from codeconvoy.schemas.budget import NANO, Amounts
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job_facts import CallBegun
 from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.workers.git.forge.api import ForgeRefusal
@@ -70,7 +70,7 @@ def test_a_writer_accepts_the_quoted_copy_of_an_outsiders_text(world):
 
 
 @pytest.mark.parametrize(
-    "body", ["word " * 13_000, "Depends-On: SHOP-7"], ids=["too long", "unknown blocker"]
+    "body", ["word " * 13_000, "Depends-On:" + "".join(f" #{n}" for n in range(2, 23))], ids=["too long", "too many blockers"]
 )
 def test_an_unusable_text_is_refused_until_a_new_label(world, body):
     world.shop.file(body, author=OUTSIDER)
@@ -79,7 +79,7 @@ def test_an_unusable_text_is_refused_until_a_new_label(world, body):
     assert headlines(world) == ["Label seen", "The work can't start"]
     world.shop.label(1)
     world.settle()
-    assert list(world.jobs.goals.values()) == ["Refunds\n\nShort"]
+    assert list(world.jobs.goals.values()) == ["Refunds\n\nShort\n\n(This is issue #1.)"]
 
 
 def test_only_a_trusted_user_answers_a_question(world):
@@ -115,7 +115,7 @@ def test_a_new_label_keeps_an_open_pull_request_and_replaces_a_closed_one(world)
     world.shop.end_pull(1, PullRequestState.CLOSED)
     world.shop.label(1)
     assert headlines(world) == ["Working"]
-    assert list(world.jobs.goals.values()) == ["Refunds", "Refunds\n\nNew"]
+    assert ["New" in goal for goal in world.jobs.goals.values()] == [False, True]
 
 
 @pytest.mark.parametrize("change", [{"is_open": False}, {"labels": ()}])
@@ -149,7 +149,7 @@ def test_a_label_during_a_poll_starts_the_text_that_it_was_added_to(world):
     world.shop.file("Old")
     world.strike = edit
     world.settle()
-    assert list(world.jobs.goals.values()) == ["Refunds\n\nNew"]
+    assert ["New" in goal for goal in world.jobs.goals.values()] == [True]
 
 
 def test_a_merge_that_closes_the_issue_is_no_drop(world):
@@ -170,7 +170,7 @@ def test_a_dependant_waits_for_the_merge_in_another_repository(world):
 
 
 @pytest.mark.parametrize(
-    ("blocker", "reason"), [(2, "in turn"), (3, "without a merge"), (4, "does not exist")]
+    ("blocker", "reason"), [(2, "in turn"), (3, "without a merge"), (4, "does not exist"), ("paging", "seems to be")]
 )
 def test_a_dependency_that_will_not_be_merged_asks_a_person(world, blocker, reason):
     world.shop.file(f"Depends-On: #{blocker}")
@@ -191,16 +191,48 @@ def test_a_dependency_that_will_not_be_merged_asks_a_person(world, blocker, reas
         ("Add it. Depends on #1 and #2, unlike #3\nBlocked by: #4", "acme/shop#1 acme/shop#2 acme/shop#4"),
         ("Depends on the locale, see #1. It no longer depends on #2", ""),
         ("Depends-On: <!-- such as #1 -->\n```\nDepends-On: #2\n```\n> Depends-On: #3", ""),
+        ("Use pages.\n\n**Depends on:** #1", "acme/shop#1"),
+        ("### Depends on\n\n#1\n\n### Anything else?\n\n#2", "acme/shop#1"),
+        ("### Depends on\n\n_No response_\n\n### Anything else?\n\nIt looks like #1.", ""),
+        ("## Blocked by\n\nNone - can start immediately", ""),
+        ("Blocked by: nothing, since #1 is merged", ""),
+        ("## Blocked by\nThese:\n- [ ] #1 Paging (see #7)\n- Export (#2)\n- ~~#3~~", "acme/shop#1 acme/shop#2"),
+        ("Depends-On:\n- `#1`\n- Blocked by #2\n\nSee also:\n- #3", "acme/shop#1 acme/shop#2"),
+        (f"- Blocked by\n  - [the call]({URL}/acme/api/pulls/4)\n- Related: #5", "acme/api!4"),
+        ("<!-- optional -->Depends on #1\n\n> [!NOTE]\n> Blocked by PR #2", "acme/shop#1 acme/shop#2"),
+        ("## Dependencies\n- Python 3.12\n- https://docs.invalid/a\n- #1", "acme/shop#1"),
+        ("It is blocked by the firewall. Write `Depends-On: #1`\n\n    Depends-On: #2", ""),
     ],
 )
 def test_spellings_of_a_dependency(body, names):
-    assert blockers_in(body, HOST, "acme/shop") == tuple(names.split())
+    assert find_names(body) == tuple(names.split())
 
 
-@pytest.mark.parametrize("word", ["https://other.invalid/acme/api/issues/1", "../..#1", "12"])
-def test_a_dependency_is_on_the_same_forge(word):
-    with pytest.raises(BadInput, match="no issue or pull request"):
-        blockers_in(f"Depends-On: {word}", HOST, "acme/shop")
+def find_names(body):
+    shop = TicketWorld().shop
+    return asyncio.run(read_blockers(shop, shop.issues[shop.file(body)], HOST, "acme/shop"))
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        *(f"Depends-On: {word}" for word in ("https://other.invalid/acme/api/issues/1", "../..#1", "12", "SHOP-7")),
+        "### Blocked by\n\nThe paging of @ann",
+        "Blocked by the paging work",
+        "Blocked by: the paging work",
+        "The export depends on the pages of #1.",
+        "Start once #1 is merged.",
+    ],
+)
+def test_words_that_only_seem_to_name_a_blocker(body):
+    (name,) = find_names(body)
+    assert is_unclear(name)
+    assert "@" not in name
+
+
+def test_the_forges_own_relation_blocks(world):
+    world.shop.blockers[world.shop.file()] = [f"{URL}/Acme/API/issues/{world.api.file()}"]
+    assert headlines(world) == ["Waiting for other work"]
 
 
 def test_finished_tickets_cost_no_request(world):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.orchestrator.actions.pull_requests.failures import logs_for
+from codeconvoy.orchestrator.actions.pull_requests.failures import select_files
 from codeconvoy.schemas.attachments import MAX_ATTACHMENTS
 from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
@@ -21,13 +21,13 @@ def test_the_whole_log_is_a_redacted_file():
     rest = "ok\n" * 20_000
     [told] = failed_with(f"the cause ghp_{'a1B2' * 9}\n{rest}").told
     assert "the cause" not in told.text
-    assert [log.content.decode() for log in told.logs] == [f"the cause [secret]\n{rest}"]
+    assert [log.content.decode() for log in told.files] == [f"the cause [secret]\n{rest}"]
 
 
 @pytest.mark.parametrize(("provider", "count"), [(CODING_AGENT, MAX_ATTACHMENTS), ("openai", 0)])
 def test_a_role_gets_only_the_logs_that_it_can_take(provider, count):
     role = Role("author", RoleKind.EDIT, "edits", provider)
-    assert len(logs_for([role], failed_with("1 failed").told * 40)) == count
+    assert len(select_files([role], failed_with("1 failed").told * 40)) == count
 
 
 @pytest.mark.parametrize("pushes", [True, False])

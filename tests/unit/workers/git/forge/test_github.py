@@ -10,7 +10,7 @@ import pytest
 from jsonschema import ValidationError
 
 from codeconvoy.orchestrator.actions.pull_requests.failures import read_failure
-from codeconvoy.orchestrator.actions.pull_requests.feedback import read_feedback
+from codeconvoy.orchestrator.actions.pull_requests.feedback import fetch_uploads, read_feedback
 from codeconvoy.orchestrator.actions.pull_requests.issues import read_issues
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.queue_records import ForgeQueue
@@ -239,8 +239,8 @@ def test_issues_become_goals_without_invisible_text(stub):
         4: {"pull_request": {}},
     }
     own, strange = ask(stub, lambda forge: read_issues(forge, [1, 2, 1], ()))
-    assert (own.text, own.doubt) == ("Own", "")
-    assert (strange.text, strange.doubt) == ("Fix it\n\na\nb[8m", "eve has no write access")
+    assert (own.text, own.doubt) == ("Own\n\n(This is issue #1.)", "")
+    assert (strange.text, strange.doubt) == ("Fix it\n\na\nb[8m\n\n(This is issue #2.)", "eve has no write access")
     for number, message in ((3, "is closed"), (4, "is a pull request"), (5, "HTTP 404")):
         with pytest.raises(BadInput, match=f"--issue {number}: .*{message}"):
             ask(stub, lambda forge, number=number: read_issues(forge, [number], ()))
@@ -262,17 +262,45 @@ def test_an_issue_brings_trusted_comments_and_the_forges_pictures(stub, tmp_path
             Failure("assets/.*1$", Reply(200, png(1))),
             Failure("assets/.*2$", Reply(302, None, {"Location": f"{other.url}/storage"})),
             Failure("assets/.*3$", Reply(404)),
+            Failure("assets/.*6$", Reply(200, b"log")),
         ]
         other.failures = [Failure("/storage", Reply(200, png(2)))]
         (goal,) = ask(stub, lambda forge: read_issues(forge, [1], ()))
-    assert [(one.name, one.content) for one in goal.pictures] == [(link(1), png(1)), (link(2), png(2))]
+    assert [(one.name, one.content) for one in goal.files] == [(link(1), png(1)), (link(6), b"log"), (link(2), png(2))]
     assert other.requests == [("GET /storage", 200, "")], "only the forge's redirect, without the token"
     assert "On a phone" in goal.text
     assert "Add my key" not in goal.text
-    reasons = ("eve has no write access", "would exceed", "not an upload", "HTTP 404", "only pictures")
+    reasons = ("eve has no write access", "would exceed", "not an upload", "HTTP 404")
     for part, reason in zip(goal.left_out, reasons, strict=True):
         assert reason in part
         assert part in goal.text
+
+
+def test_a_sub_issue_brings_its_parent_unless_a_bot_has_edited_that(stub):
+    api = f"{stub.url}/api/v3/repos/acme/shop"
+    stub.issues = {
+        1: stub.post("ann", "All amounts are cents"),
+        2: stub.post("ann", "", repository_url=api, parent_issue_url=f"{api}/issues/1"),
+        3: stub.post("ann", "", repository_url=api, parent_issue_url=f"{api}-plans/issues/1"),
+    }
+    stub.editors = [{"login": "triage", "type": "Bot"}]
+    own, foreign = ask(stub, lambda forge: read_issues(forge, [2, 3], ["triage[bot]"]))
+    (edited,) = ask(stub, lambda forge: read_issues(forge, [2], ()))
+    assert ["cents" in goal.text for goal in (own, foreign, edited)] == [True, False, False]
+    assert "acme/shop-plans#1" in foreign.left_out[0]
+
+
+def test_a_review_brings_its_range_of_lines_and_its_uploads(stub):
+    pull = opened(stub)
+    shown, gone = (f"{stub.url}/user-attachments/assets/{UUID(int=digit)}" for digit in (1, 2))
+    stub.comment_on_line("ann", f"Delete these ![]({shown}) ![]({gone})", "cart.py", 15, original_start_line=10)
+    stub.issues[pull.number] = {}
+    stub.failures = [Failure("assets/.*1$", Reply(200, png())), Failure("assets/.*2$", Reply(404))]
+    (item,) = ask(stub, lambda forge: read_feedback(forge, pull, ())).items
+    item = ask(stub, lambda forge: fetch_uploads(forge, pull, item))
+    assert "cart.py:10-15" in item.text
+    assert [file.content for file in item.files] == [png()]
+    assert f"the picture {gone}" in item.text
 
 
 def test_a_reply_comes_with_its_thread_and_strangers_are_only_quoted(stub):

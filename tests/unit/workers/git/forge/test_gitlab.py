@@ -146,8 +146,8 @@ def test_issues_become_goals_unless_they_are_closed_or_confidential(stub):
     stub.add_issue(4, "ann", "A hole", "", confidential=True)
     goals = ask(stub, lambda forge: read_issues(forge, [1, 2], ()))
     assert [(one.text, one.doubt) for one in goals] == [
-        ("Own", ""),
-        ("Strange\n\nText", "eve has no write access"),
+        ("Own\n\n(This is issue #1.)", ""),
+        ("Strange\n\nText\n\n(This is issue #2.)", "eve has no write access"),
     ]
     for number, message in ((3, "is closed"), (4, "is confidential"), (5, "HTTP 404")):
         with pytest.raises(BadInput, match=f"--issue {number}: .*{message}"):
@@ -163,9 +163,24 @@ def test_an_issue_brings_public_notes_and_uploads(stub):
     stub.note(thread, "rabbit", "A summary")
     stub.failures = [Failure(f"GET /api/v4/projects/[^/]+{upload}", Reply(200, png()))]
     (goal,) = ask(stub, lambda forge: read_issues(forge, [1], ()))
-    assert [one.content for one in goal.pictures] == [png()]
+    assert [one.content for one in goal.files] == [png()]
     assert goal.text.count("has commented") == 1
     assert [part.partition(":")[0] for part in goal.left_out] == ["internal notes", "the comments of rabbit"]
+
+
+def test_the_editors_of_an_issue_are_in_its_notes(stub):
+    stub.add_issue(1, "ann", "Own", "Text")
+    stub.log_event("eve", "changed the description")
+    stub.log_event("rabbit", "mentioned in issue #2")
+    issue = ask(stub, lambda forge: forge.issue(1))
+    assert ask(stub, lambda forge: forge.issue_editors(issue)) == [("eve", False)]
+
+
+def test_a_note_has_its_range_of_lines(stub):
+    pull = opened(stub)
+    stub.discuss("ann", "Delete these", new_path="cart.py", new_line=15, line_range={"start": {"new_line": 10}})
+    (item,) = ask(stub, lambda forge: read_feedback(forge, pull, ())).items
+    assert "cart.py:10-15" in item.text
 
 
 def test_open_discussions_start_work_once(stub):

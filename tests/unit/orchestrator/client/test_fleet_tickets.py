@@ -1,0 +1,94 @@
+"""The news of an issue reach real jobs, and the log records that."""
+
+import dataclasses
+import os
+from contextlib import nullcontext
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from codeconvoy.orchestrator.actions.submit import Preview
+from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
+from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
+from codeconvoy.orchestrator.actions.tickets.news import NewsSource
+from codeconvoy.orchestrator.client.tickets.fleet_log import FleetTickets
+from codeconvoy.orchestrator.client.tickets.plan import TicketPlan
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.upkeep.pull_requests.fleet_work import FleetPullWork
+from codeconvoy.schemas.comment_commands import Verb
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.job_facts import JobAdmitted
+from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, PullRequestSpec
+from codeconvoy.schemas.ticket.life import ResumeTicket, TellAgent
+from codeconvoy.schemas.ticket.seen import IssueCommand
+from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
+from codeconvoy.workers.agents.contract import Edits, FileEdit
+from tests.support.samples.git_repos import repository
+from tests.support.servers.github_stub import github_stub
+from tests.support.worlds.daily_jobs import daily_jobs
+from tests.support.worlds.ticket_world import HOST, URL, WRITER, Tracker
+
+pytestmark = [pytest.mark.node, pytest.mark.extended]
+NAME = "acme/shop#1"
+GROUP = GroupSpec(name="backlog")
+
+
+@pytest.fixture
+def jobs(tmp_path, monkeypatch):
+    with github_stub(tmp_path) as stub, daily_jobs(tmp_path / "clone") as found:
+        for name, value in {**stub.environment, "no_proxy": "127.0.0.1"}.items():
+            monkeypatch.setenv(name, value)
+        repository(stub.root / "acme" / "shop", {"a.txt": b"a"}, bare=True)
+        found.repo = f"{stub.url}/acme/shop.git"
+        yield found
+
+
+def test_the_first_turn_a_retry_a_fix_and_a_message_each_get_what_is_new(jobs):
+    shop = Tracker(URL)
+    shop.file()
+    tasks = []
+    wanted = PullRequestSpec(ci=CiSpec(checks=("test",)))
+    job_id = jobs.submit("a.txt", owner="ann", group=GROUP, ticket="1", issue=TicketIssue(name=NAME, event=1), pull_request=wanted)
+    spec = jobs.wait(jobs.fleet.until(lambda: jobs.fleet.jobs().spec(job_id)))
+    fleet = dataclasses.replace(jobs.fleet.connect(), redis=AsyncMock(lock=Mock()))
+    plan = TicketPlan("ann", GROUP, HOST, {"acme/shop": Preview(spec, "", (), (), (), spec.tasks)})
+    log = FleetTickets(fleet, plan, load_settings(), print)
+
+    def read_record():
+        jobs.wait(jobs.fleet.settle())
+        return jobs.wait(log.read([1])).records[NAME]
+
+    def comment(word):
+        shop.say(1, f"{word} [log]({shop.upload(word.encode())})")
+        record = read_record()
+        return record, NewsSource(shop, TrustedUsers(shop, "", ()), record.target)
+
+    def check_turn(*words):
+        def write(context):
+            tasks.append(context.task)
+            if len(words) == 1:
+                raise AgentError("it has failed")
+            return Edits((FileEdit("a.txt", words[-1].encode()),))
+
+        jobs.write = write
+        latest = read_record().target.latest.job_id
+        jobs.wait(jobs.fleet.tell(latest, JobAdmitted()))
+        jobs.end_of(latest)
+        heard = " ".join(message.text for message in tasks[-1].messages)
+        assert [heard.count(word) for word in words] == [1] * len(words)
+        assert len(tasks[-1].all_attachments) == len(words)
+
+    jobs.wait(log.brief(*comment("Apples")))
+    check_turn("Apples")
+    record, source = comment("Pears")
+    jobs.wait(log.apply(record, ResumeTicket(IssueProgress()), source))
+    check_turn("Apples", "Pears")
+    record, _ = comment("Plums")
+    work = FleetPullWork(fleet, os.environ)
+    work.forge_of = lambda _: nullcontext(shop)
+    pull = jobs.wait(work.current(record.target.workspace))
+    jobs.wait(work.start_fix(pull, [Feedback("comment-1", "comment", "Rename it")], 1.0))
+    check_turn("Apples", "Pears", "Plums")
+    record, source = comment("Figs")
+    jobs.wait(log.apply(record, TellAgent(IssueCommand(99, WRITER, Verb.TELL, "see above")), source))
+    check_turn("Apples", "Pears", "Plums", "Figs")

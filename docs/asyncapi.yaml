@@ -591,6 +591,10 @@ components:
           description: '`png`, `jpeg`, `gif` or `webp`; empty for any other file.'
           type: string
           default: ''
+        is_optional:
+          description: A text on a forge links to it, so a role that can't open files works without it.
+          type: boolean
+          default: false
       required:
       - name
       - sha256
@@ -1050,6 +1054,53 @@ components:
           description: The `TicketIssue.event` that waits for no other work any more.
           type: integer
           default: 0
+        reading:
+          description: What the agent has got of the issue.
+          $ref: '#/components/schemas/IssueReading'
+          default:
+            event: 0
+            number: 0
+            digest: ''
+            posts: []
+            missing_texts: []
+            missing_files: []
+      required: []
+      additionalProperties: false
+    IssueReading:
+      title: IssueReading
+      description: The parts of an issue that its agent has got. A later reading is greater, and replaces the others.
+      type: object
+      properties:
+        event:
+          description: The `TicketIssue.event` of the agent's goal.
+          type: integer
+          default: 0
+        number:
+          description: Counts the readings for that goal from 1.
+          type: integer
+          default: 0
+        digest:
+          description: Identifies the title and the text.
+          type: string
+          default: ''
+        posts:
+          description: '`KEY:DIGEST` for each comment, and for the parent.'
+          type: array
+          items:
+            type: string
+          default: []
+        missing_texts:
+          description: The texts that are left out, each with the reason. Each reading tries them again.
+          type: array
+          items:
+            type: string
+          default: []
+        missing_files:
+          description: The files that this reading or an earlier one has left out, each with the reason.
+          type: array
+          items:
+            type: string
+          default: []
       required: []
       additionalProperties: false
     JobEnded:
@@ -2379,7 +2430,7 @@ components:
           default: ''
         depends_on:
           description: The names of the issues whose work has to be merged first. A pull request may have `!` for
-            `#`.
+            `#`. Words that only seem to name such work are in backticks.
           type: array
           items:
             type: string
@@ -2399,6 +2450,13 @@ components:
             comment: 0
             approved: 0
             unblocked: 0
+            reading:
+              event: 0
+              number: 0
+              digest: ''
+              posts: []
+              missing_texts: []
+              missing_files: []
       required:
       - name
       - event

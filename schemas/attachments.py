@@ -86,7 +86,13 @@ def picture_format_of(content: bytes) -> str:
 
 def without_contents(attachments: Iterable[Attachment]) -> tuple[Attachment, ...]:
     return tuple(
-        Attachment(name=file.name, sha256=file.sha256, size=file.size, picture_format=file.picture_format, is_optional=file.is_optional)
+        Attachment(
+            name=file.name,
+            sha256=file.sha256,
+            size=file.size,
+            picture_format=file.picture_format,
+            is_optional=file.is_optional,
+        )
         for file in attachments
     )
 

@@ -151,7 +151,9 @@ def status_of_ticket(seen: SeenIssue, record: TicketRecord) -> TicketStatus:
         is_edited=seen.digest != target.reading.digest,
         left_out=target.reading.left_out,
         ignored=seen.ignored,
-        has_unsent_remark=seen.is_wanted and seen.last_remark > target.progress.comment and not target.reading.has_comment(seen.last_remark),
+        has_unsent_remark=seen.is_wanted
+        and seen.last_remark > target.progress.comment
+        and not target.reading.has_comment(seen.last_remark),
         merging=record.merging,
         has_waiting_command=seen.is_wanted and bool(list_pending(seen, record)),
         last_old_comment=seen.last_old_comment,

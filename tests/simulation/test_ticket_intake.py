@@ -52,11 +52,17 @@ def has_go_after(tracker, number, key):
 
 
 def check_safety(world):
-    causes = [(job.target, job.issue.progress.event, job.issue.progress.comment) for job in world.jobs.members if not job.is_upkeep]
+    causes = [
+        (job.target, job.issue.progress.event, job.issue.progress.comment)
+        for job in world.jobs.members
+        if not job.is_upkeep
+    ]
     assert len(set(causes)) == len(causes), "a label or a comment has started two jobs"
     wishes = [text for text in world.jobs.told if text.startswith("wish")]
     assert len(set(wishes)) == len(wishes)
-    assert not any(f"wish of {OUTSIDER}" in text for text in (*world.jobs.told, *(one.text for one in world.jobs.given)))
+    assert not any(
+        f"wish of {OUTSIDER}" in text for text in (*world.jobs.told, *(one.text for one in world.jobs.given))
+    )
     for tracker in world.trackers.values():
         assert not tracker.deleted, "a comment was posted twice"
         assert all(len(tracker.open_pulls(number)) <= 1 for number in tracker.issues)

@@ -51,7 +51,11 @@ class CommentBatch:
     @property
     def room(self) -> int:
         """The size of a text that still fits into each message."""
-        return _MAX_BYTES - len(_SEPARATOR) - max((len(text.encode()) for text in self._texts.values()), default=0)
+        return (
+            _MAX_BYTES
+            - len(_SEPARATOR)
+            - max((len(text.encode()) for text in self._texts.values()), default=0)
+        )
 
     @property
     def messages(self) -> dict[str, str]:

@@ -112,7 +112,9 @@ async def add_rule(
     return job
 
 
-async def add_rules(fleet: Fleet, retry: Continuation, texts: Sequence[str], attachments: Sequence[Attachment] = ()) -> Continuation:
+async def add_rules(
+    fleet: Fleet, retry: Continuation, texts: Sequence[str], attachments: Sequence[Attachment] = ()
+) -> Continuation:
     """Add rules to a retry: to its new job before that starts, or else to the job that is still open.
 
     Raises:

@@ -9,29 +9,28 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.tickets.news import NewsSource
-from codeconvoy.orchestrator.actions.pull_requests.issue_reader import IssueNews
-from codeconvoy.orchestrator.actions.pull_requests.posts import with_left_out
-from codeconvoy.schemas.ticket_records import IssueProgress
-from codeconvoy.schemas.attachments import Upload
 from codeconvoy.orchestrator.actions.continuing.comments import CommentBatch
 from codeconvoy.orchestrator.actions.continuing.successor import plan_successor
 from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up
 from codeconvoy.orchestrator.actions.continuing.update import plan_update
 from codeconvoy.orchestrator.actions.pull_requests.failures import select_files
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
+from codeconvoy.orchestrator.actions.pull_requests.issue_reader import IssueNews
+from codeconvoy.orchestrator.actions.pull_requests.posts import with_left_out
+from codeconvoy.orchestrator.actions.tickets.news import NewsSource
 from codeconvoy.orchestrator.actions.uploads import store_uploads
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.views.history.branches import change_on_branch
 from codeconvoy.orchestrator.views.history.history import causes_of
-from codeconvoy.schemas.attachments import without_contents
+from codeconvoy.schemas.attachments import Upload, without_contents
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import JobSpec, SentFeedback
 from codeconvoy.schemas.results import PullRequestLink
+from codeconvoy.schemas.ticket_records import IssueProgress
 from codeconvoy.workers.git.forge.protocol import CodeLocation
 from codeconvoy.workers.result.goals import latest_tasks
 from codeconvoy.workers.result.identity import read_followed, redirect
@@ -160,7 +159,13 @@ async def read_work(fleet: Fleet, workspace: str) -> PullRequestWork:
 
 
 async def plan_fix(
-    fleet: Fleet, log: LogReader, work: PullRequestWork, items: Sequence[Feedback], by: str, usd: float | None, source: NewsSource | None = None
+    fleet: Fleet,
+    log: LogReader,
+    work: PullRequestWork,
+    items: Sequence[Feedback],
+    by: str,
+    usd: float | None,
+    source: NewsSource | None = None,
 ) -> JobSpec:
     """Return the follow-up in which each agent gets its feedback. What exceeds one message is left for later.
 

@@ -11,7 +11,12 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from codeconvoy.orchestrator.actions.pull_requests.addressing import TICKET_MARKER
-from codeconvoy.orchestrator.actions.pull_requests.posts import PostedFiles, list_left_out, visible_text, with_left_out
+from codeconvoy.orchestrator.actions.pull_requests.posts import (
+    PostedFiles,
+    list_left_out,
+    visible_text,
+    with_left_out,
+)
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.attachments import Attachment, Upload
@@ -37,7 +42,15 @@ class IssueNews:
 class IssueReader:
     """Builds one message of `room` bytes, besides the list of what is left out."""
 
-    def __init__(self, forge: Forge, issue: ForgeIssue, users: TrustedUsers, last: IssueReading, room: int, attached: Sequence[Attachment] = ()) -> None:
+    def __init__(
+        self,
+        forge: Forge,
+        issue: ForgeIssue,
+        users: TrustedUsers,
+        last: IssueReading,
+        room: int,
+        attached: Sequence[Attachment] = (),
+    ) -> None:
         self._forge = forge
         self._issue = issue
         self._users = users
@@ -81,7 +94,11 @@ class IssueReader:
             verb = "has edited a comment" if known else "has commented"
             text = f"{comment.author} {verb} on the issue:\n\n{comment.body.strip()}"
             doubt = await self._users.doubt_about(comment.author, is_bot=comment.is_bot)
-            name = f"the comments of {comment.author or 'a deleted user'}" if doubt else f"the comment {comment.url}"
+            name = (
+                f"the comments of {comment.author or 'a deleted user'}"
+                if doubt
+                else f"the comment {comment.url}"
+            )
             if await self._offer(name, self._issue, text, doubt):
                 self.mark_read(comment)
 
@@ -103,7 +120,9 @@ class IssueReader:
             missing_texts=list_left_out(self.left_out),
             missing_files=list_left_out((*self._uploads.missing, *last.missing_files)),
         )
-        text = with_left_out("\n\n".join(self._texts), (part for part in reading.left_out if part not in last.left_out))
+        text = with_left_out(
+            "\n\n".join(self._texts), (part for part in reading.left_out if part not in last.left_out)
+        )
         return IssueNews(text, tuple(self._uploads.files), reading)
 
     async def _add_parent(self, name: str) -> None:

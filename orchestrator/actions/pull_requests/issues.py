@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from codeconvoy.orchestrator.actions.pull_requests.issue_reader import IssueReader, issue_text
-from codeconvoy.schemas.ticket_records import IssueReading
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import PullRequestSpec
+from codeconvoy.schemas.ticket_records import IssueReading
 from codeconvoy.workers.git.forge.api import skipping
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import Forge, ForgeIssue
@@ -91,4 +91,6 @@ async def read_goal(forge: Forge, issue: ForgeIssue, users: TrustedUsers, field:
         await reader.add_comments(await forge.issue_comments(issue, reader.left_out))
     await reader.add_relatives()
     news = reader.finish()
-    return IssueGoal(issue.number, issue.author, news.text, await users.doubt_about(issue.author), news.files, news.reading)
+    return IssueGoal(
+        issue.number, issue.author, news.text, await users.doubt_about(issue.author), news.files, news.reading
+    )

@@ -9,7 +9,14 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.attachments import MAX_ATTACHMENT_BYTES, MAX_ATTACHMENTS, MAX_NAME_CHARS, Attachment, Upload, check_attachments
+from codeconvoy.schemas.attachments import (
+    MAX_ATTACHMENT_BYTES,
+    MAX_ATTACHMENTS,
+    MAX_NAME_CHARS,
+    Attachment,
+    Upload,
+    check_attachments,
+)
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.forge.protocol import Forge, ForgeIssue, PullRequest
 from codeconvoy.workers.git.forge.uploads import Link, links_in

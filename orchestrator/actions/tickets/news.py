@@ -27,7 +27,12 @@ class NewsSource:
     target: GroupTarget
 
     async def read(
-        self, room: int, cause: IssueCommand | None = None, attached: Sequence[Attachment] = (), *, is_afresh: bool = False
+        self,
+        room: int,
+        cause: IssueCommand | None = None,
+        attached: Sequence[Attachment] = (),
+        *,
+        is_afresh: bool = False,
     ) -> IssueNews:
         """Return the news in at most `room` bytes.
 

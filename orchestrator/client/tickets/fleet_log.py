@@ -3,38 +3,35 @@
 import asyncio
 import dataclasses
 import uuid
-from collections.abc import AsyncIterator, Collection
+from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import asynccontextmanager, suppress
 
 from msgspec.structs import replace
 from redis.exceptions import RedisError
 from typing_extensions import override
 
-from codeconvoy.orchestrator.actions.tickets.news import NewsSource
-from codeconvoy.orchestrator.actions.pull_requests.issue_reader import IssueNews
-from codeconvoy.orchestrator.actions.pull_requests.posts import list_left_out
-from codeconvoy.orchestrator.job_file.attachment_checks import opens_files
-from codeconvoy.schemas.attachments import Attachment
-from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, MAX_RULES_BYTES
-from codeconvoy.schemas.job_spec import Retry
-from collections.abc import Sequence
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
 from codeconvoy.orchestrator.actions.continuing.tell import add_rule, add_rules, tell
 from codeconvoy.orchestrator.actions.groups.one_target import drop_target, retry_target
+from codeconvoy.orchestrator.actions.pull_requests.issue_reader import IssueNews
 from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
+from codeconvoy.orchestrator.actions.pull_requests.posts import list_left_out
 from codeconvoy.orchestrator.actions.pull_requests.wishes import await_report, current_records, request_report
 from codeconvoy.orchestrator.actions.submit import submit
 from codeconvoy.orchestrator.actions.tickets.dependencies import split_name
 from codeconvoy.orchestrator.actions.tickets.failures import failure_text
+from codeconvoy.orchestrator.actions.tickets.news import NewsSource
 from codeconvoy.orchestrator.client.tickets.backlog import TicketBacklog, TicketLog
 from codeconvoy.orchestrator.client.tickets.plan import TicketPlan
 from codeconvoy.orchestrator.fleet.client_records import write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
+from codeconvoy.orchestrator.job_file.attachment_checks import opens_files
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.orchestrator.views.pull_requests.pull_status import read_group_pulls
 from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
+from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.group.command import ci_of, goal_of, with_merge_switch
 from codeconvoy.schemas.group.wishes import switch_merging
@@ -42,7 +39,8 @@ from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.steering.task_commands import takes_messages
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import TargetChanged
-from codeconvoy.schemas.job_spec import CiSpec, JobSpec
+from codeconvoy.schemas.job_spec import CiSpec, JobSpec, Retry
+from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, MAX_RULES_BYTES
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.ticket.life import (
     DropTicket,
@@ -202,7 +200,9 @@ class FleetTickets(TicketLog):
         # The retry would only publish finished work, and no agent would read a rule.
         told, news = await self._tell(record, message, source)
         if (spec := told.successor) is not None:
-            told = dataclasses.replace(told, successor=replace(spec, retry=replace(spec.retry, resumes_target=True)))
+            told = dataclasses.replace(
+                told, successor=replace(spec, retry=replace(spec.retry, resumes_target=True))
+            )
         return told, news
 
     async def _advise(self, retry: Continuation, message: IssueCommand | None, source: NewsSource) -> _Turn:
@@ -210,7 +210,9 @@ class FleetTickets(TicketLog):
         advice = _text_of(message) if message else ""
         rules = spec.retry.rules if retry.successor else retry.job.rule_texts
         is_afresh = spec.retry == Retry(resumes_target=True)
-        news = await source.read(_measure_rule_room((*rules, advice)), message, spec.all_attachments, is_afresh=is_afresh)
+        news = await source.read(
+            _measure_rule_room((*rules, advice)), message, spec.all_attachments, is_afresh=is_afresh
+        )
         if (text := _with_news(advice, news)) and text not in rules:
             retry = await add_rules(self._fleet, retry, [text], news.files)
         return retry, news
@@ -221,11 +223,15 @@ class FleetTickets(TicketLog):
             if authors := _authors_of(await find_job(self._jobs, member.job_id)):
                 news = await source.read(MAX_MESSAGE_BYTES - len(text.encode()), command)
                 task_id = authors[0].task.task_id
-                told = await tell(self._fleet, task_id, _with_news(text, news), seen=0, attachments=news.files)
+                told = await tell(
+                    self._fleet, task_id, _with_news(text, news), seen=0, attachments=news.files
+                )
                 return told, news
         raise BadInput("ticket", "no agent has worked on it", "Add its label again")
 
-    def _note_unopened(self, issue: TicketIssue, progress: IssueProgress, files: Sequence[Attachment]) -> IssueProgress:
+    def _note_unopened(
+        self, issue: TicketIssue, progress: IssueProgress, files: Sequence[Attachment]
+    ) -> IssueProgress:
         """Name the files as left out if the repository's agent can't open any."""
         tasks = self._plan.previews[split_name(issue.name)[0]].tasks
         if all(opens_files(role) for task in tasks if (role := self._fleet.roles.get(task.role))):

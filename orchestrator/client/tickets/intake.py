@@ -10,9 +10,9 @@ from dataclasses import dataclass, field, replace
 from http import HTTPStatus
 from typing import NamedTuple
 
-from codeconvoy.orchestrator.actions.tickets.news import NewsSource
-from codeconvoy.orchestrator.actions.pull_requests.issue_reader import digest_of
 from msgspec import structs
+
+from codeconvoy.orchestrator.actions.pull_requests.issue_reader import digest_of
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.orchestrator.actions.tickets.comments import (
     headline_of,
@@ -22,11 +22,12 @@ from codeconvoy.orchestrator.actions.tickets.comments import (
 )
 from codeconvoy.orchestrator.actions.tickets.dependencies import (
     is_unclear,
-    read_blockers,
     leads_to,
     read_blocker,
+    read_blockers,
     split_name,
 )
+from codeconvoy.orchestrator.actions.tickets.news import NewsSource
 from codeconvoy.orchestrator.actions.tickets.reading import observe_issue, read_ticket_goal
 from codeconvoy.orchestrator.client.tickets.backlog import TicketBacklog, TicketLog
 from codeconvoy.orchestrator.fleet.wording import short_line
@@ -316,7 +317,9 @@ class _Poll:
 
     async def _start(self, visit: _Visit, action: StartTicket) -> IssueNotice | None:
         try:
-            blockers = await read_blockers(visit.forge, visit.issue, self._intake.host, split_name(visit.name)[0])
+            blockers = await read_blockers(
+                visit.forge, visit.issue, self._intake.host, split_name(visit.name)[0]
+            )
             goal = await read_ticket_goal(visit.forge, visit.issue, await self._users_of(visit.forge))
         except NoAccess:
             raise
@@ -331,7 +334,9 @@ class _Poll:
             doubt=goal.doubt,
             depends_on=blockers,
             left_out=goal.left_out,
-            progress=IssueProgress(event=action.labelling.event, comment=action.last_comment, reading=reading),
+            progress=IssueProgress(
+                event=action.labelling.event, comment=action.last_comment, reading=reading
+            ),
         )
         if self._writer is not None:
             await self._writer.start(issue, goal)

@@ -11,17 +11,16 @@ from cachetools import LRUCache
 from msgspec.structs import replace
 from typing_extensions import override
 
-from codeconvoy.orchestrator.actions.tickets.news import NewsSource
-from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
-from codeconvoy.orchestrator.actions.groups.one_target import find_job_target
 from codeconvoy.orchestrator.actions.cancel import cancel
-from codeconvoy.orchestrator.actions.groups.one_target import drop_target
+from codeconvoy.orchestrator.actions.groups.one_target import drop_target, find_job_target
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
 from codeconvoy.orchestrator.actions.pull_requests.fixes import plan_fix, plan_merge, read_work
 from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, fetch_tips, read_shown_tips
 from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome, outcome_of
 from codeconvoy.orchestrator.actions.pull_requests.retesting import plan_retest
+from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps
+from codeconvoy.orchestrator.actions.tickets.news import NewsSource
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
 from codeconvoy.orchestrator.fleet.pools import current_pool, workspace_pool
@@ -157,7 +156,9 @@ class FleetPullWork(PolledFleet):
         by = record.upkeep.by or SOURCE
         async with AsyncExitStack() as stack:
             source = None
-            if ticket := next((job for job in work.jobs if job.spec and job.spec.issue and job.spec.group), None):
+            if ticket := next(
+                (job for job in work.jobs if job.spec and job.spec.issue and job.spec.group), None
+            ):
                 _, target = await find_job_target(self._fleet, ticket)
                 forge = await stack.enter_async_context(self.forge_of(record))
                 source = NewsSource(forge, await TrustedUsers.of(forge, record.upkeep.trust), target)

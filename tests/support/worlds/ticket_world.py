@@ -12,7 +12,6 @@ from itertools import count
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
 from codeconvoy.orchestrator.client.tickets.backlog import TicketBacklog
 from codeconvoy.orchestrator.client.tickets.intake import Intake
 from codeconvoy.schemas.group.history import is_finished
@@ -22,7 +21,7 @@ from codeconvoy.schemas.group_records import TargetRequest
 from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec
-from codeconvoy.schemas.messages import AgentQuestion
+from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, AgentQuestion
 from codeconvoy.schemas.pull_records import PullReport, PullRequestState, PullStage
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.results import PullRequestLink
@@ -251,7 +250,7 @@ class TicketJobs:
         return replace(cause, reading=news.reading)
 
     async def apply(self, record, action, source):
-        job = record.target.latest
+        job = self.members[int(record.target.latest.job_id)]
         match action:
             case life.RecordProgress(progress):
                 self._change(job.job_id, progress=job.progress.joined(progress))
@@ -267,7 +266,9 @@ class TicketJobs:
             case life.TellAgent(command):
                 cause = IssueProgress(comment=command.id)
                 if job.is_working:
-                    await self.apply(record, life.RecordProgress(await self._give(source, cause, command)), source)
+                    await self.apply(
+                        record, life.RecordProgress(await self._give(source, cause, command)), source
+                    )
                 else:
                     await self.apply(record, life.ResumeTicket(cause, command), source)
 

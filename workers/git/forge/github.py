@@ -196,7 +196,10 @@ class GitHubForge(RestForge):
         edits = reply["repository"]["issue"]["userContentEdits"]["nodes"]
         users = (decoding.convert(edit["editor"] or {}, UserJson) for edit in edits)
         # Only the REST API, whose names `--trust` takes, gives an app this suffix.
-        return [IssueEditor(f"{user.login}[bot]" if user.type == "Bot" else user.login, user.is_bot) for user in users]
+        return [
+            IssueEditor(f"{user.login}[bot]" if user.type == "Bot" else user.login, user.is_bot)
+            for user in users
+        ]
 
     @override
     async def issue_blockers(self, issue: ForgeIssue) -> Sequence[str]:

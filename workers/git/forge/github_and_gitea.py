@@ -343,9 +343,7 @@ class RestForge(Forge):
     @override
     async def issue_comments(self, issue: ForgeIssue, skipped: list[str]) -> Sequence[ForgeComment]:
         posts = await self._api.read_pages(f"{self._path}/issues/{issue.number}/comments", PostJson)
-        return [
-            post.as_comment(CommentKind.CONVERSATION) for post in posts
-        ]
+        return [post.as_comment(CommentKind.CONVERSATION) for post in posts]
 
     @override
     async def add_issue_comment(self, issue: ForgeIssue, body: str) -> None:

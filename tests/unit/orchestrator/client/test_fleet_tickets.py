@@ -7,9 +7,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from codeconvoy.orchestrator.actions.submit import Preview
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
+from codeconvoy.orchestrator.actions.submit import Preview
 from codeconvoy.orchestrator.actions.tickets.news import NewsSource
 from codeconvoy.orchestrator.client.tickets.fleet_log import FleetTickets
 from codeconvoy.orchestrator.client.tickets.plan import TicketPlan
@@ -48,7 +48,14 @@ def test_the_first_turn_a_retry_a_fix_and_a_message_each_get_what_is_new(jobs):
     shop.file()
     tasks = []
     wanted = PullRequestSpec(ci=CiSpec(checks=("test",)))
-    job_id = jobs.submit("a.txt", owner="ann", group=GROUP, ticket="1", issue=TicketIssue(name=NAME, event=1), pull_request=wanted)
+    job_id = jobs.submit(
+        "a.txt",
+        owner="ann",
+        group=GROUP,
+        ticket="1",
+        issue=TicketIssue(name=NAME, event=1),
+        pull_request=wanted,
+    )
     spec = jobs.wait(jobs.fleet.until(lambda: jobs.fleet.jobs().spec(job_id)))
     fleet = dataclasses.replace(jobs.fleet.connect(), redis=AsyncMock(lock=Mock()))
     plan = TicketPlan("ann", GROUP, HOST, {"acme/shop": Preview(spec, "", (), (), (), spec.tasks)})
@@ -73,7 +80,8 @@ def test_the_first_turn_a_retry_a_fix_and_a_message_each_get_what_is_new(jobs):
         jobs.write = write
         latest = read_record().target.latest.job_id
         jobs.wait(jobs.fleet.tell(latest, JobAdmitted()))
-        jobs.end_of(latest)
+        ended = jobs.end_of(latest)
+        assert [task for task in tasks if task.job_id == latest], ended.reason
         heard = " ".join(message.text for message in tasks[-1].messages)
         assert [heard.count(word) for word in words] == [1] * len(words)
         assert len(tasks[-1].all_attachments) == len(words)

@@ -63,7 +63,10 @@ def test_an_edited_comment_is_new_and_a_later_command_keeps_its_own_turn(world):
     assert "Sort" not in text
 
 
-@pytest.mark.parametrize(("author", "editors"), [(OUTSIDER, []), (WRITER, [IssueEditor(OUTSIDER)]), (WRITER, [IssueEditor(WRITER, is_bot=True)])])
+@pytest.mark.parametrize(
+    ("author", "editors"),
+    [(OUTSIDER, []), (WRITER, [IssueEditor(OUTSIDER)]), (WRITER, [IssueEditor(WRITER, is_bot=True)])],
+)
 def test_the_edit_of_an_outsider_is_only_named(world, author, editors):
     start(world, author=author)
     world.shop.say(1, "/convoy go")
@@ -96,7 +99,12 @@ def test_the_log_of_an_outsider_needs_the_link_of_a_writer(world):
 
 @pytest.mark.parametrize(
     ("author", "name", "reason"),
-    [(WRITER, "#1", ""), (OUTSIDER, "#1", "no write access"), (WRITER, "acme/api#1", "outside"), (WRITER, "#9", "can't be read")],
+    [
+        (WRITER, "#1", ""),
+        (OUTSIDER, "#1", "no write access"),
+        (WRITER, "acme/api#1", "outside"),
+        (WRITER, "#9", "can't be read"),
+    ],
 )
 def test_a_parent_is_background_if_it_is_trusted(world, author, name, reason):
     world.shop.file("All amounts are cents", author=author, by="")
@@ -113,7 +121,10 @@ def test_a_ticket_that_has_waited_starts_with_the_news(world):
     asyncio.run(world.intake.poll())
     world.shop.say(1, "And cache it")  # it now waits for room
     world.settle()
-    assert [news.text.rpartition("\n")[2] for news in world.jobs.given[1:]] == ["Use the new call", "And cache it"]
+    assert [news.text.rpartition("\n")[2] for news in world.jobs.given[1:]] == [
+        "Use the new call",
+        "And cache it",
+    ]
     assert "Not passed on" not in world.shop.posted(1)[0]
 
 

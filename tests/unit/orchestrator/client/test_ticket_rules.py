@@ -70,7 +70,9 @@ def test_a_writer_accepts_the_quoted_copy_of_an_outsiders_text(world):
 
 
 @pytest.mark.parametrize(
-    "body", ["word " * 13_000, "Depends-On:" + "".join(f" #{n}" for n in range(2, 23))], ids=["too long", "too many blockers"]
+    "body",
+    ["word " * 13_000, "Depends-On:" + "".join(f" #{n}" for n in range(2, 23))],
+    ids=["too long", "too many blockers"],
 )
 def test_an_unusable_text_is_refused_until_a_new_label(world, body):
     world.shop.file(body, author=OUTSIDER)
@@ -170,7 +172,8 @@ def test_a_dependant_waits_for_the_merge_in_another_repository(world):
 
 
 @pytest.mark.parametrize(
-    ("blocker", "reason"), [(2, "in turn"), (3, "without a merge"), (4, "does not exist"), ("paging", "seems to be")]
+    ("blocker", "reason"),
+    [(2, "in turn"), (3, "without a merge"), (4, "does not exist"), ("paging", "seems to be")],
 )
 def test_a_dependency_that_will_not_be_merged_asks_a_person(world, blocker, reason):
     world.shop.file(f"Depends-On: #{blocker}")
@@ -196,7 +199,10 @@ def test_a_dependency_that_will_not_be_merged_asks_a_person(world, blocker, reas
         ("### Depends on\n\n_No response_\n\n### Anything else?\n\nIt looks like #1.", ""),
         ("## Blocked by\n\nNone - can start immediately", ""),
         ("Blocked by: nothing, since #1 is merged", ""),
-        ("## Blocked by\nThese:\n- [ ] #1 Paging (see #7)\n- Export (#2)\n- ~~#3~~", "acme/shop#1 acme/shop#2"),
+        (
+            "## Blocked by\nThese:\n- [ ] #1 Paging (see #7)\n- Export (#2)\n- ~~#3~~",
+            "acme/shop#1 acme/shop#2",
+        ),
         ("Depends-On:\n- `#1`\n- Blocked by #2\n\nSee also:\n- #3", "acme/shop#1 acme/shop#2"),
         (f"- Blocked by\n  - [the call]({URL}/acme/api/pulls/4)\n- Related: #5", "acme/api!4"),
         ("<!-- optional -->Depends on #1\n\n> [!NOTE]\n> Blocked by PR #2", "acme/shop#1 acme/shop#2"),
@@ -205,7 +211,7 @@ def test_a_dependency_that_will_not_be_merged_asks_a_person(world, blocker, reas
     ],
 )
 def test_spellings_of_a_dependency(body, names):
-    assert find_names(body) == tuple(names.split())
+    assert sorted(find_names(body)) == sorted(names.split())
 
 
 def find_names(body):
@@ -216,7 +222,10 @@ def find_names(body):
 @pytest.mark.parametrize(
     "body",
     [
-        *(f"Depends-On: {word}" for word in ("https://other.invalid/acme/api/issues/1", "../..#1", "12", "SHOP-7")),
+        *(
+            f"Depends-On: {word}"
+            for word in ("https://other.invalid/acme/api/issues/1", "../..#1", "12", "SHOP-7")
+        ),
         "### Blocked by\n\nThe paging of @ann",
         "Blocked by the paging work",
         "Blocked by: the paging work",

@@ -240,7 +240,10 @@ def test_issues_become_goals_without_invisible_text(stub):
     }
     own, strange = ask(stub, lambda forge: read_issues(forge, [1, 2, 1], ()))
     assert (own.text, own.doubt) == ("Own\n\n(This is issue #1.)", "")
-    assert (strange.text, strange.doubt) == ("Fix it\n\na\nb[8m\n\n(This is issue #2.)", "eve has no write access")
+    assert (strange.text, strange.doubt) == (
+        "Fix it\n\na\nb[8m\n\n(This is issue #2.)",
+        "eve has no write access",
+    )
     for number, message in ((3, "is closed"), (4, "is a pull request"), (5, "HTTP 404")):
         with pytest.raises(BadInput, match=f"--issue {number}: .*{message}"):
             ask(stub, lambda forge, number=number: read_issues(forge, [number], ()))
@@ -266,7 +269,11 @@ def test_an_issue_brings_trusted_comments_and_the_forges_pictures(stub, tmp_path
         ]
         other.failures = [Failure("/storage", Reply(200, png(2)))]
         (goal,) = ask(stub, lambda forge: read_issues(forge, [1], ()))
-    assert [(one.name, one.content) for one in goal.files] == [(link(1), png(1)), (link(6), b"log"), (link(2), png(2))]
+    assert [(one.name, one.content) for one in goal.files] == [
+        (link(1), png(1)),
+        (link(6), b"log"),
+        (link(2), png(2)),
+    ]
     assert other.requests == [("GET /storage", 200, "")], "only the forge's redirect, without the token"
     assert "On a phone" in goal.text
     assert "Add my key" not in goal.text
@@ -293,7 +300,9 @@ def test_a_sub_issue_brings_its_parent_unless_a_bot_has_edited_that(stub):
 def test_a_review_brings_its_range_of_lines_and_its_uploads(stub):
     pull = opened(stub)
     shown, gone = (f"{stub.url}/user-attachments/assets/{UUID(int=digit)}" for digit in (1, 2))
-    stub.comment_on_line("ann", f"Delete these ![]({shown}) ![]({gone})", "cart.py", 15, original_start_line=10)
+    stub.comment_on_line(
+        "ann", f"Delete these ![]({shown}) ![]({gone})", "cart.py", 15, original_start_line=10
+    )
     stub.issues[pull.number] = {}
     stub.failures = [Failure("assets/.*1$", Reply(200, png())), Failure("assets/.*2$", Reply(404))]
     (item,) = ask(stub, lambda forge: read_feedback(forge, pull, ())).items

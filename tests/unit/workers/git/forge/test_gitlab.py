@@ -178,7 +178,9 @@ def test_the_editors_of_an_issue_are_in_its_notes(stub):
 
 def test_a_note_has_its_range_of_lines(stub):
     pull = opened(stub)
-    stub.discuss("ann", "Delete these", new_path="cart.py", new_line=15, line_range={"start": {"new_line": 10}})
+    stub.discuss(
+        "ann", "Delete these", new_path="cart.py", new_line=15, line_range={"start": {"new_line": 10}}
+    )
     (item,) = ask(stub, lambda forge: read_feedback(forge, pull, ())).items
     assert "cart.py:10-15" in item.text
 

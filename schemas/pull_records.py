@@ -4,6 +4,7 @@ from enum import StrEnum
 
 import msgspec
 
+from codeconvoy.schemas.advice import Audience, Remedy
 from codeconvoy.schemas.job_spec import CiSpec
 from codeconvoy.schemas.queue_records import ForgeQueue, MergeAttempt, PullAcceptance, PullEntry, QueuedHead
 
@@ -296,7 +297,7 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     old_comments: dict[str, int] | None = None
     """The last comment of each kind from before the upgrade from 0.6; None until those have been read."""
     settled: tuple[str, ...] = ()
-    """The keys of the stops that have had their effect, and of the messages that need no comment."""
+    """The keys of the stops that have had their effect, and of the notices that are no longer due."""
 
 
 class PullReport(_PullRecord, frozen=True, kw_only=True):
@@ -331,3 +332,11 @@ class PullReport(_PullRecord, frozen=True, kw_only=True):
     """It is accepted, and waits for nothing but the queue."""
     mergeable_base: str = ""
     """The commit of the base into which `convoy pr merge` may merge the observed head now."""
+    reason: str = ""
+    """The `detail` without its `remedies`; empty if there are none."""
+    remedies: tuple[Remedy, ...] = ()
+    """The commands in `detail`. Earlier versions have stored only the text."""
+
+    def explain(self, audience: Audience) -> str:
+        """Return the `detail`, with commands that its readers can give."""
+        return audience.explain(self.reason, self.remedies) if self.remedies else self.detail

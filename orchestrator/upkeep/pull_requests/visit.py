@@ -299,7 +299,7 @@ class PullVisit:
                 raise
             self._unsent[key] = f"A comment has to wait: {refusal.reason}. {refusal.remedy}"
         else:
-            self.memory = replace(self.memory, replied=(*self.memory.replied, key))
+            self._settle(key)
 
     async def _observe(self, forge: Forge, pull: PullRequest) -> ObservedPull:
         record = self._record
@@ -375,6 +375,8 @@ class PullVisit:
         return PullReport(
             stage=step.stage,
             detail=step.detail,
+            reason=step.reason if step.remedies else "",
+            remedies=step.remedies,
             remarks=tuple(remark for remark in remarks if remark not in step.detail),
             optional_failures=situation.verdict.optional_failures,
             is_green=situation.verdict.is_green,

@@ -1,31 +1,32 @@
 """The table of a group, for the terminal, JSON and the board."""
 
-import math
 import os
-import shlex
 from collections import Counter
 from collections.abc import Collection, Mapping
 
 import msgspec
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import running_workers
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, short_line
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus, status_of
 from codeconvoy.orchestrator.views.tasks.agent_phrases import describe_answer
 from codeconvoy.orchestrator.views.tasks.waiting import Observations, Phase, WaitCause, awaited_roles, wait_of
+from codeconvoy.schemas.advice import AdvisedCommand, Remedy
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.group.life import Limit, TargetStep, WhoseTurn, plan_group
 from codeconvoy.schemas.group.record import TICKET, GroupTarget, JobGroup
+from codeconvoy.schemas.group.states import TargetState
+from codeconvoy.schemas.group.step_facts import gather_target_facts
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_updates import PullOutcome
+from codeconvoy.schemas.next_step import choose_most_urgent, decide_step
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
 
-UNUSABLE = "unusable"
-_APPLIED = TargetStep("applied", WhoseTurn.NOBODY, is_success=True)
+_APPLIED = TargetStep(TargetState.APPLIED, WhoseTurn.NOBODY, is_success=True)
 
 
 class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -33,7 +34,7 @@ class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
 
     target: str
     name: str
-    state: str
+    state: TargetState
     reason: str = ""
     job_id: str = ""
     problems: int | None = None
@@ -48,6 +49,8 @@ class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
     title: str = ""
     question: str = ""
     budget_usd: float = 0.0
+    next: str = ""
+    before_next: str = ""
 
     @property
     def shown_state(self) -> str:
@@ -73,6 +76,7 @@ class GroupView(msgspec.Struct, frozen=True, kw_only=True):
     problems: int | None = None
     earlier_tickets: dict[str, int] = {}
     """The number of finished tickets that have no row, by state."""
+    before_next: str = ""
 
     @property
     def summary(self) -> str:
@@ -107,15 +111,22 @@ def view_group(
     unusable = {**group.unusable, **(unusable or {})}
     names = short_names({*group.targets, *unusable})
     rows = {
-        target: TargetRow(target=target, name=names[target], state=UNUSABLE, reason=reason)
+        target: TargetRow(target=target, name=names[target], state=TargetState.UNUSABLE, reason=reason)
         for target, reason in unusable.items()
     }
+    is_working = any(step.is_busy for step in steps.values())
+    audience = current_audience()
+    facts = {
+        name: gather_target_facts(one, steps[name], names[name], is_group_working=is_working)
+        for name, one in group.targets.items()
+    }
     for name, target in group.targets.items():
+        advice = decide_step(facts[name], audience)
         pull_url = target.pull.url if target.pull else ""
         step = steps[name]
         reason = _words_of_agent(target, step) or step.reason or _untested(target, step)
-        if step.state == "closed":
-            reason = f"for a new pull request: {_retry_command(group, names[name])}"
+        if step.state is TargetState.CLOSED:
+            reason = f"for a new pull request: {advice.command}"
         rows[name] = TargetRow(
             target=name,
             name=names[name],
@@ -134,23 +145,29 @@ def view_group(
             question=_open_question(target, step),
             title=target.attempt[0].title,
             budget_usd=target.budget_usd,
+            next=advice.command,
+            before_next=advice.before,
         )
-    is_working = any(step.is_busy for step in steps.values())
-    next_command = "" if is_working else _next_command(group, steps, names)
-    counts = [row.problems for row in rows.values() if row.problems is not None and row.state != "dropped"]
+    advice = decide_step(choose_most_urgent(() if is_working else facts.values()), audience)
+    counts = [
+        row.problems
+        for row in rows.values()
+        if row.problems is not None and row.state is not TargetState.DROPPED
+    ]
     unread = (pull for pull in statuses.values() if pull.stage is PullStage.UNKNOWN and pull.reported_at)
-    merged = [step for step in steps.values() if step.state == "merged"]
+    merged = [step for step in steps.values() if step.state is TargetState.MERGED]
     return GroupView(
         group=group.spec.name,
         owner=group.owner,
         spent_usd=group.ledger.total.usd,
         budget_usd=group.spec.usd,
         is_working=is_working,
-        next=next_command,
+        next=advice.command,
+        before_next=advice.before,
         warning=next((f"the state of {pull.url} can't be read: {pull.detail}" for pull in unread), ""),
         targets=sorted(rows.values(), key=_position),
         is_finished=rows.keys() == steps.keys() and all(step.is_success for step in steps.values()),
-        merged=len(merged) + group.earlier_tickets.get("merged", 0),
+        merged=len(merged) + group.earlier_tickets.get(TargetState.MERGED, 0),
         earlier_tickets=group.earlier_tickets,
         problems=sum(counts) if counts else None,
     )
@@ -179,7 +196,7 @@ def _words_of_agent(target: GroupTarget, step: TargetStep) -> str:
         return ""
     if question := _open_question(target, step):
         return f"its agent asks: {question}"
-    if step.state == "clean" and step.is_success and target.latest.note:
+    if step.state is TargetState.CLEAN and step.is_success and target.latest.note:
         return f"its agent has answered: {describe_answer(target.latest.note)}"
     return ""
 
@@ -187,7 +204,12 @@ def _words_of_agent(target: GroupTarget, step: TargetStep) -> str:
 def _untested(target: GroupTarget, step: TargetStep) -> str:
     """Return what a setup may leave untested, while the user decides about the work that it passed."""
     setup = target.last_setup
-    if setup and setup.has_settings and setup.note and step.state in ("ready", "published", "open"):
+    if (
+        setup
+        and setup.has_settings
+        and setup.note
+        and step.state in (TargetState.READY, TargetState.PUBLISHED, TargetState.OPEN)
+    ):
         return setup.note
     return ""
 
@@ -216,13 +238,17 @@ def reached_bound_key(fleet: Fleet, owner: str) -> str:
 
 async def with_delays(fleet: Fleet, view: GroupView) -> GroupView:
     """Add what the targets at work wait for. That reads their whole jobs."""
-    at_work = (row for row in view.targets if row.turn is WhoseTurn.FLEET and row.state != "waiting")
+    at_work = (
+        row for row in view.targets if row.turn is WhoseTurn.FLEET and row.state is not TargetState.WAITING
+    )
     jobs = [job for job in await fleet.jobs().load([row.job_id for row in at_work]) if not job.ended]
     running = await running_workers(fleet, {role for job in jobs for role in awaited_roles(job)})
     delays = {job.job_id: _delay_of(job, running, fleet.now()) for job in jobs}
     if most := await fleet.redis.get(reached_bound_key(fleet, view.owner)):
         reason = f"its owner has reached CONVOY_MAX_OPEN_JOBS, which is {int(most)}. See: convoy jobs"
-        due = (row for row in view.targets if row.turn is WhoseTurn.FLEET and row.state == "waiting")
+        due = (
+            row for row in view.targets if row.turn is WhoseTurn.FLEET and row.state is TargetState.WAITING
+        )
         waiting = (*(row.job_id for row in due), *(job.job_id for job in jobs if job.waits_for_group))
         delays |= dict.fromkeys(waiting, reason)
     rows = [replace(row, reason=delays.get(row.job_id) or row.reason) for row in view.targets]
@@ -235,7 +261,8 @@ def _delay_of(job: JobState, running_roles: Collection[str], now: int) -> str:
     observed = Observations(absent_roles=awaited_roles(job).difference(running_roles))
     for wait in filter(None, (wait_of(job, state, observed) for state in job.tasks.values())):
         if wait.phase is Phase.PERSON or wait.cause in (WaitCause.WORKER, WaitCause.START, WaitCause.OUTAGE):
-            return f"{short_line(wait.reason)}. See: convoy watch {job.job_id[:SHORT_ID]}"
+            watch = Remedy("See", AdvisedCommand("watch", job.job_id[:SHORT_ID]))
+            return current_audience().explain(short_line(wait.reason), [watch])
     return ""
 
 
@@ -254,30 +281,3 @@ def short_names(targets: Collection[str]) -> dict[str, str]:
         start = os.path.commonprefix(alike).rfind("/") + 1  # noqa: RUF071 - commonpath would alter URLs
         names |= {target: target[start:] for target in alike}
     return names
-
-
-def _next_command(group: JobGroup, steps: Mapping[str, TargetStep], names: Mapping[str, str]) -> str:
-    name = group.spec.name
-    limits = {step.limit for step in steps.values()}
-    if Limit.PILOT in limits:
-        return f"convoy approve {name}"
-    # A retry renews neither the budget of a ticket nor that of a group.
-    run_out = [target for target, step in steps.items() if step.state == JobStatus.BUDGET_EXHAUSTED]
-    for target in run_out:
-        if _has_less_than_group(group, group.targets[target]):
-            return f"{_retry_command(group, names[target])} --budget DOLLARS"
-    if Limit.BUDGET in limits or (run_out and group.spec.usd):
-        return f"convoy retry {name} --budget DOLLARS"
-    if any(step.needs_retry for step in steps.values()):
-        return f"convoy retry {name}"
-    closed = (target for target, step in steps.items() if step.state == "closed")
-    return next((_retry_command(group, names[target]) for target in closed), "")
-
-
-def _has_less_than_group(group: JobGroup, ticket: GroupTarget) -> bool:
-    group_rest = (group.spec.usd or math.inf) - group.ledger.total.usd
-    return ticket.budget_usd > 0 and ticket.budget_usd - ticket.usd < group_rest
-
-
-def _retry_command(group: JobGroup, row: str) -> str:
-    return shlex.join(("convoy", "retry", f"{group.spec.name}:{row}"))

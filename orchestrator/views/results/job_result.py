@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
+from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.history.history import writers_of
@@ -15,7 +16,6 @@ from codeconvoy.orchestrator.views.lookup import current_job, latest_retry, rela
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_step import read_ended_result
 from codeconvoy.orchestrator.views.results.left_work import finishing_job, has_work_left
-from codeconvoy.orchestrator.views.results.next_step import decide_step
 from codeconvoy.orchestrator.views.results.situation import facts_left_by
 from codeconvoy.orchestrator.views.tasks.drafts import DraftDiff
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
@@ -25,6 +25,7 @@ from codeconvoy.schemas.job.branch.carrying import describe_lacking
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.next_step import decide_step
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.git.rebase.versions import Version
 from codeconvoy.workers.merge.object_store import CONTEXT_LINES, object_store
@@ -126,7 +127,7 @@ class JobChanges:
         return ""
 
     def _describe_unfinished(self, job: JobState) -> str:
-        step = decide_step(facts_left_by(job, self.inbox))
+        step = decide_step(facts_left_by(job, self.inbox), current_audience())
         note = f"Job {job.job_id[:SHORT_ID]} has not finished its work ({job.status})"
         if step.goal:
             note += f". For “{step.goal}”"

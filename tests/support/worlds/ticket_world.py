@@ -63,6 +63,7 @@ class Tracker:
         self.uploads = {}
         self.pulls = {}
         self.resolved = set()
+        self.long_closed = set()
         self.tangled = set()
         """The pull requests in which a reviewer's push has left a conflict for a person."""
         self.deleted = []
@@ -84,9 +85,9 @@ class Tracker:
         self.events[number] = LabelEvent(next(self._ids), by, is_bot)
         self.change(number, labels=("Convoy",))
 
-    def say(self, number, body, author=WRITER):
+    def say(self, number, body, author=WRITER, *, is_bot=False):
         self.comments[number].append(
-            ForgeComment(CommentKind.CONVERSATION, next(self._ids), author, body, "")
+            ForgeComment(CommentKind.CONVERSATION, next(self._ids), author, body, "", is_bot=is_bot)
         )
         self.change(number)
 
@@ -126,7 +127,10 @@ class Tracker:
     async def can_write(self, login):
         return login == WRITER
 
-    async def labelled_issues(self, label):
+    async def labelled_issues(self, label, closed_since=""):
+        if closed_since:
+            recent = (issue for issue in self.issues.values() if issue.number not in self.long_closed)
+            return [issue for issue in recent if issue.labels and not issue.is_open]
         return [issue for issue in self.issues.values() if issue.is_open and issue.labels]
 
     async def issue(self, number):

@@ -288,6 +288,7 @@ class Attachment(Shape, source=attachments.Attachment):
     sha256 = "The hash of its content."
     size = "Its size in bytes."
     picture_format = "`png`, `jpeg`, `gif` or `webp`; empty for any other file."
+    is_optional = "A text on a forge links to it, so a role that can't open files works without it."
 
 
 class OpenQuestion(Shape):

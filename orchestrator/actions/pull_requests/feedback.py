@@ -4,11 +4,10 @@ Each reply ends with a hidden marker that names what it answers. So the forge it
 """
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from codeconvoy.orchestrator.actions.pull_requests.posts import PostedFiles, with_left_out
-from dataclasses import replace
 from codeconvoy.orchestrator.actions.pull_requests.addressing import mention_name, parse_command
+from codeconvoy.orchestrator.actions.pull_requests.posts import PostedFiles, with_left_out
 from codeconvoy.orchestrator.actions.pull_requests.threads import (
     key_of,
     message_of,

@@ -66,7 +66,8 @@ _NOTICES = {
     ),
     NoticeKind.STUCK: (
         "A dependency needs your decision",
-        f"Comment `/convoy go` to start without waiting. Or edit `Depends-On`, then {_RELABEL}.",
+        f"Comment `/convoy go` to start without waiting. "
+        f"Or correct the issue's blockers, as in `Blocked by #12`, then {_RELABEL}.",
     ),
     NoticeKind.QUESTION: ("The agent has a question", _REPLY),
     NoticeKind.OBSTACLE: ("The agent can't go on", "Help it in a comment on this issue, or close the issue."),
@@ -99,8 +100,8 @@ _ANSWERS = (
 )
 """These react to a user. The others mention the one who has added the label, which subscribes nobody."""
 _WAITING = "The agent gets your instruction as soon as it runs."
-_EDITED = "The issue was edited, and the agent has the earlier text. Send it what is new with `/convoy TEXT`."
-_UNSENT = "The latest comment, since it does not begin with `/convoy`."
+_EDITED = "The issue was edited. The agent gets that in its next turn, if only trusted users have written it."
+_UNSENT = "The latest comment, since it does not begin with `/convoy`. The agent gets it in its next turn."
 
 
 def headline_of(comment: TicketStatus | IssueNotice) -> str:

@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from codeconvoy.orchestrator.actions.pull_requests.addressing import mention_name, parse_command
-from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal, read_goal
 from codeconvoy.orchestrator.actions.pull_requests.issue_reader import digest_of
+from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal, read_goal
 from codeconvoy.orchestrator.actions.pull_requests.posts import visible_text
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.orchestrator.actions.tickets.comments import (

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Protocol
 
-from codeconvoy.orchestrator.actions.tickets.news import NewsSource
 from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
+from codeconvoy.orchestrator.actions.tickets.news import NewsSource
 from codeconvoy.orchestrator.views.groups.group import awaits_ci
 from codeconvoy.orchestrator.views.pull_requests.pull_status import status_of
 from codeconvoy.schemas.group.life import plan_group

@@ -13,10 +13,9 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.pull_requests.feedback import fetch_uploads
 from codeconvoy.orchestrator.actions.pull_requests.accepting import word_request
 from codeconvoy.orchestrator.actions.pull_requests.failures import read_failure
-from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
+from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback, fetch_uploads
 from codeconvoy.orchestrator.actions.pull_requests.observing import (
     ObservedPull,
     ServerTips,

@@ -3,7 +3,7 @@
 import dataclasses
 import os
 from contextlib import nullcontext
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
@@ -23,7 +23,7 @@ from codeconvoy.schemas.ticket.life import ResumeTicket, TellAgent
 from codeconvoy.schemas.ticket.seen import IssueCommand
 from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
 from codeconvoy.workers.agents.contract import Edits, FileEdit
-from tests.support.samples.git_repos import repository
+from tests.support.samples.git_repos import git, repository
 from tests.support.servers.github_stub import github_stub
 from tests.support.worlds.daily_jobs import daily_jobs
 from tests.support.worlds.ticket_world import HOST, URL, WRITER, Tracker
@@ -38,8 +38,9 @@ def jobs(tmp_path, monkeypatch):
     with github_stub(tmp_path) as stub, daily_jobs(tmp_path / "clone") as found:
         for name, value in {**stub.environment, "no_proxy": "127.0.0.1"}.items():
             monkeypatch.setenv(name, value)
-        repository(stub.root / "acme" / "shop", {"a.txt": b"a"}, bare=True)
-        found.repo = f"{stub.url}/acme/shop.git"
+        server = repository(stub.root / "acme" / "shop", {"a.txt": b"a"}, bare=True)
+        git(tmp_path, "clone", "--quiet", str(server), "clone")
+        git(found.repo, "remote", "set-url", "origin", f"{stub.url}/acme/shop.git")
         yield found
 
 
@@ -57,7 +58,7 @@ def test_the_first_turn_a_retry_a_fix_and_a_message_each_get_what_is_new(jobs):
         pull_request=wanted,
     )
     spec = jobs.wait(jobs.fleet.until(lambda: jobs.fleet.jobs().spec(job_id)))
-    fleet = dataclasses.replace(jobs.fleet.connect(), redis=AsyncMock(lock=Mock()))
+    fleet = dataclasses.replace(jobs.fleet.connect(), redis=AsyncMock(lock=Mock(), scan_iter=MagicMock()))
     plan = TicketPlan("ann", GROUP, HOST, {"acme/shop": Preview(spec, "", (), (), (), spec.tasks)})
     log = FleetTickets(fleet, plan, load_settings(), print)
 

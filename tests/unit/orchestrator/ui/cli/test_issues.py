@@ -34,7 +34,7 @@ def test_a_strangers_issue_is_used_as_it_was_shown(tmp_path, monkeypatch, capsys
         spec = spec_of_arguments(["Own goal"], options, tmp_path)
         assert [(task.id, task.goal) for task in spec.tasks] == [
             ("", "Own goal"),
-            ("issue-5", "Please\n\nas shown"),
+            ("issue-5", "Please\n\nas shown\n\n(This is issue #5.)"),
         ]
         assert "| as shown" in capsys.readouterr().err
         assert spec.pull_request is None

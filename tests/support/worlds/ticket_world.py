@@ -22,7 +22,7 @@ from codeconvoy.schemas.group_records import TargetRequest
 from codeconvoy.schemas.job.state_parts.features import Membership, PullNotes
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
-from codeconvoy.schemas.messages import AgentQuestion
+from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, AgentQuestion
 from codeconvoy.schemas.pull_records import PullReport, PullRequestState, PullStage
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.results import PullRequestLink
@@ -63,6 +63,9 @@ class Tracker:
         self.issues = {}
         self.events = {}
         self.comments = defaultdict(list)
+        self.editors = defaultdict(list)
+        self.blockers = defaultdict(list)
+        self.uploads = {}
         self.pulls = {}
         self.resolved = set()
         self.long_closed = set()
@@ -106,8 +109,22 @@ class Tracker:
     def posted(self, number):
         return [comment.body for comment in self.comments[number] if comment.author == FLEET]
 
+    def upload(self, content):
+        link = f"/attachments/{len(self.uploads) + 1}"
+        self.uploads[link] = content
+        return link
+
     def upload_url(self, link):
-        return ""
+        return link if link in self.uploads else ""
+
+    async def download(self, page, url, limit):
+        return self.uploads[url]
+
+    async def issue_editors(self, issue):
+        return self.editors[issue.number]
+
+    async def issue_blockers(self, issue):
+        return self.blockers[issue.number]
 
     async def own_login(self):
         return FLEET
@@ -163,6 +180,8 @@ class TicketJobs:
         self.told = []
         self.stopped = {}
         """The states of the jobs that have not succeeded, by id."""
+        self.given = []
+        """The goals, and the news of each turn."""
         self._trackers = trackers
         self._pulls = {}
 
@@ -248,9 +267,22 @@ class TicketJobs:
 
     async def start(self, issue, goal):
         self.goals[self._submit(issue).workspace] = goal.text
+        self.given.append(goal)
 
-    async def apply(self, record, action):
-        job = record.target.latest
+    async def brief(self, record, source):
+        news = await source.read(MAX_MESSAGE_BYTES)
+        if news.text:
+            self.given.append(news)
+            await self.apply(record, life.RecordProgress(IssueProgress(reading=news.reading)), source)
+
+    async def _give(self, source, cause, command):
+        news = await source.read(MAX_MESSAGE_BYTES, command)
+        self.given.append(news)
+        self.told += [command.text] if command else []
+        return replace(cause, reading=news.reading)
+
+    async def apply(self, record, action, source):
+        job = self.members[int(record.target.latest.job_id)]
         match action:
             case life.RecordProgress(progress):
                 self._change(job.job_id, progress=job.progress.joined(progress))
@@ -261,12 +293,16 @@ class TicketJobs:
             case life.RefreshPull():
                 self.report_pulls()
             case life.ResumeTicket(cause, message):
-                self.told += [message.text] if message else []
+                cause = await self._give(source, cause, message)
                 self._submit(replace(record.issue, progress=cause), retry_of=job.job_id)
             case life.TellAgent(command):
-                self.told.append(command.text)
-                effect = life.RecordProgress if job.is_working else life.ResumeTicket
-                await self.apply(record, effect(IssueProgress(comment=command.id)))
+                cause = IssueProgress(comment=command.id)
+                if job.is_working:
+                    await self.apply(
+                        record, life.RecordProgress(await self._give(source, cause, command)), source
+                    )
+                else:
+                    await self.apply(record, life.ResumeTicket(cause, command), source)
 
     def _submit(self, issue, retry_of=""):
         job = GroupMember(

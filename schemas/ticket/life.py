@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from codeconvoy.schemas.comment_commands import Verb, select_outsiders
+from codeconvoy.schemas.job.stopped_work import Obstacles
 from codeconvoy.schemas.pull_records import PullRequestState, PullStage
 from codeconvoy.schemas.ticket.seen import (
     BlockerState,
@@ -341,7 +342,7 @@ def _announce(seen: SeenIssue, record: TicketRecord) -> IssueNotice | None:
             text = record.step.reason
         case TicketPhase.EXHAUSTED:
             kind = NoticeKind.EXHAUSTED
-            text = record.step.reason.partition(". ")[0]  # the rest is a remedy for the owner's terminal
+            text = _describe_spent(job.obstacles)
         case TicketPhase.ANSWERED | TicketPhase.PROPOSED if record.answer:
             return _unless_posted(
                 seen, IssueNotice(NoticeKind.ANSWER, record.target.latest.job_id, record.answer)
@@ -352,6 +353,14 @@ def _announce(seen: SeenIssue, record: TicketRecord) -> IssueNotice | None:
         case _:
             return None
     return _unless_posted(seen, IssueNotice(kind, job.job_id, text))
+
+
+def _describe_spent(obstacles: Obstacles) -> str:
+    """The job's own reason is not quoted, since it ends with a command for its owner's terminal."""
+    if obstacles.ceiling:
+        return "it has reached a ceiling on the fleet's spending"
+    budget = "the budget for all tickets" if obstacles.spent_group else "its budget"
+    return f"{budget} does not cover another call of the model"
 
 
 def _show_status(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:

@@ -1,5 +1,7 @@
 """Gives a modelled job the state in which a real one stops, so that its next step can be read."""
 
+import shlex
+
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.views.results.left_work import facts_of_ended
@@ -41,7 +43,7 @@ def agreed_step(job, row):
     """Return a stopped job's step, which must be that of its row. A group's retry includes the job's."""
     step = decide_step(facts_of_ended(job))
     group = job.membership.group.name
-    command = row.next.replace(f"{group}:{row.name}", job.job_id[:8])
+    command = row.next.replace(shlex.quote(f"{group}:{row.name}"), job.job_id[:8])
     if command == f"convoy retry {group}":
         command = f"convoy retry {job.job_id[:8]}"
     assert (command, row.before_next) == (step.command, step.before), row

@@ -86,7 +86,7 @@ def _answer(situation: PullSituation, step: PullStep, command: PullCommand) -> s
     if command.verb is Verb.STOP:
         advice = _advise_resumption(record)
         return f"The work has stopped: the fleet neither changes nor merges this pull request. {advice}"
-    if record.running:  # the job's outcome decides what the command means
+    if record.running or command.key in record.attempts:  # it waits for a job, or has had one
         return ""
     if command.verb is Verb.MERGE:
         if command.key in situation.seen.acceptance_keys:

@@ -422,7 +422,7 @@ def test_a_missing_right_stops_no_other_source(stub, refused, left, named):
     pull = opened(stub)
     stub.reviews, stub.comments = (
         [stub.post("ann", "No", state="COMMENTED")],
-        [stub.post("ann", "/convoy Go")],
+        [stub.post("ann", "/convoy Rename it")],
     )
     stub.comment_on_line("ann", "Fix it", "a.py", 1)
     stub.statuses[TIP] = [{"state": "failure", "context": "status"}]

@@ -262,6 +262,8 @@ _RULES = (
         is_token=True,
     ),
     _token("sk-", r"sk-(?=[\w-]*\d)[\w-]{20,}"),  # OpenAI, Anthropic, and those that follow them
+    # Apps and Actions have `ghs_ID_JWT`. A digit and a capital distinguish that from a name in code.
+    _token("ghs_", r"ghs_[A-Za-z0-9]+[_.-](?=[\w.-]{0,99}\d)(?=[\w.-]{0,99}[A-Z])[\w.-]{30,}[\w-]"),
     _token("ghp_ gho_ ghu_ ghs_ ghr_", r"gh[pousr]_[A-Za-z0-9]{30,}"),
     _token("github_pat_ glpat-", r"github_pat_\w{30,}|glpat-[\w-]{20,}"),
     _token("akia asia", r"A(?:KIA|SIA)[A-Z0-9]{16}(?![A-Za-z0-9])"),

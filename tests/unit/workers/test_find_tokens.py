@@ -10,7 +10,13 @@ RANDOM = "Zk3q9XbW7tLm2VpR" * 3
 @pytest.mark.parametrize("around", ["{}", 'KEY = "{}"\n', '{{"text": "line\\n{}\\n"}}', "\xff\0{}\0"])
 @pytest.mark.parametrize(
     "token",
-    [f"ghp_{RANDOM}", f"sk-ant-{RANDOM}", "AKIA" + "Q7" * 8, f"-----BEGIN PRIVATE KEY-----\n{RANDOM}"],
+    [
+        f"ghp_{RANDOM}",
+        f"ghs_1234567_eyJ{RANDOM}.eyJ{RANDOM}.a-b_{RANDOM}",
+        f"sk-ant-{RANDOM}",
+        "AKIA" + "Q7" * 8,
+        f"-----BEGIN PRIVATE KEY-----\n{RANDOM}",
+    ],
 )
 def test_a_token_is_found_wherever_it_is(token, around):
     [found] = find_tokens(around.format(token).encode("latin-1"))
@@ -20,6 +26,7 @@ def test_a_token_is_found_wherever_it_is(token, around):
 @pytest.mark.parametrize(
     "text",
     [
+        "ghs_hazard_statements.codes_of_revision_10_by_class",
         "AKIAIOSFODNN7EXAMPLE",
         "ghp_" + "x" * 36,
         f"sk_test_{RANDOM}",

@@ -258,7 +258,7 @@ def _pip(files: ProjectFiles, *, wants_all: bool) -> ProjectKind:
     if build_steps := kind.prepare.removeprefix(with_pip):  # they call pip, which uv's environments lack
         wanted.append("pip")
     # Without -p, uv would install into an activated environment.
-    with_uv = f"uv venv && uv pip install -p .venv {shlex.join(wanted)}"
+    with_uv = f"uv venv --allow-existing && uv pip install -p .venv {shlex.join(wanted)}"
     # The file is shared with teammates and workers that may not have uv.
     either = f"if command -v uv >/dev/null; then {with_uv}; else {with_pip}; fi"
     return replace(kind, fast_prepare=either + build_steps)

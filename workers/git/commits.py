@@ -21,7 +21,7 @@ from codeconvoy.workers.disk_space import raise_if_full
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.attributes import Attributes
 from codeconvoy.workers.git.command import GitFailed, git, scratch_repository
-from codeconvoy.workers.git.identity import Identity
+from codeconvoy.workers.git.identity import Identity, Person
 from codeconvoy.workers.git.incoming import Differences
 from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.references import defuse
@@ -121,7 +121,8 @@ def write_commits(
     """
     if not landed:
         return parent
-    writer = _Writer(repo, workspace, parent, rules)
+    identity = identity or Identity()
+    writer = _Writer(repo, workspace, parent, rules, identity.author)
     objects = common_directory(repo.path) / "objects"
     aimed = {"GIT_OBJECT_DIRECTORY": str(objects), **_KEEP_MEMORY}
     try:
@@ -131,7 +132,7 @@ def write_commits(
         stream += b"get-mark :%d\ndone\n" % len(landed)
         with scratch_repository() as scratch:
             tip = git(scratch, ["fast-import", "--quiet", "--date-format=raw"], given=stream, further=aimed)
-            return recommit(repo, scratch, objects, parent, tip.strip(), identity or Identity())
+            return recommit(repo, scratch, objects, parent, tip.strip(), identity)
     except (GitFailed, pygit2.GitError, OSError) as error:
         raise_if_full(error, objects)
         raise GitUnavailable(
@@ -147,6 +148,8 @@ class _Writer:
     workspace: str
     parent: str
     rules: Rules
+    author: Person | None
+    """The author that `recommit` gives the commits; None: each keeps its role."""
     written: dict[str, tuple[str, bytes | None]] = field(default_factory=dict)
     """The files of this stream's earlier commits: blob ids, and contents that are not in the repository
     yet."""
@@ -162,7 +165,8 @@ class _Writer:
         ).encode()
         message = _message(self.workspace, landed)
         safe_message = defuse(message) if self.rules.defuses else message
-        yield from _data(safe_message.encode())
+        author = self.author or _name_role(change.role)
+        yield from _data(trailers.sign_off_as(safe_message, *author).encode())
         if number == 1:
             yield f"from {self.parent}\n".encode()
         if landed.merged:
@@ -215,9 +219,14 @@ class _Writer:
         return b""
 
 
-def _address_of(role: str) -> str:
+def _name_role(role: str) -> Person:
     name = _NOT_A_NAME.sub("-", role).strip("-.")[:_MAX_NAME] or "unknown"
-    return f"{name} <{name}@{trailers.EMAIL_DOMAIN}>"
+    return Person(name, f"{name}@{trailers.EMAIL_DOMAIN}")
+
+
+def _address_of(role: str) -> str:
+    name, email = _name_role(role)
+    return f"{name} <{email}>"
 
 
 def _subject_and_body(change: Change) -> tuple[str, str]:

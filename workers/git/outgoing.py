@@ -8,7 +8,7 @@ from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.references import has_references, skips_ci
-from codeconvoy.workers.git.trailers import of_commit, text_of
+from codeconvoy.workers.git.trailers import format_sign_off, of_commit, text_of
 from codeconvoy.workers.git.trees import changed_files
 
 UNCOMMITTED_MESSAGE = "Uncommitted changes"
@@ -45,7 +45,9 @@ def check_outgoing(
     """
     for commit in walk(repo, tip, [base, *filter(None, [pushed])]):
         short = str(commit.id)[:12]
-        text = text_of(commit)
+        # The address of an app, `NAME[bot]@users.noreply.github.com`, looks like a mention.
+        author = (part.decode(errors="replace") for part in (commit.author.raw_name, commit.author.raw_email))
+        text = text_of(commit).replace(format_sign_off(*author), "")
         if is_uncommitted_work(commit) and not wanted.allow_uncommitted:
             reason = f"commit {short} holds files that were uncommitted"
             raise BadInput("pull_request", reason, "Commit them, or push them with --allow-uncommitted")

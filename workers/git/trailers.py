@@ -20,6 +20,8 @@ from codeconvoy.schemas.ids import sha256
 EMAIL_DOMAIN = "codeconvoy.invalid"
 COMMITTER = ("codeconvoy", f"codeconvoy@{EMAIL_DOMAIN}")
 """Name and address of the committer if no identity is configured."""
+CHECKOUT_USER = ("agent", "agent@localhost")
+"""Name and address in a checkout's git configuration. Only the git worker knows the real author."""
 MAX_SUBJECT = 120
 
 _LINE = re.compile(r"(Convoy-[A-Za-z-]+): (.*)\Z")
@@ -105,6 +107,15 @@ def message(
         ends_in_trailers = all(map(_TRAILER.fullmatch, body.rpartition("\n\n")[2].split("\n")))
         lines.insert(0, body if ends_in_trailers else f"{body}\n")
     return "\n".join((one_line(subject, MAX_SUBJECT), "", *lines, ""))
+
+
+def format_sign_off(name: str, email: str) -> str:
+    return f"Signed-off-by: {name} <{email}>"
+
+
+def sign_off_as(text: str, name: str, email: str) -> str:
+    """Put a commit's author into the line that an agent's `git commit -s` has written."""
+    return text.replace(format_sign_off(*CHECKOUT_USER), format_sign_off(name, email))
 
 
 def with_digest(text: str, tree: str, parents: Sequence[str]) -> str:

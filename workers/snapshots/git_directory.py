@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.git.base_branches import HEADS
 from codeconvoy.workers.git.history_cache import shallow_commits
+from codeconvoy.workers.git.trailers import CHECKOUT_USER
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.snapshots.file_table import FileTable
 from codeconvoy.workers.snapshots.git_index import GitIndex
@@ -19,7 +20,7 @@ from codeconvoy.workers.snapshots.repositories import Submodule
 from codeconvoy.workers.snapshots.shared_objects import History
 
 _MAX_REFS_BYTES = 64 * 1024**2
-_CONFIG = """[core]
+_CONFIG = f"""[core]
 \trepositoryformatversion = 0
 \tfilemode = true
 \tbare = false
@@ -27,8 +28,8 @@ _CONFIG = """[core]
 \ttrustctime = false
 \tcheckStat = minimal
 [user]
-\tname = agent
-\temail = agent@localhost
+\tname = {CHECKOUT_USER[0]}
+\temail = {CHECKOUT_USER[1]}
 [gc]
 \tauto = 0
 [maintenance]

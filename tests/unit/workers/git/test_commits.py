@@ -4,12 +4,16 @@ import dataclasses
 import os
 import subprocess
 
+import pygit2
 import pytest
 from msgspec.structs import replace
 
+from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.schemas.tasks import PublishWork
+from codeconvoy.workers.coding.rounds.commit_message import commit_message
 from codeconvoy.workers.git.identity import choose_identity
 from codeconvoy.workers.git.identity_settings import IdentitySettings
+from codeconvoy.workers.git.outgoing import check_outgoing
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import daily_jobs, texts_of
 from tests.support.worlds.git_world import GitWorld
@@ -207,3 +211,15 @@ def test_dropped_commits_stay_out_and_the_ref_is_merged_again(repo):
         jobs.run("two", branch="out")
         assert set(texts_of(repo, "out")) == {"a", "one", "theirs", "two"}
         assert jobs.audit().clean
+
+
+@pytest.mark.parametrize("settings", [{}, {"follows_user": False}, {"email": "1+app[bot]@users.example"}])
+def test_an_agent_signs_off_as_the_author_of_the_published_commit(repo, settings):
+    world = world_of(repo, **settings)
+    base = world.imported("a").commit
+    world.edit({"a": b"1"})
+    text = commit_message("Goal", ["Fee\n\nSigned-off-by: agent <agent@localhost>"], given="Add a fee")
+    world.log.landed[-1] = replace(world.log.landed[-1], message=text)
+    tip = world.publish().commit
+    assert log(repo, "%(trailers:key=Signed-off-by,valueonly)") == log(repo, "%an <%ae>")
+    check_outgoing(pygit2.Repository(repo), tip, base, None, PullRequestSpec())

@@ -205,6 +205,8 @@ class PullObservation(_PullRecord, frozen=True, kw_only=True):
     """The forge starts no CI, because of the conflict."""
     uncounted: tuple[str, ...] = ()
     """A line for each approval or `/convoy merge` that accepts nothing."""
+    block: str = ""
+    """The forge's report that some rule forbids the merge. A missing approval or check also causes it."""
 
     @property
     def acceptance_keys(self) -> set[str]:
@@ -293,6 +295,8 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     merge_attempt: MergeAttempt | None = None
     entry: PullEntry | None = None
     """None if the fleet does not look after it."""
+    blocked_at: int = 0
+    """Since when the forge blocks the merge for no reason that the fleet can see; 0 if it does not."""
 
 
 class PullReport(_PullRecord, frozen=True, kw_only=True):

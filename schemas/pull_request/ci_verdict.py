@@ -236,7 +236,7 @@ def remember(
         memory = replace(memory, ready_at=now)
     return replace(
         memory,
-        once_red=_with_failed(memory.once_red, seen.checks),
+        once_red=_with_failed(memory.once_red, [check for check in seen.checks if not check.may_fail]),
         red_on_base=_with_failed(memory.red_on_base, (*seen.base_checks, *inherited)),
     )
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.acceptance import select_valid
 from codeconvoy.schemas.pull_request.base_status import MERGE_COMMAND, describe_wait
+from codeconvoy.schemas.pull_request.forge_block import show_block
 from codeconvoy.schemas.pull_request.life import next_step
 from codeconvoy.schemas.pull_request.retest import describe_retest
 from codeconvoy.schemas.pull_request.situation import PullSituation
@@ -21,6 +22,8 @@ def next_queue_step(situation: PullSituation) -> PullStep:
     if step.action or step.stage.has_ended or situation.record.running:
         return step
     step = _show_queue(situation, step)
+    if not is_queued(situation):  # otherwise the attempt to merge shows it
+        step = show_block(situation, step)
     action = _due_merge(situation) or _due_request(situation) or _due_notice(situation, step)
     return replace(step, action=action)
 

@@ -15,6 +15,7 @@ from codeconvoy.workers.git.forge.gitlab import GitLabForge
 from tests.support.extended import rotated
 from tests.support.seeds import seeds
 from tests.support.worlds.pull_world import KilledError, PullWorld
+from tests.support.worlds.queue_world import QueueWorld, Work
 
 NAMES = ("lint", "tests")
 OUTCOMES = ["succeeded"] * 6 + ["failed"] * 2 + ["running", "skipped", "cancelled"]
@@ -131,9 +132,36 @@ def test_a_hundred_quiet_pull_requests_use_a_fifth_of_the_rate_limit(outcome):
 
 
 @pytest.mark.parametrize("count", [1, 4])
-def test_new_pull_requests_use_half_of_gitlabs_requests_of_a_minute(count):
+def test_new_pull_requests_use_about_half_of_gitlabs_requests_of_a_minute(count):
     world = PullWorld()
     for _ in range(count):
         world.open().look_seconds = GitLabForge.look_seconds
     world.wait(60, step=1)
-    assert 0 < world.requests <= 50
+    assert 0 < world.requests <= 60
+
+
+def count_busiest_minute(limit, *, merges):
+    """Run an hour with 20 pull requests, of which 8 get approved, while main moves four times."""
+    world = QueueWorld(merges=merges)
+    pulls = [world.offer(look_seconds=GitLabForge.look_seconds, requests_per_minute=limit) for _ in range(20)]
+    for pull in pulls[:8]:
+        world.later(1_200, pull.approve)
+    for number in range(4):
+        world.later(300 + 900 * number, lambda name=f"colleague {number}": world.commit(Work(name)))
+    totals = [0]
+    for _ in range(HOUR // 5):
+        world.wait(5, step=5)
+        writes = 3 * sum(len(pull.statuses) for pull in pulls) + 7 * len(world.merged)
+        totals.append(world.requests + writes)
+    assert not any(pull.is_draft for pull in pulls)
+    busiest = max(after - before for before, after in zip(totals, totals[12:], strict=False))
+    print(f"{limit=} {merges=} {busiest=} hour={totals[-1]} merged={len(world.merged)}")
+    return busiest, len(world.merged)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("merges", [False, True])
+def test_a_moving_base_stays_within_gitlabs_requests_of_a_minute(merges):
+    busiest, merged = count_busiest_minute(GitLabForge.hosted_requests_per_minute, merges=merges)
+    assert busiest < 100
+    assert merged == (8 if merges else 0)

@@ -136,6 +136,7 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
         raise BadInput("pull_request", f"its head has over {MAX_CHECKS:,} checks", "Follow it on the forge")
     unreadable_rules: list[str] = []
     required = await forge.required_checks(base, checks, unreadable_rules)
+    block = await _read_block(forge, pull, record.last_report.seen)
     requires_retest = any(map(names_status, required))
     if unreadable_rules:  # a part of the required checks must not pass for all of them
         required = ()
@@ -190,8 +191,15 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
         same_work=tips.same_work,
         forge_queue=forge_queue,
         is_ci_held=tips.conflicts and not forge.runs_ci_despite_conflict,
+        block=block,
     )
     return ObservedPull(seen, pull, checks, feedback, inherited, tips.base, lacks_status, tips.paths)
+
+
+async def _read_block(forge: Forge, pull: PullRequest, last: PullObservation | None) -> str:
+    if pull.is_blocked is None and last is not None:  # as after each commit of the base
+        return last.block
+    return await forge.describe_block(pull) if pull.is_blocked else ""
 
 
 async def _demands_base(forge: Forge, pull: PullRequest, last: PullObservation | None) -> bool | None:

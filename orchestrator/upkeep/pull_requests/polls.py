@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.pull_requests.observing import read_branch_tip
 from codeconvoy.orchestrator.upkeep.pull_requests.change_lists import ChangeLists
+from codeconvoy.orchestrator.upkeep.pull_requests.request_window import RequestWindow
 from codeconvoy.orchestrator.upkeep.pull_requests.visit import PullVisit, PullWork
 from codeconvoy.schemas.errors import BadInput, RateLimited, Unavailable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
@@ -45,6 +46,7 @@ _VISITS_PER_TURN = 10
 """After these, the records are read again, so that a user's request need not wait for all the others."""
 _TURN_MS = 2_000
 """The same happens after this time, or on a slow forge each step of a queue would wait for ten visits."""
+_REQUESTS_PER_MERGE = 7
 _SHARE_OF_TURNS = 2
 """One that holds up others is polled as if at most this many were busy."""
 
@@ -101,6 +103,7 @@ class HostPolls:
         self._last: dict[str, _LastPoll] = {}
         self._records: dict[str, PullRecord] = {}
         self._turns: dict[str, QueueTurn] = {}
+        self._window = RequestWindow()
         self._lists = ChangeLists()
         self._rate_limit: Unavailable | None = None
         self._limited_until = 0.0
@@ -118,13 +121,15 @@ class HostPolls:
         while len(visited) < _VISITS_PER_TURN:  # each visit may give another one its turn
             rest = [record for record in self._records.values() if record.workspace not in visited]
             due = self._due([record for record in rest if not self._can_wait(record)], len(busy))
-            if not due:
+            if not due or not self._window.has_room(self._now(), looks=2):  # one is left for the quiet ones
                 break
             visited.add(due[0].workspace)
             went_first = self._goes_first(due[0])
             await self._poll(due[0])
             if not went_first and self._now() >= began + _TURN_MS:  # so the others get a visit in each turn
                 break
+        if not self._window.has_room(self._now(), looks=1):
+            return
         quiet = [record for record in self._records.values() if self._can_wait(record)]
         if self._now() >= self._next_quiet_at and (due := self._due(quiet, len(busy))):
             await self._poll(due[0])
@@ -193,7 +198,11 @@ class HostPolls:
         last.wish = self._read_wish(record)
         if (current := await self._fleet.current(record.workspace)) is None:
             return
-        if await self._write_if_changed(current, await self._visit(current, last)):
+        report = await self._visit(current, last)
+        self._window.spend(self._now(), last.requests)
+        if report.stage is PullStage.MERGED and current.merges:
+            self._window.spend(self._now(), _REQUESTS_PER_MERGE)
+        if await self._write_if_changed(current, report):
             current = await self._fleet.current(record.workspace) or current
         if current != record:
             self._records[record.workspace] = current
@@ -250,6 +259,9 @@ class HostPolls:
         turn = self._turn_of(record)
         is_awaited = record.upkeep is not None and not record.is_reported
         last = self._last[record.workspace]
+        is_routine = last.revision == record.revision and not self._has_news(record)
+        if is_routine and math.isfinite(self._window.limit):  # or the queue's front could take every look
+            return (math.inf, last.at)
         # Those of one `convoy pr merge` get their places in the order of these visits.
         wish_rank = math.inf if last.wish == self._read_wish(record) else record.link.number
         return (
@@ -271,6 +283,7 @@ class HostPolls:
         try:
             async with asyncio.timeout(VISIT_SECONDS), self._fleet.forge_of(record) as forge:
                 self._look_seconds = forge.look_seconds
+                self._window.limit = forge.requests_per_minute
                 pull = await forge.pull_request(record.link.number)
                 if await self._is_unchanged(forge, record, pull, last):
                     last.glances += 1

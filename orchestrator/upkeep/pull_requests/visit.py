@@ -36,6 +36,7 @@ from codeconvoy.schemas.pull_request.acceptance import remember_acceptances
 from codeconvoy.schemas.pull_request.base_status import list_remarks
 from codeconvoy.schemas.pull_request.ci_verdict import remember, request_for, required_names
 from codeconvoy.schemas.pull_request.entries import find_trial, list_others, settle_entry, take_turn
+from codeconvoy.schemas.pull_request.forge_block import find_block_start
 from codeconvoy.schemas.pull_request.life import remember_draft, remember_weakening
 from codeconvoy.schemas.pull_request.merging import is_mergeable, is_queued, next_queue_step
 from codeconvoy.schemas.pull_request.record import REASON_CHARS, PullJob, PullRecord
@@ -305,7 +306,9 @@ class PullVisit:
             remarks += (*situation.verdict.remarks(), *list_remarks(situation))
         if situation.merges:
             remarks += situation.seen.uncounted
-        self.memory = replace(self.memory, entry=settle_entry(situation, step))
+        self.memory = replace(
+            self.memory, entry=settle_entry(situation, step), blocked_at=find_block_start(situation)
+        )
         return PullReport(
             stage=step.stage,
             detail=step.detail,

@@ -1,6 +1,7 @@
 """The real polls and decisions, between a model of a forge and a model of the fleet, on a virtual clock."""
 
 import asyncio
+import math
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from itertools import count
@@ -49,6 +50,8 @@ class ModelPull:
     base_name: str = "main"
     fork_point: str = ""
     look_seconds: float = MIN_SECONDS
+    requests_per_minute: float = math.inf
+    is_blocked: bool | None = False
     lacks_base: bool = False
     conflicts: bool = False
     must_be_current: bool = False
@@ -162,6 +165,7 @@ class ModelPull:
             needs_update=self.conflicts,
             version=version,
             base=self.base_name,
+            is_blocked=self.is_blocked,
         )
         return self.world.answer((self.name, "pull"), pull)
 
@@ -194,6 +198,9 @@ class ModelPull:
         return Reviews(
             self.review, is_approved, self.objectors, self.approvals, self.objectors, lacks_approvals
         )
+
+    async def describe_block(self, pull):
+        return "blocked by required_signatures"
 
     async def merge_queue(self, pull):
         return self.forge_queue

@@ -279,6 +279,12 @@ class GitHubForge(RestForge):
         return None
 
     @override
+    async def describe_block(self, pull: PullRequest) -> str:
+        if types := await self._rules.list_blocking(pull.base):
+            return f"GitHub reports its merge as blocked (the rules of {pull.base}: {', '.join(types)})"
+        return "GitHub reports its merge as blocked"
+
+    @override
     async def merge_obstacle(self, pull: PullRequest) -> str:
         return (await self._plan_merge(pull, MERGE_PAUSES)).obstacle
 
@@ -324,7 +330,7 @@ class GitHubForge(RestForge):
     async def required_checks(
         self, base: str, checks: Sequence[ForgeCheck], skipped: list[str]
     ) -> Sequence[str]:
-        return await self._rules.required_checks(base, skipped)
+        return await self._rules.required_checks(base, checks, skipped)
 
     @override
     async def reviews(self, pull: PullRequest) -> Reviews:
@@ -394,6 +400,8 @@ class GitHubForge(RestForge):
             if node["mergeStateStatus"] == "UNKNOWN":
                 await self._api.sleep(seconds)
                 node = await self._merge_state(pull)
+        if node["mergeStateStatus"] == "BLOCKED":
+            return _MergePlan(await self.describe_block(pull))
         if node["mergeStateStatus"] not in _MERGEABLE:
             return _MergePlan(f"GitHub reports its merge as {node['mergeStateStatus'].lower()}")
         if node["reviewDecision"] not in (None, "APPROVED"):  # the state can lag, and depends on the token

@@ -199,6 +199,7 @@ class PullJson(PostJson, kw_only=True):
             # The time has only whole seconds.
             version=f"{self.updated_at} {self.comments} {self.review_comments} {base.sha}",
             base=base.ref,
+            is_blocked=None if self.mergeable_state == "unknown" else self.mergeable_state == "blocked",
         )
 
     def is_from(self, head: RepositoryName) -> bool:

@@ -124,6 +124,12 @@ class _WorkflowRun(_Run, kw_only=True):
     event: str
     name: str | None = None
     check_suite_id: int | None = None
+    path: str = ""
+
+    @property
+    def is_review_bot(self) -> bool:
+        """Whether it is Copilot's review, which fails once its quota is spent. CodeQL is `dynamic`, too."""
+        return self.event == "dynamic" and "copilot" in self.path
 
     @property
     def batch(self) -> int:
@@ -173,6 +179,8 @@ class GitHubChecks:
                         outcome=outcome,
                         attempt=str(run.id),
                         workflow=run.workflow,
+                        may_fail=run.is_review_bot,
+                        workflow_file=run.path,
                     )
                 )
         return checks
@@ -225,6 +233,7 @@ class GitHubChecks:
         elif await self._has_run_out_of_time(job):
             outcome = CiOutcome.FAILED
         has_run_succeeded = run is not None and run.outcome is CiOutcome.SUCCEEDED
+        continues_on_error = has_run_succeeded and outcome is CiOutcome.FAILED
         return ForgeCheck(
             job.name,
             commit,
@@ -236,7 +245,8 @@ class GitHubChecks:
             attempt=str(job.id),
             rerun=self._rerun_of(run),
             workflow=_workflow_of(job, run),
-            may_fail=has_run_succeeded and outcome is CiOutcome.FAILED,  # `continue-on-error`
+            may_fail=continues_on_error or (run is not None and run.is_review_bot),
+            workflow_file=run.path if run else "",
             obstacle=obstacle,
         )
 

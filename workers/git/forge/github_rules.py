@@ -6,7 +6,11 @@ from urllib.parse import quote
 
 import msgspec
 
+from codeconvoy.schemas.pull_request.retest import names_status
 from codeconvoy.workers.git.forge.api import ForgeApi, ForgeRefusal, skipping
+from codeconvoy.workers.git.forge.protocol import ForgeCheck
+
+_NEVER_BLOCKING = ("creation", "deletion", "non_fast_forward", "copilot_code_review")
 
 
 class _RequiredStatuses(msgspec.Struct, frozen=True):
@@ -31,10 +35,24 @@ class _RequiredCheck(msgspec.Struct):
     context: str
 
 
+class _RequiredWorkflow(msgspec.Struct):
+    path: str
+
+    def name_jobs(self, checks: Sequence[ForgeCheck]) -> list[str]:
+        """Name the jobs of its runs. Until it has one, return a name that is missing among the checks."""
+        # The path of a run may be `OWNER/REPOSITORY/PATH@REF`.
+        jobs = [check for check in checks if check.workflow_file.partition("@")[0].endswith(self.path)]
+        if not jobs:
+            return [f"workflow {self.path}"]
+        return [job.name for job in jobs if not job.may_fail]
+
+
 class _Parameters(msgspec.Struct, frozen=True):
     required_status_checks: tuple[_RequiredCheck, ...] = ()
     required_approving_review_count: int = 0
     allowed_merge_methods: tuple[str, ...] = ()
+    required_review_thread_resolution: bool = False
+    workflows: tuple[_RequiredWorkflow, ...] = ()
 
 
 class _Rule(msgspec.Struct):
@@ -54,10 +72,10 @@ class GitHubRules:
     def __init__(self, api: ForgeApi, path: str) -> None:
         self._api = api
         self._path = path
-        self._last_read: dict[str, Sequence[_Parameters]] = {}
-        """The rules of each branch, which `required_checks` hands to the next `required_approvals`."""
+        self._last_read: dict[str, Sequence[_Rule]] = {}
+        """The rules of each branch, which `required_checks` hands to the rest of the same look."""
 
-    async def required_checks(self, base: str, skipped: list[str]) -> list[str]:
+    async def required_checks(self, base: str, checks: Sequence[ForgeCheck], skipped: list[str]) -> list[str]:
         names = set[str]()
         with skipping(f"the protection of {base}", skipped):
             branch = await self._api.read(f"{self._path}/branches/{quote(base, safe='')}", _Branch)
@@ -67,14 +85,29 @@ class GitHubRules:
         with skipping(f"the rulesets of {base}", skipped):
             self._last_read[base] = await self._rules(base)
             for rule in self._last_read[base]:
-                names.update(check.context for check in rule.required_status_checks)
+                names.update(check.context for check in rule.demands.required_status_checks)
+            # Otherwise every check counts. An organisation's scan must not make a project's tests optional.
+            if not all(map(names_status, names)):
+                workflows = (one for rule in self._last_read[base] for one in rule.demands.workflows)
+                names.update(name for workflow in workflows for name in workflow.name_jobs(checks))
         return sorted(names)
+
+    async def list_blocking(self, base: str) -> list[str]:
+        """Return the types of the rules that can block a merge. GitHub does not report which one does."""
+        types = set[str]()
+        with skipping(f"the rulesets of {base}", []):
+            if (rules := self._last_read.get(base)) is None:
+                rules = await self._rules(base)
+            types.update(rule.type for rule in rules)
+            if any(rule.demands.required_review_thread_resolution for rule in rules):
+                types.add("required_review_thread_resolution")
+        return sorted(types.difference(_NEVER_BLOCKING))
 
     async def required_approvals(self, base: str) -> int:
         """Return the number of approvals that the rulesets require."""
         if (rules := self._last_read.pop(base, None)) is None:
             rules = await self._rules(base)
-        return max((rule.required_approving_review_count for rule in rules), default=0)
+        return max((rule.demands.required_approving_review_count for rule in rules), default=0)
 
     async def allowed_methods(self, base: str, methods: Sequence[str]) -> Sequence[str]:
         """Return those of some merge methods that the protection and every ruleset allow."""
@@ -85,16 +118,15 @@ class GitHubRules:
                 methods = [method for method in methods if method != "merge"]
         with skipping(f"the rulesets of {base}", []):
             for rule in await self._rules(base):
-                if rule.allowed_merge_methods:
-                    methods = [method for method in methods if method in rule.allowed_merge_methods]
+                if allowed := rule.demands.allowed_merge_methods:
+                    methods = [method for method in methods if method in allowed]
         return methods
 
-    async def _rules(self, base: str) -> Sequence[_Parameters]:
+    async def _rules(self, base: str) -> Sequence[_Rule]:
         try:
-            rules = await self._api.read_pages(f"{self._path}/rules/branches/{quote(base, safe='')}", _Rule)
+            return await self._api.read_pages(f"{self._path}/rules/branches/{quote(base, safe='')}", _Rule)
         except ForgeRefusal as refusal:
             # Older servers have no rulesets, and neither have the private repositories of a free plan.
             if refusal.status == HTTPStatus.NOT_FOUND or "Upgrade to GitHub" in refusal.reason:
                 return []
             raise
-        return [rule.demands for rule in rules]

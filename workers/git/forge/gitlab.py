@@ -30,6 +30,7 @@ from codeconvoy.workers.git.forge.gitlab_replies import (
     GitLabProject,
     GitLabUser,
 )
+from codeconvoy.workers.git.forge.hosts import GITLAB
 from codeconvoy.workers.git.forge.merge_methods import refused_merge
 from codeconvoy.workers.git.forge.protocol import (
     MERGE_PAUSES,
@@ -144,10 +145,14 @@ class GitLabForge(GitLabIssues):
 
     look_seconds = 15.0
     """The limit announced for gitlab.com's free plan is 100 requests a minute, including the browser's."""
+    hosted_requests_per_minute = 70
+    """The polls' share of that limit. The rest is for statuses, replies and tickets."""
 
     def __init__(self, api: ForgeApi, repository: RepositoryName) -> None:
         super().__init__(api, repository, _path_of(repository))
         self.url = f"{api.host.url}/{repository}"
+        if api.host.url == GITLAB:
+            self.requests_per_minute = self.hosted_requests_per_minute
         self._positions: dict[str, GitLabPosition] = {}
         """The place of each discussion on the diff, by its id."""
         self._last_read: GitLabProject | None = None

@@ -1,5 +1,6 @@
 """The interface of a forge. No call uses a token's right to bypass the forge's rules."""
 
+import math
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -49,6 +50,8 @@ class PullRequest:
     """Changes with each comment and review, and with the base's tip if the forge tells that."""
     base: str = ""
     """The name of the branch that it goes into."""
+    is_blocked: bool | None = False
+    """The forge reports that some rule forbids the merge; None while it computes that."""
 
     @property
     def plain_title(self) -> str:
@@ -160,9 +163,11 @@ class ForgeCheck:
     workflow: str = ""
     """The same for the jobs of one run of a workflow or pipeline; empty for a check that is in none."""
     may_fail: bool = False
-    """Its run succeeds even if it fails."""
+    """Its run succeeds even if it fails, or is a review bot's."""
     obstacle: str = ""
     """The reason why the forge has refused to start it, such as a spending limit."""
+    workflow_file: str = ""
+    """The path of its workflow on GitHub, by which a ruleset can require it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,6 +191,8 @@ class Forge(Protocol):
     """The repository's page."""
     look_seconds: float = MIN_SECONDS
     """The least time between two looks at its pull requests, as its rate limit demands."""
+    requests_per_minute: float = math.inf
+    """The most that the polls may read in any minute, however much has happened."""
     runs_ci_despite_conflict: bool = True
 
     async def check_access(self, base: str) -> None:
@@ -294,6 +301,10 @@ class Forge(Protocol):
         After `required_checks` and `reviews`, a base without one costs no request.
         """
         return None
+
+    async def describe_block(self, pull: PullRequest) -> str:
+        """Name the rules that may be why it `is_blocked`. After `required_checks`, that costs no request."""
+        return ""
 
     async def merge_obstacle(self, pull: PullRequest) -> str:
         """Return why the forge's rules forbid the merge, even if the user could bypass them; else empty."""

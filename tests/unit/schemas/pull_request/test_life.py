@@ -1,5 +1,7 @@
 """What a pull request waits for, and what the fleet does about it."""
 
+import dataclasses
+
 import pytest
 from msgspec.structs import replace
 
@@ -33,6 +35,19 @@ def after_ci(pull, **outcomes):
     if was_draft and not pull.is_draft:
         pull.world.wait()  # for the runs that this may start
     return pull.record.report
+
+
+def test_a_failed_review_bot_gets_no_fix_and_need_not_report_again(world):
+    pull = world.open(CiSpec())
+    pull.ci(tests="succeeded", review="failed")
+    runs = pull.runs[pull.head]
+    runs["review"] = dataclasses.replace(runs["review"], may_fail=True)
+    world.wait(240)
+    assert (pull.outcome, pull.told) == (PullOutcome.GREEN, [])
+    pull.push()
+    pull.ci(tests="succeeded")
+    world.wait(240)
+    assert pull.outcome is PullOutcome.GREEN
 
 
 def test_red_is_fixed_and_answered_once_and_green_ends_the_draft(world, pull):

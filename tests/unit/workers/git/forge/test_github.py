@@ -537,6 +537,38 @@ def test_the_failed_jobs_of_a_run_are_repeated_together_if_the_token_may(stub):
     assert ask(stub, lambda forge: forge.repeat(found)) == []
 
 
+@pytest.mark.parametrize(
+    ("path", "may_fail"),
+    [("dynamic/agents/copilot-pull-request-reviewer", True), ("dynamic/github-code-scanning/codeql", False)],
+)
+def test_only_copilots_review_may_fail(stub, path, may_fail):
+    pull = opened(stub)
+    run_workflow(stub, 1, "failure", event="dynamic")
+    stub.workflow_runs[0]["path"] = path
+    assert [check.may_fail for check in checks(stub, pull)] == [may_fail]
+
+
+def test_a_required_workflow_counts_and_is_named_in_a_block(stub):
+    pull = opened(stub)
+    path = ".github/workflows/scan.yml"
+
+    def required():
+        found = checks(stub, pull)
+        return ask(stub, lambda forge: forge.required_checks("main", found, []))
+
+    stub.rules = [{"type": "workflows", "parameters": {"workflows": [{"path": path, "repository_id": 7}]}}]
+    assert required() == []  # so every check counts
+    stub.protection = {"required_status_checks": {"contexts": ["lint"]}}
+    run_workflow(stub, 1, "failure")
+    assert required() == ["lint", f"workflow {path}"]
+    stub.workflow_runs[0]["path"] = f"{path}@main"
+    assert required() == ["lint", "tests"]
+    stub.merge_state = "BLOCKED"
+    assert "workflows" in ask(stub, lambda forge: forge.merge_obstacle(pull))
+    stub.pulls[0]["mergeable_state"] = "blocked"
+    assert ask(stub, lambda forge: forge.pull_request(1)).is_blocked
+
+
 def test_required_checks_come_from_protection_and_rulesets(stub):
     skipped = []
 

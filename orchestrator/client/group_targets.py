@@ -53,6 +53,7 @@ from codeconvoy.workers.git.forge.servers import open_servers
 from codeconvoy.workers.git.listings import sharing_listings
 from codeconvoy.workers.git.push import check_push
 from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.git.user_directory import working_in
 from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults, find_defaults
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
@@ -119,6 +120,7 @@ class TargetPlanner:
                 return plans
             git_wait.pause()
 
+    @working_in(None, is_own_machine=True)  # a thread of a pool lacks the context of the command
     def _try_as_known(self, target: str) -> _Planned:
         planned = self._try(target)
         if isinstance(planned, str | Unreachable) or target in map(_spelling_of, self.known):
@@ -313,6 +315,7 @@ class TargetTrial:
     reason: str = ""
 
 
+@working_in(None, is_own_machine=True)  # a thread of a pool lacks the context of the command
 def try_target(settings: Settings, job: Preview) -> TargetTrial:
     """Run a target's check and its finder in the sandbox of this machine."""
     spec = job.spec

@@ -193,7 +193,9 @@ async def connect(
         await _check_version(fleet, may_be_newer=upgrades or process != CLIENT)
         with (
             # A worker that was started in a clone must not use that clone's remotes.
-            working_in(USER_DIRECTORY.get() if process == CLIENT else None),
+            working_in(
+                USER_DIRECTORY.get() if process == CLIENT else None, is_own_machine=settings.own_machine
+            ),
             tracing(settings, process, instance or f"{socket.gethostname()}-{os.getpid()}") as tracer,
         ):
             yield replace(fleet, tracing=tracer)

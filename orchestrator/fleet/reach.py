@@ -19,8 +19,10 @@ from redis.exceptions import RedisError
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.allowed import AllowedPlaces
-from codeconvoy.workers.git.command import GitFailed, default_branch
+from codeconvoy.workers.git.command import GitFailed
 from codeconvoy.workers.git.linked_worktrees import common_directory
+from codeconvoy.workers.git.remote_refs import remote_refs
+from codeconvoy.workers.git.user_context import find_route
 
 logger = logging.getLogger(__name__)
 
@@ -69,7 +71,7 @@ def _can_read(repository: str, stamp: int) -> bool:
         if isinstance(location := locate(repository), Local):
             read_tip(location, "HEAD")  # raises if it belongs to another user
             return stamp_of(repository) == stamp
-        default_branch(location.url, deadline=ANSWER_SECONDS)
+        remote_refs(find_route(location.url), ANSWER_SECONDS)
     except (BadInput, Unavailable, GitFailed, OSError):
         return False
     return True

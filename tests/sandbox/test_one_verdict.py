@@ -1,5 +1,6 @@
 """`apply` and `update` judge a result as the gate does, with the settings that the user's branch has now."""
 
+from contextvars import ContextVar
 from functools import partial
 
 import pytest
@@ -13,7 +14,9 @@ from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GivenSettings, PullRequestSpec
+from codeconvoy.workers.git import user_context, user_directory
 from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.tasks.git_work import publish_changes
 from tests.support.agents.shop_agent import CHECK, FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.github_stub import github_stub
@@ -394,3 +397,34 @@ def test_a_pull_request_has_to_pass_both_the_old_check_and_the_one_that_it_write
     assert not forge.merged_by
     push_as_a_colleague(server, {"api": FILES["api"]})
     assert (try_merge(jobs, job), forge.merged_by) == ("", "squash")
+
+
+ONLY_CURRENT_WORKFLOW = """#!/bin/sh
+read old new ref
+[ $ref = refs/heads/main ] || git diff --quiet main $new -- .github && exit
+echo 'refusing to allow a GitHub App to create or update workflow `ci.yml`'; exit 1
+"""
+
+
+@pytest.mark.node
+def test_a_push_that_is_refused_for_an_outdated_workflow_gets_the_base_and_a_check(
+    jobs, forge, server, monkeypatch
+):
+    (server / "hooks").mkdir(exist_ok=True)
+    (server / "hooks" / "pre-receive").write_text(ONLY_CURRENT_WORKFLOW)
+    (server / "hooks" / "pre-receive").chmod(0o755)
+    move_branch = publish_changes.move_branch
+
+    def after_a_colleague(*arguments):
+        monkeypatch.setattr(publish_changes, "move_branch", move_branch)
+        push_as_a_colleague(server, {".github/workflows/ci.yml": b"on: push\n"})
+        return move_branch(*arguments)
+
+    monkeypatch.setattr(publish_changes, "move_branch", after_a_colleague)
+    monkeypatch.setattr(user_context, "FIND_ROUTE", ContextVar("route", default=user_directory._find_route))
+    monkeypatch.setattr(jobs, "repo", f"{forge.url}/acme/shop.git")
+    job = succeeded(jobs.run("call a", pull_request=PullRequestSpec()))
+    assert {"a.call", ".github/workflows/ci.yml"} <= set(texts_of(server, job.published.branch))
+    assert job.published.checked_commit == job.published.pull_request.commit
+    assert len(forge.pulls) == 1
+    assert jobs.audit().clean

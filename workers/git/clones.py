@@ -15,13 +15,14 @@ from pathlib import Path
 import pygit2
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.git.command import Route, git
+from codeconvoy.workers.git.command import git
 from codeconvoy.workers.git.divergence import Divergence, workspaces_of
 from codeconvoy.workers.git.forge.hosts import Address, canonical_name, ssh_destination
 from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.merged import conflicts_of
 from codeconvoy.workers.git.remote_access import transport_of
 from codeconvoy.workers.git.remotes import git_setting, without_login
+from codeconvoy.workers.git.routes import Route
 from codeconvoy.workers.git.source import Remote, locate
 from codeconvoy.workers.git.trial_merges import merge_commits
 from codeconvoy.workers.git.user_context import USER_DIRECTORY

@@ -23,11 +23,9 @@ from codeconvoy.workers.git.silence import SilenceWatch
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
 
 DEADLINE_SECONDS = 600.0
-_LS_REMOTE_SECONDS = 60.0
+LS_REMOTE_SECONDS = 60.0
 _MAX_OUTPUT = 16 * 1024 * 1024
 _MAX_ERROR_CHARS = 9_000
-_NO_REPOSITORY = Path(os.devnull)
-"""A git directory that keeps git from reading the settings of a repository around the working directory."""
 _CONNECTING = ("ls-remote", "fetch", "push")
 _HEADS = "refs/heads/"
 _SSH = "ssh -oBatchMode=yes"
@@ -113,13 +111,6 @@ class ConfigEntry(NamedTuple):
         return self.scope in ("system", "global", "command")
 
 
-class Route(NamedTuple):
-    """The way to a remote repository. Both parts may hold credentials."""
-
-    url: str
-    config: Mapping[str, str] | None = None
-
-
 class RefListing(NamedTuple):
     """The refs of a remote repository at one moment."""
 
@@ -190,7 +181,7 @@ def git(
     environment |= {**_HARMLESS, **(further or {})}
 
     def run_control(control: Sequence[str], variables: Mapping[str, str]) -> TracedRun:
-        return _run(command, control, {**environment, **variables}, _LS_REMOTE_SECONDS, is_control=True)
+        return _run(command, control, {**environment, **variables}, LS_REMOTE_SECONDS, is_control=True)
 
     run = _run(command, arguments, environment, deadline, given)
     done = run.result
@@ -304,34 +295,6 @@ def scratch_repository() -> Iterator[Path]:
     with TemporaryDirectory(prefix="convoy-git-") as name:
         init_bare(Path(name))
         yield Path(name)
-
-
-def default_branch(
-    url: str, config: Mapping[str, str] | None = None, deadline: float = _LS_REMOTE_SECONDS
-) -> str:
-    """Return the full name of the branch that a remote's `HEAD` points to; empty if it points to none.
-
-    Raises:
-        GitFailed, Unavailable: as `remote_refs`.
-    """
-    listed = git(
-        _NO_REPOSITORY, ["ls-remote", "--symref", "--", url, "HEAD"], config=config, deadline=deadline
-    )
-    return RefListing.parse(listed).head
-
-
-def remote_refs(url: str, config: Mapping[str, str] | None = None) -> RefListing:
-    """List every ref of a remote repository.
-
-    Raises:
-        GitFailed: git could not list them.
-        Unavailable: there is no git, or the remote did not answer in a minute.
-    """
-    ask = partial(git, _NO_REPOSITORY, ["ls-remote", "--symref", "--", url], deadline=_LS_REMOTE_SECONDS)
-    # Version 2 takes a second request, in which a client can filter the refs. All of them are wanted here.
-    listed = ask(config={**(config or {}), "protocol.version": "0"})
-    # git lists nothing if the server answers in version 2 all the same.
-    return RefListing.parse(listed or ask(config=config))
 
 
 def _failure(run: TracedRun) -> GitFailed:

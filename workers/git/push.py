@@ -3,22 +3,33 @@
 An outage is waited for. A refusal would only be repeated, so it ends the job.
 """
 
+import logging
+import re
 import shlex
 import socket
 from pathlib import Path
 
 import pygit2
 
-from codeconvoy.schemas.errors import CheckedOut, Unreachable
-from codeconvoy.workers.git.command import GitFailed, git
+from codeconvoy.schemas.errors import CheckedOut, NoAccess, Unreachable
+from codeconvoy.workers.git.command import GitFailed
 from codeconvoy.workers.git.host_reply import HostReply
 from codeconvoy.workers.git.listings import forget_listings
 from codeconvoy.workers.git.source import Remote, Source, record_push, remote_refs_of
+from codeconvoy.workers.git.user_context import find_route
 
 PUSH = ("push", "--quiet", "--porcelain", "--no-verify", "--no-follow-tags", "--recurse-submodules=no")
 _DRY_RUN_SECONDS = 60.0
 _REFUSED = "refs/convoy/refused"
 """The mirror's ref for commits that the remote has refused."""
+WORKFLOW_REFUSAL = re.compile(r"refusing to allow .* to create or update workflow")
+WORKFLOW_REMEDY = "Give the token the scope `workflow`, or the right to write workflows"
+
+logger = logging.getLogger(__name__)
+
+
+class WorkflowRefused(NoAccess):
+    """GitHub refuses a version of a workflow that no branch has, even if it is only an outdated one."""
 
 
 def check_push(source: Source, branch: str) -> None:
@@ -32,9 +43,10 @@ def check_push(source: Source, branch: str) -> None:
     """
     if not isinstance(source.location, Remote):
         return
-    arguments = dry_run_arguments(source.location.url, branch, source.commit)
+    route = find_route(source.location.url)
+    arguments = dry_run_arguments(route.url, branch, source.commit)
     try:
-        git(Path(source.repo.path), arguments, deadline=_DRY_RUN_SECONDS)
+        route.run(Path(source.repo.path), arguments, deadline=_DRY_RUN_SECONDS)
     except GitFailed as failed:
         _raise_if_outage(failed)
         remedy = "Give the git worker write access, or run the job on a local clone"
@@ -45,14 +57,15 @@ def push(source: Source, url: str, branch: str, current: str | None, tip: str) -
     """Move a remote's branch from `current` to `tip`. Returns False if it has moved meanwhile.
 
     Raises:
-        BadInput: the remote refuses; has all of its lines, and names where the commits are.
+        BadInput: the remote refuses; has all of its lines.
         Unavailable: the remote can't be reached, or the branch is checked out there.
     """
     name = f"refs/heads/{branch}"
     mirror = Path(source.repo.path)
+    route = find_route(url)
     forget_listings()
     try:
-        git(mirror, push_arguments(url, branch, current, tip))
+        route.run(mirror, push_arguments(route.url, branch, current, tip))
     except GitFailed as failed:
         if remote_refs_of(url).get(name) != current:
             return False
@@ -63,7 +76,11 @@ def push(source: Source, url: str, branch: str, current: str | None, tip: str) -
         source.repo.create_reference_direct(kept, pygit2.Oid(hex=tip), True)
         fetch = shlex.join(("git", "fetch", str(mirror), kept))
         reason = f"the push of {branch!a} is refused:\n{failed.output}\n"
-        reason += f"The commits are on host {socket.gethostname()}: `{fetch}`"
+        # The reason may be posted on a forge, so only the log names the machine and its paths.
+        logger.warning("the refused commits of %a are on host %s: `%s`", branch, socket.gethostname(), fetch)
+        reason += "The work is kept"
+        if WORKFLOW_REFUSAL.search(failed.output):
+            raise WorkflowRefused("push", reason, f"{WORKFLOW_REMEDY}, then run `convoy publish`") from failed
         raise failed.refusal("push", reason, "Remove the cause, then run `convoy publish`") from failed
     record_push(source, branch, tip)
     return True

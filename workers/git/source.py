@@ -10,7 +10,7 @@ import os
 import re
 import shutil
 import time
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from hashlib import sha256
@@ -33,17 +33,15 @@ from codeconvoy.workers.git.command import (
     DEADLINE_SECONDS,
     GitFailed,
     RefListing,
-    Route,
-    default_branch,
     git,
     init_bare,
-    remote_refs,
 )
 from codeconvoy.workers.git.history_cache import is_partial
 from codeconvoy.workers.git.host_reply import HostReply
 from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.listings import forget_listings, share_listing, shared_listing
-from codeconvoy.workers.git.user_context import FIND_ROUTE
+from codeconvoy.workers.git.remote_refs import MIRRORED, remote_refs
+from codeconvoy.workers.git.user_context import find_route
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 MAX_CHARS = 4_096
@@ -70,7 +68,6 @@ _TAKEN = "refs/convoy/taken"
 """The local ref for fetched commits that a branch once held."""
 _LEFT_SECONDS = 60.0
 """The age at which a lock file counts as left by a killed git. git holds its locks only briefly."""
-_MIRRORED = ("refs/heads/", "refs/tags/")
 _WHOLE = "objects/info/convoy-whole"
 _BORROWED = WeakKeyDictionary[pygit2.Repository, set[Path]]()
 
@@ -255,12 +252,8 @@ def _head_name(source: Source) -> str:
         if source.opened.head_is_detached:
             return source.commit
         return source.opened.head.name
-    if listing := shared_listing(source.location.url):
-        return listing.head or "HEAD"
-    try:
-        return default_branch(*_route_to(source.location.url)) or "HEAD"
-    except GitFailed as failed:
-        raise explained(failed) from failed
+    url = source.location.url
+    return (shared_listing(url) or _list(url)).head or "HEAD"
 
 
 def _lookup(repo: pygit2.Repository, ref: str) -> pygit2.Reference | None:
@@ -326,9 +319,9 @@ def fetch_commits(source: Source, commits: Sequence[str]) -> None:
 
 def _fetch_if_given(mirror: Path, url: str, refspec: str) -> bool:
     """Fetch a ref or a commit. Return False if the remote answers, but does not give it."""
-    route = _route_to(url)
+    route = find_route(url)
     try:
-        _write(mirror, "fetch", *FETCH, "--", route.url, refspec, config=route.config)
+        _write(mirror, "fetch", *FETCH, "--", route.url, refspec, run=route.run)
     except GitFailed as failed:
         if failed.reply is HostReply.DOWN:
             raise explained(failed) from failed
@@ -337,7 +330,7 @@ def _fetch_if_given(mirror: Path, url: str, refspec: str) -> bool:
 
 
 def remote_refs_of(url: str) -> dict[str, str]:
-    """Return the refs of a remote, and turn git's failures into errors for the user.
+    """Return the branches and tags of a remote, and turn git's failures into errors for the user.
 
     Raises:
         BadInput: there is no repository at the URL.
@@ -348,16 +341,12 @@ def remote_refs_of(url: str) -> dict[str, str]:
 
 def _list(url: str) -> RefListing:
     try:
-        listing = remote_refs(*_route_to(url))
+        listing = remote_refs(find_route(url))
     except GitFailed as failed:
         raise explained(failed) from failed
     if shared_listing(url) not in (None, listing):
         forget_listings()
     return listing
-
-
-def _route_to(url: str) -> Route:
-    return FIND_ROUTE.get()(url)
 
 
 def explained(failed: GitFailed) -> BadInput | Unavailable:
@@ -484,8 +473,7 @@ def _open_mirror(url: str, ref: str, cache: Path) -> tuple[pygit2.Repository, st
     mirror = mirror_of(url, cache)
     mirror.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     listing = shared_listing(url) or _list(url)
-    refs = listing.refs
-    if not refs:
+    if not listing.refs:
         raise BadInput("repository", "it has no commits", "Push a first commit to it")
     with _locked(mirror.with_suffix(".lock")):
         _make_whole(mirror)
@@ -493,7 +481,7 @@ def _open_mirror(url: str, ref: str, cache: Path) -> tuple[pygit2.Repository, st
         _update(mirror, url, listing)
         repo = pygit2.Repository(str(mirror), RepositoryOpenFlag.BARE)
         commit = _resolve(repo, ref)
-        if commit is None and (ref in refs or re.fullmatch(r"[0-9a-f]{40}", ref)):
+        if commit is None and re.fullmatch(r"refs/(?!heads/|tags/).+|[0-9a-f]{40}", ref):
             if not _fetch_if_given(mirror, url, f"+{ref}:{_ASKED}"):
                 return repo, None
             commit = _resolve(repo, _ASKED)
@@ -517,10 +505,10 @@ def _update(mirror: Path, url: str, listing: RefListing) -> None:
 
 def _matches(mirror: Path, listing: RefListing) -> bool:
     """Return whether a mirror has exactly the listed branches and tags, and the listed `HEAD`."""
-    wanted = {name: oid for name, oid in listing.refs.items() if name == "HEAD" or name.startswith(_MIRRORED)}
+    wanted = listing.refs
     try:
         repo = pygit2.Repository(str(mirror), RepositoryOpenFlag.BARE)
-        names = {*wanted, *(name for name in repo.references if name.startswith(_MIRRORED))}
+        names = {*wanted, *(name for name in repo.references if name.startswith(MIRRORED))}
         held = {name: str(repo.references[name].target) for name in names}
         return held == wanted and all(oid in repo for oid in held.values())
     except (KeyError, ValueError, pygit2.GitError):  # a ref is missing, or its name is not UTF-8
@@ -528,13 +516,13 @@ def _matches(mirror: Path, listing: RefListing) -> bool:
 
 
 def _fetch(mirror: Path, url: str, listing: RefListing) -> None:
-    route = _route_to(url)
+    route = find_route(url)
     head = listing.refs.get("HEAD")
-    refspecs = [f"+{prefix}*:{prefix}*" for prefix in _MIRRORED]
+    refspecs = [f"+{prefix}*:{prefix}*" for prefix in MIRRORED]
     try:
-        _write(mirror, "fetch", "--prune", *FETCH, "--", route.url, *refspecs, config=route.config)
+        _write(mirror, "fetch", "--prune", *FETCH, "--", route.url, *refspecs, run=route.run)
         if head and head not in listing.branches.values():
-            _write(mirror, "fetch", *FETCH, "--", route.url, "+HEAD:refs/convoy/head", config=route.config)
+            _write(mirror, "fetch", *FETCH, "--", route.url, "+HEAD:refs/convoy/head", run=route.run)
         if head:
             # Detached, so that HEAD~2 means the remote's, and so that no branch is "checked out".
             _write(mirror, "update-ref", "--no-deref", "HEAD", head)
@@ -542,10 +530,10 @@ def _fetch(mirror: Path, url: str, listing: RefListing) -> None:
         raise explained(failed) from failed
 
 
-def _write(mirror: Path, *arguments: str, config: Mapping[str, str] | None = None) -> None:
+def _write(mirror: Path, *arguments: str, run: Callable[[Path, Sequence[str]], str] = git) -> None:
     """Run a git command that writes refs of a mirror, while this process holds the mirror."""
     try:
-        git(mirror, arguments, config=config)
+        run(mirror, arguments)
     except GitFailed:
         locks = [*mirror.glob("*.lock"), *(mirror / "refs").rglob("*.lock")]
         left = [path for path in locks if time.time() - path.stat().st_mtime > _LEFT_SECONDS]
@@ -553,7 +541,7 @@ def _write(mirror: Path, *arguments: str, config: Mapping[str, str] | None = Non
             raise
         for path in left:
             path.unlink()
-        git(mirror, arguments, config=config)
+        run(mirror, arguments)
 
 
 @contextmanager

@@ -10,9 +10,8 @@ import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from http import HTTPStatus
+from functools import partial
 from pathlib import Path
-from typing import NamedTuple
 
 import pygit2
 
@@ -22,32 +21,20 @@ from codeconvoy.workers.git.history_cache import is_partial
 from codeconvoy.workers.git.host_reply import HostReply
 from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.listings import shared_listing
-from codeconvoy.workers.git.push import dry_run_arguments, push_arguments
+from codeconvoy.workers.git.push import WORKFLOW_REFUSAL, WORKFLOW_REMEDY, dry_run_arguments, push_arguments
 from codeconvoy.workers.git.remote_access import Transport
 from codeconvoy.workers.git.remotes import without_login
+from codeconvoy.workers.git.routes import GitLogin
 from codeconvoy.workers.git.source import FETCH, Remote, Source, borrowed_objects
 from codeconvoy.workers.git.trees import MAX_TREE_FILES
 from codeconvoy.workers.redact import Redactor, url_secrets
-from codeconvoy.workers.token_command import RenewedToken
 
-_TOKEN_VARIABLE = "CONVOY_FORGE_TOKEN"
-_HELPER = f'!f() {{ echo username=%s; echo "password=${_TOKEN_VARIABLE}"; }}; f'
 _ASK_SECONDS = 60.0
 _PROMISOR = "convoy-promisor"
 """The server's name as a remote. git fetches with a filter only from a remote that has one."""
 _LINK = re.compile(r"(?m)^remote:.*?(https?://[!-~]{1,2000})")
 _RULE = re.compile(r"\bGH0(?:06|13):")
 """GitHub's codes for a refusal by branch protection, and by a ruleset."""
-_WORKFLOW = re.compile(r"refusing to allow .* to create or update workflow")
-
-
-class GitLogin(NamedTuple):
-    """A forge's token, as git sends it."""
-
-    origin: str
-    """The scheme, host and port that the token is for."""
-    user: str
-    token: RenewedToken
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,15 +140,8 @@ class GitServer:
         wanted: Sequence[str] = (),
     ) -> str:
         """Run git with the server's login. `wanted` are the ids of single objects to fetch."""
-        token = self.login.token.get() if self.login else ""
         try:
-            try:
-                return self._run(source, arguments, seconds, token, wanted)
-            except GitFailed as failed:
-                is_expired = failed.http_status == HTTPStatus.UNAUTHORIZED
-                if not (self.login and is_expired) or (renewed := self.login.token.get(token)) == token:
-                    raise
-                return self._run(source, arguments, seconds, renewed, wanted)
+            return self._run(source, arguments, seconds, wanted)
         except GitFailed as failed:
             redact = Redactor(url_secrets(self.url))
             if failed.reply is not HostReply.REFUSED:
@@ -171,38 +151,31 @@ class GitServer:
             reason = f"{doing} {without_login(self.url)} is refused:\n{redact(failed.output)}\n"
             raise failed.refusal("pull_request", reason, self._remedy(failed.output)) from failed
 
-    def _run(
-        self, source: Source, arguments: Sequence[str], seconds: float, token: str, wanted: Sequence[str]
-    ) -> str:
+    def _run(self, source: Source, arguments: Sequence[str], seconds: float, wanted: Sequence[str]) -> str:
         variables = _objects_of(source.repo)
         config: dict[str, str] = {}
-        if login := self.login:
-            # The empty helper turns off the user's own, which would store the token in a file.
-            config = {"credential.helper": "", f"credential.{login.origin}.helper": _HELPER % login.user}
-            variables[_TOKEN_VARIABLE] = token
         if wanted:
             # A server leaves out the files of each commit that the client says it has.
-            config |= {f"remote.{_PROMISOR}.url": self.url, "fetch.negotiationAlgorithm": "noop"}
+            config = {f"remote.{_PROMISOR}.url": self.url, "fetch.negotiationAlgorithm": "noop"}
         with scratch_repository() if wanted else _borrowing(source) as scratch:
             with (scratch / "config").open("a", errors="surrogateescape") as file:
-                file.write(self.transport.config_file(has_token=bool(token)))
-            return git(
+                file.write(self.transport.config_file(has_token=self.login is not None))
+            command = partial(
+                git,
                 scratch,
                 arguments,
                 deadline=seconds,
                 given="".join(f"{oid}\n" for oid in wanted).encode(),
-                further=variables,
-                config=config,
                 with_errors=True,
                 directory=self.transport.directory,
             )
+            if self.login:
+                return self.login.run(command, config, variables)
+            return command(config=config, further=variables)
 
     def _remedy(self, output: str) -> str:
-        if _WORKFLOW.search(output):
-            return (
-                "Give the token the scope `workflow`, or the right to write workflows. "
-                "If a fork only lags behind, sync it"
-            )
+        if WORKFLOW_REFUSAL.search(output):
+            return f"{WORKFLOW_REMEDY}. If a fork only lags behind, sync it"
         if _RULE.search(output):
             return "Meet the repository's rule that is quoted above, or ask an administrator to change it"
         whose = "the token" if self.login else "git's credentials"

@@ -1,4 +1,4 @@
-"""Where a user runs a command or a client. The processes of a fleet keep the defaults.
+"""Where a user runs a command or a client. The processes of a deployed fleet keep the defaults.
 
 These are context variables, since one Python program may have clients in several directories.
 `working_in` sets both.
@@ -8,8 +8,12 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from pathlib import Path
 
-from codeconvoy.workers.git.command import Route
+from codeconvoy.workers.git.routes import Route
 
 USER_DIRECTORY = ContextVar[Path | None]("user_directory", default=None)
 FIND_ROUTE = ContextVar[Callable[[str], Route]]("find_route", default=Route)
 """Returns the way to the repository at a URL. Mirrors use it, and need to know nothing of clones."""
+
+
+def find_route(url: str) -> Route:
+    return FIND_ROUTE.get()(url)

@@ -1,32 +1,33 @@
 """Runs code on behalf of a user who works in a directory, which may be in a clone."""
 
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from codeconvoy.workers.git.command import Route
+from codeconvoy.workers.git.routes import Route
 from codeconvoy.workers.git.user_context import FIND_ROUTE, USER_DIRECTORY
 
 
 @contextmanager
-def working_in(directory: Path | None) -> Iterator[None]:
-    before = USER_DIRECTORY.get()
-    _enter(directory)
+def working_in(directory: Path | None, *, is_own_machine: bool = False) -> Iterator[None]:
+    """Without a directory, no clone is used, and git gets a forge's token only on a user's own machine."""
+    directory_before = USER_DIRECTORY.get()
+    route_before = FIND_ROUTE.get()
+    USER_DIRECTORY.set(directory)
+    FIND_ROUTE.set(_find_route if directory or is_own_machine else Route)
     try:
         yield
-    finally:
-        _enter(before)  # `reset` would fail in a generator that another task closes
-
-
-def _enter(directory: Path | None) -> None:
-    USER_DIRECTORY.set(directory)
-    FIND_ROUTE.set(_find_route if directory else Route)
+    finally:  # `reset` would fail in a generator that another task closes
+        USER_DIRECTORY.set(directory_before)
+        FIND_ROUTE.set(route_before)
 
 
 def _find_route(url: str) -> Route:
     """In a clone of a URL, take the clone's remote: the user may have no credentials for the fleet's URL."""
     from codeconvoy.workers.git.clones import find_clone  # Most commands need no libgit2.
+    from codeconvoy.workers.git.forge.hosts import find_login
 
-    if (clone := find_clone(url)) is None:
-        return Route(url)
-    return clone.route
+    clone = find_clone(url)
+    route = clone.route if clone else Route(url)
+    return route._replace(login=find_login(route.url, os.environ))

@@ -12,10 +12,11 @@ from typing import NamedTuple
 import pygit2
 from pygit2.enums import FileMode
 
-from codeconvoy.workers.git.command import GitFailed, git
+from codeconvoy.workers.git.command import GitFailed
 from codeconvoy.workers.git.history_cache import init_bare
 from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.source import Remote, Source
+from codeconvoy.workers.git.user_context import find_route
 
 MAX_LFS_BYTES = 1024**3
 """The size limit of a workspace's LFS content, which checkouts hold in memory. Other files stay pointers."""
@@ -131,7 +132,8 @@ def _fetch(url: str, pointers: Iterable[Pointer], directory: Path) -> None:
     with TemporaryDirectory(prefix="convoy-lfs-") as name:
         init_bare(Path(name))
         repo = pygit2.Repository(name)
-        settings = {"remote.origin.url": url, "lfs.storage": str(directory)}
+        route = find_route(url)
+        settings = {"remote.origin.url": route.url, "lfs.storage": str(directory)}
         for key, value in settings.items():
             repo.config[key] = value
         tree = repo.TreeBuilder()
@@ -140,4 +142,4 @@ def _fetch(url: str, pointers: Iterable[Pointer], directory: Path) -> None:
         who = pygit2.Signature("codeconvoy", "codeconvoy@localhost", 0, 0)
         repo.create_commit("HEAD", who, who, "Pointers", tree.write(), [])
         # Without a work tree, git-lfs reads the `.lfsconfig` of the current directory.
-        git(Path(name), ["lfs", "fetch", "origin", "HEAD"], further={"GIT_WORK_TREE": name})
+        route.run(Path(name), ["lfs", "fetch", "origin", "HEAD"], further={"GIT_WORK_TREE": name})

@@ -12,16 +12,16 @@ WRITER = "writer:may-also-push"
 
 
 @contextmanager
-def serve_privately(directory):
+def serve_privately(directory, writer=WRITER):
     """Yield the server's HOST:PORT."""
 
     class Handler(BaseHTTPRequestHandler):
         def answer(self):
             body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
             login = base64.b64decode(self.headers.get("Authorization", "").removeprefix("Basic ")).decode()
-            if login not in (READER, WRITER):
+            if login not in (READER, writer):
                 self.reply(401, "WWW-Authenticate: Basic realm=git")
-            elif "git-receive-pack" in self.path and login != WRITER:
+            elif "git-receive-pack" in self.path and login != writer:
                 self.reply(403, "Content-Type: text/plain")
             else:
                 head, _, content = self.ask_git(body).partition(b"\r\n\r\n")

@@ -4,11 +4,13 @@ A token is only used for the host that the environment or `gh` names for it. A U
 anybody who submits a job can choose the URL.
 """
 
+import logging
 import re
 import shutil
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from functools import lru_cache
 from typing import Self
 from urllib.parse import urlsplit
 
@@ -16,7 +18,8 @@ from codeconvoy.schemas.errors import BadInput, NoAccess, Unavailable
 from codeconvoy.workers.git.forge.protocol import RepositoryName
 from codeconvoy.workers.git.remote_access import Transport
 from codeconvoy.workers.git.remotes import without_login
-from codeconvoy.workers.git.transfer import GitLogin, GitServer
+from codeconvoy.workers.git.routes import GitLogin
+from codeconvoy.workers.git.transfer import GitServer
 from codeconvoy.workers.run_program import run_program
 from codeconvoy.workers.token_command import CACHE_SECONDS, RenewedToken, command_token
 
@@ -32,6 +35,8 @@ _COMMAND = "_COMMAND"
 _GH_SECONDS = 30.0
 _SEGMENT = re.compile(r"(?!(?:\.\.?|-)\Z)[\w.-]+", re.ASCII)
 _TOKEN = re.compile(r"[!-~]+")
+
+logger = logging.getLogger(__name__)
 
 HostName = Callable[[str], str]
 """Returns the host that ssh connects to for `[user@]host`."""
@@ -164,6 +169,25 @@ def find_host(
         return replace(host, ssh_hosts=(*host.ssh_hosts, Address.of(url).host))
     _check_tokens_have_hosts(Address.of(real), environment)
     return None
+
+
+def find_login(url: str, environment: Mapping[str, str]) -> GitLogin | None:
+    """Return the token that the environment has for a URL; None if git is left to its own credentials."""
+    try:
+        if not Address.of(url).is_web or urlsplit(url).username:
+            return None
+        for host in _list_hosts(frozenset(environment.items())):
+            if host.name_of(url) and environment.get(host.token_source, "").strip():
+                return _checked(host).git_server(url, Transport()).login
+    except (BadInput, ValueError) as error:  # only a job with a pull request fails for that, in `find_host`
+        logger.info("git gets no token: %s", error)
+    return None
+
+
+@lru_cache(1)
+def _list_hosts(environment: frozenset[tuple[str, str]]) -> tuple[ForgeHost, ...]:
+    """Keep the hosts with their tokens, or each call of git would run a token's command."""
+    return tuple(_configured_hosts(dict(environment)))
 
 
 def forges_with_token(environment: Mapping[str, str]) -> list[str]:

@@ -20,7 +20,8 @@ from codeconvoy.workers.git.outgoing import check_outgoing
 from codeconvoy.workers.git.partial_clones import NotFetched
 from codeconvoy.workers.git.pruned import open_base, restore
 from codeconvoy.workers.git.publish import branch_tip, check_branch, check_not_checked_out, move_branch
-from codeconvoy.workers.git.source import Remote, Source, ref_tip
+from codeconvoy.workers.git.push import WorkflowRefused
+from codeconvoy.workers.git.source import Remote, Source, ref_tip, refresh
 from codeconvoy.workers.git.trailers import base_of
 from codeconvoy.workers.git.trees import entry_at
 from codeconvoy.workers.result.included_work import fork_point
@@ -112,7 +113,14 @@ async def publish_changes(access: WorkspaceAccess, task: Task, work: PublishWork
         if _takes_in_ref(view, work):
             ref, left_out = await _take_in_ref(access, view, source)
         view = await access.view(view.name)
-        published = await _publish(access, task, work, view, source, tip, ref, reset)
+        try:
+            published = await _publish(access, task, work, view, source, tip, ref, reset)
+        except WorkflowRefused:
+            if reset is not None or not await _take_in_workflows(access, view, work, source):
+                raise
+            if view.gate.green is None:
+                continue
+            return _left_as_it_is(await access.view(view.name), needs_check=True)
         if published is not None:
             if published.withheld and view.gate.red is not None and not work.is_interim:
                 red_branch = await _publish_red(access, view, work, source, published, reset)
@@ -121,8 +129,20 @@ async def publish_changes(access: WorkspaceAccess, task: Task, work: PublishWork
     raise GitUnavailable("git", f"branch {view.base.branch!a} keeps moving", "Publish again")
 
 
-def _left_as_it_is(view: WorkspaceView) -> Proposed:
-    """Return the last publication again, since the workspace lacks some of the work on its branch."""
+async def _take_in_workflows(
+    access: WorkspaceAccess, view: WorkspaceView, work: PublishWork, source: Source
+) -> bool:
+    """Take in a remote's ref, which may have newer workflows. Return whether that has changed anything."""
+    can_be_checked = view.gate.green is None or work.checked != UNKNOWN_SNAPSHOT
+    if work.is_interim or work.skips_ref or view.gate.queue or not can_be_checked:
+        return False
+    await asyncio.to_thread(refresh, source)
+    await _take_in_ref(access, view, source)
+    return (await access.view(view.name)).changes > view.changes
+
+
+def _left_as_it_is(view: WorkspaceView, *, needs_check: bool = False) -> Proposed:
+    """Return the last publication again, since the workspace lacks a check, or some work of its branch."""
     base = view.base
     known = view.published or Published(
         branch=base.branch, commit=base.commit, base_commit=base.commit, commits=0, change=0
@@ -130,10 +150,10 @@ def _left_as_it_is(view: WorkspaceView) -> Proposed:
     published = msgspec.structs.replace(
         known,
         checked_commit="",
-        needs_check=False,
+        needs_check=needs_check,
         red_branch="",
         withheld=view.changes - known.change,
-        awaits_update=True,
+        awaits_update=not needs_check,
     )
     return Proposed(snapshot=view.changes, result=published, role=GIT_ROLE)
 

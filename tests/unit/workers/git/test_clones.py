@@ -22,8 +22,8 @@ def test_a_folder_is_not_a_url_that_a_fleet_could_use(tmp_path, folder):
 def test_only_a_users_command_reaches_a_url_through_the_clones_remote(tmp_path, monkeypatch):
     asked = []
 
-    def list_refs(url, config):
-        asked.append(url)
+    def list_refs(route):
+        asked.append(route.url)
         return RefListing({}, "")
 
     monkeypatch.setattr(source, "remote_refs", list_refs)

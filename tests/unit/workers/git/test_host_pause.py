@@ -8,6 +8,8 @@ from codeconvoy.schemas.errors import NoAnswer, Paused, RateLimited, Unreachable
 from codeconvoy.schemas.git_hosts import host_part
 from codeconvoy.workers.git import command
 from codeconvoy.workers.git.host_pause import HostPause
+from codeconvoy.workers.git.remote_refs import remote_refs
+from codeconvoy.workers.git.routes import Route
 from codeconvoy.workers.run_program import ProgramTimeout
 
 
@@ -53,4 +55,4 @@ def test_a_remote_that_times_out_is_silent(monkeypatch):
     monkeypatch.setattr(command, "_list_config", Mock(return_value=[]))
     monkeypatch.setattr(command, "run_program", Mock(side_effect=ProgramTimeout(["git"], 60)))
     with pytest.raises(NoAnswer):
-        command.remote_refs("git://a.test/x")
+        remote_refs(Route("git://a.test/x"))

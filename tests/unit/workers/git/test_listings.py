@@ -5,7 +5,7 @@ from pathlib import Path
 import pygit2
 import pytest
 
-from codeconvoy.workers.git import command, source
+from codeconvoy.workers.git import command, remote_refs, source
 from codeconvoy.workers.git.listings import sharing_listings
 from codeconvoy.workers.git.publish import confirm_tip, move_branch
 from codeconvoy.workers.git.source import Remote, open_commits, open_fetched, open_source, ref_name, ref_tip
@@ -120,3 +120,15 @@ def test_a_commit_whose_files_may_be_missing_does_not_count_as_fetched(remote):
     oldest = min(Path(mirror.repo.path).rglob("*"), key=lambda file: file.stat().st_mtime)
     oldest.unlink()
     assert open_fetched(str(remote), [mirror.commit], cache) is None
+
+
+def test_the_refs_of_many_pull_requests_are_not_sent_again(remote, tmp_path, monkeypatch):
+    monkeypatch.setattr(remote_refs, "MANY_REFS", 1)
+    git(remote, "update-ref", "refs/pull/1/head", "HEAD")
+    opened(remote)
+    newer = commit(remote, {"b.py": b"b\n"})
+    monkeypatch.setenv("GIT_TRACE_PACKET", str(tmp_path / "packets"))
+    assert opened(remote).commit == newer
+    assert "refs/pull/" not in (tmp_path / "packets").read_text()
+    git(remote, "branch", "--move", "trunk")
+    assert ref_name(opened(remote), "HEAD") == "trunk"

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Mode
+from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.schemas.proposals import Void
 from codeconvoy.schemas.tasks import PublishWork
 from codeconvoy.workers import disk_space
@@ -415,6 +416,26 @@ def test_a_remote_that_refuses_is_named(remote: Path) -> None:
     (remote / "hooks" / "pre-receive").chmod(0o755)
     world.edit({"a.py": b"1\n"})
     assert "pre-receive hook declined" in world.refused(PublishWork())
+
+
+@pytest.mark.extended
+def test_a_refused_workflow_is_pushed_again_only_with_a_newer_base(remote: Path, repo: Path) -> None:
+    world = over_there(remote)
+    (remote / "hooks").mkdir(exist_ok=True)
+    (remote / "hooks" / "pre-receive").write_text(
+        "#!/bin/sh\nread old new ref; git cat-file -e $new:ci.yml && exit\n"
+        "echo refusing to allow an app to create or update workflow; exit 1\n"
+    )
+    (remote / "hooks" / "pre-receive").chmod(0o755)
+    world.edit({"a.py": b"1\n"})
+    work = PublishWork(pull_request=PullRequestSpec())
+    reason = world.refused(work)
+    assert "scope `workflow`" in reason
+    assert str(world.cache) not in reason
+    commit(repo, {"ci.yml": b"new\n"})
+    git(repo, "push", "--quiet", str(remote), "main")
+    world.do(work)
+    assert contents(remote) == {**FILES, "a.py": b"1\n", "ci.yml": b"new\n"}
 
 
 def test_a_full_disk_is_no_fault_of_the_repository(

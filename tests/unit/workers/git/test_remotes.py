@@ -73,12 +73,15 @@ def test_missing_write_access_is_found_before_any_agent_runs(remote, jobs):
     assert not jobs.seen
 
 
-def test_a_refusal_ends_the_job_with_every_line_and_the_commits_can_be_fetched(tmp_path, remote, url, jobs):
+def test_a_refusal_ends_the_job_with_every_line_and_the_commits_can_be_fetched(
+    tmp_path, remote, url, jobs, caplog
+):
     rules = [f"Rule {number}: commits must have verified signatures; try again." for number in range(60)]
     script(remote / "hooks" / "pre-receive", "".join(f"echo '{rule}'\n" for rule in rules) + "exit 1")
     reason = jobs.fail("one", repository=url)
     assert all(f"remote: {rule}\n" in reason for rule in rules)
-    git(tmp_path / "shop", *shlex.split(re.search("`git (fetch .*?)`", reason)[1]))
+    git(tmp_path / "shop", *shlex.split(re.search("`git (fetch .*?)`", caplog.text)[1]))
+    assert "git fetch" not in reason
     assert "one" in texts_of(tmp_path / "shop", "FETCH_HEAD")
     (remote / "hooks" / "pre-receive").unlink()
     branch, start = jobs.run("two", repository=url)

@@ -9,7 +9,7 @@ from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
 
 _PART_CHARS = 4_000
-_KEPT_COMMITS = re.compile(r"\s*The commits are on host .*")
+_KEPT_COMMITS = re.compile(r"\s*The commits are on host .*")  # in the reasons that 0.6 has stored
 _LOCAL_FOLDERS = re.compile(
     r"(?<![\w./~-])(?:file://)?(?:~|/(?:home|Users|root|tmp|var|private|work|data|cache|mnt|srv|opt|run))"
     r"/(?:[^\s/'\"`:]+/)*"

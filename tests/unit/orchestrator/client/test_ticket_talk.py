@@ -102,7 +102,8 @@ def test_a_failure_begins_with_its_cause_and_remedy_and_hides_the_machine():
         "the push is refused:\nGET /api/orders in /home/ann/.cache/cart.py, see https://ci.invalid/run/7/log\n"
         "The commits are on host laptop: `git fetch /big/mirror refs/x`. Run `convoy publish`"
     )
-    cause, remedy, details, _ = notice_text(IssueNotice(NoticeKind.FAILURE, 1, reason), None).split("\n\n")
+    record = begin("failure").jobs.records[FIRST]
+    cause, remedy, details, _ = notice_text(IssueNotice(NoticeKind.FAILURE, 1, reason), record).split("\n\n")
     assert "push is refused" in cause
     assert "/convoy retry" in remedy
     assert all(kept in details for kept in ("/api/orders", "cart.py", "/run/7/log"))

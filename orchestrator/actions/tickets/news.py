@@ -44,10 +44,11 @@ class NewsSource:
         """
         target = self.target
         assert target.issue is not None, "only a ticket with an issue has news"
-        if room < LEFT_OUT_BYTES:
-            return IssueNews()
-        issue = await self.forge.issue(split_name(target.issue.name)[1])
         last = self._recall_goal() if is_afresh else target.reading
+        if room < LEFT_OUT_BYTES:
+            full = ("any news of the issue: the message is full",)
+            return IssueNews(reading=replace(last, number=last.number + 1, missing_texts=full))
+        issue = await self.forge.issue(split_name(target.issue.name)[1])
         reader = IssueReader(self.forge, issue, self.users, last, room - LEFT_OUT_BYTES, attached)
         comments = await self.forge.issue_comments(issue, reader.left_out)
         seen = await observe_issue(self.forge, issue, "", self.users)

@@ -93,7 +93,7 @@ def test_the_first_turn_a_retry_a_fix_and_a_message_each_get_what_is_new(jobs):
     jobs.wait(log.apply(record, ResumeTicket(IssueProgress()), source))
     check_turn("Apples", "Pears")
     record, _ = comment("Plums")
-    work = FleetPullWork(fleet, os.environ)
+    work = FleetPullWork(jobs.fleet.connect(), os.environ)
     work.forge_of = lambda _: nullcontext(shop)
     pull = jobs.wait(work.current(record.target.workspace))
     jobs.wait(work.start_fix(pull, [Feedback("comment-1", "comment", "Rename it")], 1.0))

@@ -7,6 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.pull_requests.posts import LEFT_OUT_BYTES, PostedFiles, with_left_out
+from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
+from codeconvoy.orchestrator.actions.tickets.news import NewsSource
 from codeconvoy.orchestrator.job_file.attachment_checks import check_recipient
 from codeconvoy.schemas.attachments import MAX_ATTACHMENTS, Upload, without_contents
 from codeconvoy.schemas.roles import Role, RoleKind
@@ -136,6 +138,16 @@ def test_a_comment_that_does_not_fit_comes_with_the_next_turn(world):
     second = turn(world)
     assert ("bbb" in first.text, len(first.reading.left_out)) == (False, 1)
     assert ("bbb" in second.text, second.reading.left_out) == (True, ())
+
+
+def test_a_new_agent_gets_all_news_since_the_goal_and_a_full_message_none(world):
+    start(world, "Too long.")
+    turn(world, "/convoy Fifty")
+    source = NewsSource(world.shop, TrustedUsers(world.shop, "", ()), world.jobs.records[FIRST].target)
+    text = asyncio.run(source.read(10_000, is_afresh=True)).text
+    assert ("Fifty" in text, "Too long" in text) == (True, False)
+    full = asyncio.run(source.read(100, is_afresh=True))
+    assert (full.text, len(full.reading.left_out)) == ("", 1)
 
 
 def test_a_ticket_of_an_older_log_does_not_get_its_goal_again(world):

@@ -37,7 +37,7 @@ def show_block(situation: PullSituation, step: PullStep) -> PullStep:
     if not since or step.stage not in (PullStage.REVIEW, PullStage.MERGE):
         return step
     if not seen.review.allows_merge:  # the requested review may be a code owner's, which a rule requires
-        return replace(step, detail="; ".join(filter(None, (step.detail, seen.block))))
+        return replace(step, reason="; ".join(filter(None, (step.reason, seen.block))))
     may_be_scanning = any(check.outcome is CiOutcome.RUNNING for check in seen.checks)
     if situation.now >= since + REFUSAL_MS and (situation.is_overdue or not may_be_scanning):
         return PullStep(PullStage.PERSON, f"{seen.block}. Its page shows what is missing")

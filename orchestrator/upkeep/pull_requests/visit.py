@@ -446,7 +446,7 @@ class PullVisit:
             reason = f"no agent could start: {error.reason}. {error.remedy}"
             return PullStep(PullStage.PERSON, reason, stopped=reason)
         except TooManyJobs as full:  # the step keeps its action, so the request for it stays open
-            return dataclasses.replace(step, detail=f"{full.reason}. {full.remedy}")
+            return dataclasses.replace(step, reason=f"{full.reason}. {full.remedy}")
         return step
 
     async def _feedback(

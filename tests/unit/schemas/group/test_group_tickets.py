@@ -153,6 +153,8 @@ def test_the_table_shows_a_question_and_the_latest_answer():
 def test_a_retry_cannot_lower_the_budget_of_a_ticket(backlog, monkeypatch):
     backlog.finish(1, budget=Budget(usd=20))
     group = run(backlog.group())
-    monkeypatch.setattr(one_target, "_find_target", AsyncMock(return_value=(group, group.targets["/repo#1"])))
+    monkeypatch.setattr(
+        one_target, "find_job_target", AsyncMock(return_value=(group, group.targets["/repo#1"]))
+    )
     with pytest.raises(BadInput, match="can only be raised"):
         run(one_target.retry_target(None, backlog.worlds["job-0"].state, 2, None, print))

@@ -202,7 +202,7 @@ def test_a_refused_command_is_passed_over(state, command):
             "No key",
         ),
         (ticket("failed"), "failure", "the reason"),
-        (ticket("budget_exhausted"), "exhausted", "the reason"),
+        (ticket("budget_exhausted"), "exhausted", "its budget does not cover another call of the model"),
         (ticket("clean", answer="Yes"), "answer", "Yes"),
         (ticket("open", pull_stage=PullStage.PERSON, pull_phrase="red"), "pull", "red"),
     ],

@@ -191,6 +191,8 @@ def test_nothing_is_doubled_and_the_intake_comes_to_rest(seed):
         assert not world.settle().problems
         check_safety(world)
         check_rest(world)
+        world.jobs.report_pulls()  # a pull request that was closed meanwhile changes the step
+        world.settle()
         for name, record in world.jobs.records.items():
             if record.step.is_unfinished and record.target.current.job_id in world.jobs.stopped:
                 follow_advice(world, name)

@@ -206,6 +206,8 @@ class PullObservation(_PullRecord, frozen=True, kw_only=True):
     """The forge starts no CI, because of the conflict."""
     uncounted: tuple[str, ...] = ()
     """A line for each approval or `/convoy merge` that accepts nothing."""
+    block: str = ""
+    """The forge's report that some rule forbids the merge. A missing approval or check also causes it."""
 
     @property
     def acceptance_keys(self) -> set[str]:
@@ -298,6 +300,8 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     """The last comment of each kind from before the upgrade from 0.6; None until those have been read."""
     settled: tuple[str, ...] = ()
     """The keys of the stops that have had their effect, and of the notices that are no longer due."""
+    blocked_at: int = 0
+    """Since when the forge blocks the merge for no reason that the fleet can see; 0 if it does not."""
 
 
 class PullReport(_PullRecord, frozen=True, kw_only=True):

@@ -11,15 +11,14 @@ from cachetools import LRUCache
 from msgspec.structs import replace
 from typing_extensions import override
 
-from codeconvoy.orchestrator.actions.cancel import cancel
-from codeconvoy.orchestrator.actions.groups.one_target import drop_target, find_job_target
+from codeconvoy.orchestrator.actions.groups.one_target import find_job_target
+from codeconvoy.orchestrator.actions.groups.stop_comment import stop_work
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
 from codeconvoy.orchestrator.actions.pull_requests.fixes import plan_fix, plan_merge, read_work
 from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, fetch_tips, read_shown_tips
 from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome, outcome_of
 from codeconvoy.orchestrator.actions.pull_requests.retesting import plan_retest
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
-from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps
 from codeconvoy.orchestrator.actions.tickets.news import NewsSource
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
@@ -28,7 +27,6 @@ from codeconvoy.orchestrator.fleet.presence import running_workers
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
 from codeconvoy.orchestrator.service.submissions import submitted_job
 from codeconvoy.orchestrator.upkeep.pull_requests.polls import PolledFleet
-from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, TooManyJobs
 from codeconvoy.schemas.job.state import RUNNER_ROLE
@@ -172,14 +170,7 @@ class FleetPullWork(PolledFleet):
 
     @override
     async def stop(self, record: PullRecord) -> None:
-        reason = "a comment on its pull request has stopped it"
-        if record.labelled_by:
-            await drop_target(self._fleet, await find_job(self._jobs, record.jobs[-1].job_id), reason)
-            return
-        await cancel_upkeeps(self._fleet, [record.workspace], reason)
-        for job in record.jobs:
-            if not (job.status.ended or job.serves):
-                await cancel(self._fleet, job.job_id, SOURCE, reason)
+        await stop_work(self._fleet, record, SOURCE)
 
     @override
     async def ask_retest(self, record: PullRecord, retest: Retest, priority: int) -> Retest:

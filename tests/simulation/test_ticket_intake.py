@@ -187,7 +187,6 @@ def test_nothing_is_doubled_and_the_intake_comes_to_rest(seed):
         tracker.file(body, author=random.choice((WRITER, WRITER, OUTSIDER)))
     for first in range(0, STEPS, STEPS_BETWEEN_RESTS):
         asyncio.run(run_with_faults(world, random, range(first, first + STEPS_BETWEEN_RESTS)))
-        world.jobs.report_pulls()  # or the advice may be for a pull request that is closed by now
         world.settle()
         assert not world.settle().problems
         check_safety(world)

@@ -1,7 +1,7 @@
 """Twelve issues go to their end on a real Gitea, with CI and Claude Code, while processes are killed.
 
 A kill follows an event on the forge, not a timer, so a slow machine gets no more of them than a fast one.
-The git worker is also killed as soon as Gitea has logged a merge, so that it can rarely record that.
+In some merges, the git worker is killed as soon as Gitea has logged the request.
 """
 
 import re
@@ -32,6 +32,8 @@ AGENT = "claude-code"
 SERVICES = ("orchestrator", "projector", "detector", "runner", "merge")
 KILLED = (INTAKE, INTAKE, "git", AGENT, "orchestrator", "projector", "detector", "runner")
 """Each is killed once before any is killed again."""
+STRUCK_MERGES = 2
+"""Each such kill stops the queue until the dead worker's lease has expired."""
 QUIET_POLLS = 20
 LOOK_SECONDS = 2.0
 STANDSTILL_SECONDS = 300.0
@@ -57,6 +59,9 @@ class BacklogSoak:
         self._report = report
         self._say = say
         self._victims = _draw_victims(Random(f"kills {report.seed}"))
+        merges = len([issue for issue in ISSUES if issue.end == "merged"])
+        struck = Random(f"merges {report.seed}").sample(range(merges), STRUCK_MERGES)
+        self._is_struck = (number in struck for number in range(merges))
 
     def run(self) -> None:
         began = time.monotonic()
@@ -81,7 +86,7 @@ class BacklogSoak:
             events = list(self._people.act())
             for event in events:
                 self._say(event)
-            if self._await_merge():
+            if self._await_merge() and next(self._is_struck, False):
                 self._restart("git", "killed in a merge")
             if events:  # the fleet is in the middle of its reaction now
                 self._restart(next(self._victims))

@@ -100,8 +100,8 @@ def _name_update(situation: PullSituation) -> str:
         cause = "conflicts with"
     elif situation.own_failure:
         cause = "fails the local check on"
-    when = "now" if situation.turn.may_update else _name_turn(situation)
-    text = f"it {cause} {situation.base_name}, and is updated {when}"
+    when = "next" if situation.turn.may_update else _name_turn(situation)
+    text = f"it {cause} {situation.base_name}, and will be updated {when}"
     if situation.is_merged_by_queue or situation.turn.may_update:
         return text
     return f"{text}. To have it next, comment {MERGE_COMMAND}"
@@ -110,7 +110,7 @@ def _name_update(situation: PullSituation) -> str:
 def _name_missing_acceptance(situation: PullSituation) -> str:
     seen = situation.seen
     if seen.rejecters:
-        return f"it is merged once {first_names(seen.rejecters, _NAMED)} has approved the requested changes"
+        return f"it waits for the approval of {first_names(seen.rejecters, _NAMED)}, who requested changes"
     if seen.lacks_approvals:
         return f"it is tested and merged once it has the approvals that {situation.base_name} requires"
     return f"to have it tested and merged, approve it or comment {MERGE_COMMAND}"

@@ -369,14 +369,14 @@ def _has_weakened_tests(situation: PullSituation) -> PullStep | None:
     # A pull request that was ready or approved before does not show that a person has looked.
     is_approved = seen.review is ReviewState.APPROVED
     is_approved_since = is_approved and situation.memory.unapproved == job.job_id
-    is_reviewed = is_approved_since or situation.memory.kept_draft == job.job_id
+    is_reviewed = situation.is_accepted or is_approved_since or situation.memory.kept_draft == job.job_id
     if is_reviewed and not seen.is_draft:
         return None
     release = "approve or merge it"
     if seen.is_draft:
         release = "mark it as ready"
     elif is_approved:
-        release = "merge it on the forge"
+        release = "approve it again"
     return PullStep(PullStage.PERSON, f"job {_short(job)} has weakened tests: review that, and {release}")
 
 

@@ -78,10 +78,13 @@ def _due_request(situation: PullSituation) -> AskAgain | None:
     """Ask those whose acceptance a push has ended, once the new head is green."""
     seen = situation.seen
     entry = situation.memory.entry
-    if entry is None or not entry.is_ready or situation.lasting_upkeep is None or situation.may_be_merged:
+    if entry is None or situation.lasting_upkeep is None or situation.may_be_merged:
+        return None
+    if not (entry.is_ready or (situation.record.weakening_fix and situation.verdict.is_green)):
         return None
     lost = [one for one in situation.memory.last_accepted if _is_lost(situation, one)]
-    if not lost or situation.is_posted(key := f"again-{lost[0].head[:12]}"):
+    *_, last_edit = (seen.head, *seen.same_work)  # each further edit outdates the diff in the request
+    if not lost or situation.is_posted(key := f"again-{lost[0].head[:12]}-{last_edit[:12]}"):
         return None
     logins = tuple(dict.fromkeys(one.by for one in lost))
     return AskAgain(key, logins, lost[0].head, has_changed=not select_valid(lost, seen))
@@ -109,6 +112,10 @@ def _answer_command(situation: PullSituation, command: PullAcceptance) -> str:
     if not select_valid([command], situation.seen):
         return (
             f"The code changed around the time of that comment. Read it, and comment {MERGE_COMMAND} again."
+        )
+    if situation.merges and situation.seen.lacks_approvals:
+        return (
+            f"{situation.base_name} also requires an approving review. Once it has that, the fleet merges it."
         )
     if situation.merges:
         return f"Accepted; {describe_wait(situation)}."

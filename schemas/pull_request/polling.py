@@ -13,7 +13,7 @@ QUIET_MS = 600_000
 """A pull request is quiet if it has not changed for this long."""
 GREEN_QUIET_MS = 300_000
 """A green one is quiet sooner, since only people will change it."""
-MIN_SECONDS = 2.5
+MIN_SECONDS = 3.0
 """The shortest interval, for each pull request of the host that is not quiet. A forge may need more."""
 MAX_SECONDS = 60.0
 """The interval that polls slow down to, unless the host has too many pull requests for it."""

@@ -63,11 +63,22 @@ def word_request(situation: PullSituation, request: AskAgain, diff: str | None) 
             f"The forge dismissed your approval when {base} was merged in. No agent has changed the code."
         )
         return f"{people} {ask}\n\n{reason}"
-    changes = f"The code has changed since you accepted {request.head[:12]}"
+    head = situation.seen.head
+    changes = f"{_name_cause(situation)} between {request.head[:12]}, which you accepted, and {head[:12]}"
     if diff is None or len(diff) > _DIFF_CHARS:
-        changes += ": see the commits after that one."
+        changes += ": see the commits in between."
     elif diff:
         changes += f". These are the edits, without those of {base}:\n\n{block(diff, _DIFF_CHARS, 'diff')}"
     else:
-        changes += f": it now has all lines of that commit and of {base}, and no further edit."
+        changes += f": it now has all lines that you accepted and those of {base}, and no further edit."
     return f"{people} {ask}\n\n{changes}"
+
+
+def _name_cause(situation: PullSituation) -> str:
+    record = situation.record
+    last = record.jobs[-1]
+    if situation.seen.head != record.link.commit or last.is_plain_merge:
+        return "The code has changed"
+    if last.is_update:
+        return "It conflicted or failed with its base, so an agent has adapted it"
+    return "An agent has changed the code"

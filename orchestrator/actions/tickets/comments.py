@@ -52,8 +52,8 @@ _PHASES = {
 """The headline, and what people can do besides any step from the table of next steps."""
 _MERGE_STEPS = {
     TicketMerging.ON_APPROVAL: (
-        "To have it merged, approve it, or comment `/convoy merge` on the pull request. "
-        "Or ask for a change with `/convoy TEXT`."
+        "To have it merged, approve it. If no approval is required, `/convoy merge` there is enough. "
+        "To ask for a change, comment `/convoy TEXT`."
     ),
     TicketMerging.QUEUED: "Nothing: it is tested and merged in its turn.",
 }

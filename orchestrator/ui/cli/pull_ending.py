@@ -59,7 +59,7 @@ def end_pulls(argument: str, wanted: PullRequestState, output: Output, *, is_con
             group.stop(_CLOSING, waits=True)
             group.steer(command.list_pulls)  # a job may have opened one in the meantime
         group.steer(command.end_listed)
-        group.show_refreshed(follows=wanted is PullRequestState.MERGED)
+        group.show_refreshed(follows=command.may_start_jobs)
 
 
 def _group_of_job(argument: str, output: Output) -> tuple[GroupCommands | None, str]:
@@ -187,6 +187,11 @@ class EndingCommand:
                     self._add(row, await ending.look(record))
                 except (BadInput, Unavailable) as error:
                     self._leave_out(row, NotEnded.of(error).reason)
+
+    @property
+    def may_start_jobs(self) -> bool:
+        """Whether merges may have made room for jobs that need workers. `convoy tickets` provides its own."""
+        return self._is_merge and any(not listed.record.labelled_by for _, listed in self._listed)
 
     def ask(self) -> None:
         if self._listed or not self._is_merge:

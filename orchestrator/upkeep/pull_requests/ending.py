@@ -97,7 +97,7 @@ class PullEnding:
         obstacle = why_not_ready(situation) or await _doubt_access(forge, record, login)
         # Until the queue has updated it and set its status, the forge may refuse for those reasons.
         has_status = seen.requires_retest or (record.follows_base and memory.status is not None)
-        if not (obstacle or has_status or seen.needs_base):
+        if not obstacle and (seen.lacks_approvals or not (has_status or seen.needs_base)):
             obstacle = await forge.merge_obstacle(observed.pull)
         remarks = list(situation.verdict.remarks())
         if not seen.checks:

@@ -123,7 +123,10 @@ class WorkspaceReport:
             when = "while codeconvoy looks after this pull request"
         merge = ""
         if jobs and PullRecord(jobs).merges:
-            merge = "**If you approve this or comment `/convoy merge`, codeconvoy tests and merges it.** "
+            merge = (
+                "**If you approve this, codeconvoy tests and merges it.** "
+                "If no approval is required, the comment `/convoy merge` is enough. "
+            )
         return (
             f"{merge}To ask for a change, comment on a line, or begin a comment with `/convoy`. "
             f"An agent answers people with write access {when}."

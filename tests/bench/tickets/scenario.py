@@ -43,7 +43,7 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     model = FeatureModel()
     with (
         testbed.prefix() as prefix,
-        gitea(has_actions=True, request_log=log, page_size=_USUAL_PAGE_SIZE) as admin,
+        gitea(has_actions=True, request_log=log, page_size=_USUAL_PAGE_SIZE, is_lazy=True) as admin,
         ModelServer(model=model, key=KEY) as server,
         ProcessFleet(
             testbed.kafka,

@@ -50,6 +50,10 @@ ENABLED = {has_actions}
 [log]
 LEVEL = Warn
 """
+_LAZY_CHECKS = """[repository.pull-request]
+DELAY_CHECK_FOR_INACTIVE_DAYS = 0
+"""
+"""Otherwise Gitea itself tries the merge of every open pull request after each commit of the base."""
 _REQUEST_LOG = """logger.access.MODE = requests
 [log.requests]
 MODE = console
@@ -97,7 +101,11 @@ class Person:
 
 @contextmanager
 def gitea(
-    *, has_actions: bool = False, request_log: Path | None = None, page_size: int = PAGE_SIZE
+    *,
+    has_actions: bool = False,
+    request_log: Path | None = None,
+    page_size: int = PAGE_SIZE,
+    is_lazy: bool = False,
 ) -> Iterator[Person]:
     """Run a Gitea, and yield its administrator. `request_log` gets its output, with each request."""
     program = find_program("gitea")
@@ -106,6 +114,8 @@ def gitea(
         home = Path(name)
         port = reserve_port()
         settings = _SETTINGS.format(port=port, page_size=page_size, has_actions=has_actions)
+        if is_lazy:
+            settings = _LAZY_CHECKS + settings
         (home / "app.ini").write_text(settings + _REQUEST_LOG if request_log else settings)
         argv = [
             "env",

@@ -143,7 +143,7 @@ class _File(msgspec.Struct):
 class GitLabForge(GitLabIssues):
     """A project on GitLab."""
 
-    look_seconds = 15.0
+    look_seconds = 20.0
     """The limit announced for gitlab.com's free plan is 100 requests a minute, including the browser's."""
     hosted_requests_per_minute = 70
     """The polls' share of that limit. The rest is for statuses, replies and tickets."""

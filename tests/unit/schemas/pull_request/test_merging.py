@@ -323,3 +323,29 @@ def test_an_approval_among_many_quiet_ones_is_seen_at_once():
         pull.approve()
     world.wait(20, step=5)
     assert [pull.report.is_queued for pull in pulls] == [False] * 4 + [True] * 4
+
+
+def test_each_further_edit_gets_a_new_request_with_the_whole_diff():
+    world, pull = offer({"obstacle": "not yet"}, dismisses=False)
+    approve(pull)
+    accepted = pull.head
+    for count in (1, 2):
+        pull.push_edit()
+        wait(world, 14)
+        assert len(pull.replies) == count
+        assert f"+edits from {accepted} to {pull.head}" in pull.replies[-1]
+
+
+def test_weakened_tests_are_shown_and_a_later_approval_accepts_them():
+    world, pull = offer({"obstacle": "not yet"}, dismisses=False)
+    approve(pull)
+    pull.add_job(serves=pull.record.upkeep.id)
+    pull.push_edit()
+    pull.end_job(pushes=False, weakens_tests=True)
+    pull.obstacle = ""
+    wait(world, 14)
+    assert (world.merged, pull.report.stage) == ([], PullStage.PERSON)
+    assert "+edits" in pull.replies[0]
+    approve(pull)
+    wait(world, 13)
+    assert world.merged == [1]

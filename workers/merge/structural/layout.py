@@ -1,6 +1,7 @@
 """Writes a merged list: chooses the white space between its items, and the commas."""
 
 from collections.abc import Sequence
+from functools import cached_property
 from itertools import pairwise
 
 from codeconvoy.workers.merge.structural.items import (
@@ -93,9 +94,19 @@ class ListWriter:
         above = self._previous.get(slot.item)
         was_first = above is not None and above.kind is ItemKind.PROSE and above.rank > 0
         is_second = was_first or (has_blank and not slot.base)
-        if is_second and _is_dense(slot.item) and before.item.kind is slot.item.kind:
+        if is_second and _is_dense(slot.item) and before.item.kind is slot.item.kind and not self._is_loose:
             return b"".join((gap + b".").splitlines(keepends=True)[-2:])[:-1]
         return gap
+
+    @cached_property
+    def _is_loose(self) -> bool:
+        """Whether blank lines separate most of the bullets in the text."""
+        gaps = [
+            right.gap
+            for left, right in self._next.items()
+            if all(item.kind is ItemKind.PROSE and _is_dense(item) for item in (left, right))
+        ]
+        return 2 * len([gap for gap in gaps if gap.count(b"\n") > 1]) > len(gaps)
 
     def _inner_gap(self, item: Item) -> bytes:
         """Return the white space before an item that is not the first of the merged list."""

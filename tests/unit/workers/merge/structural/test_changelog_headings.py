@@ -32,3 +32,12 @@ def test_an_underlined_title_may_begin_with_a_bracket(title):
 
     sides = Sides(text("* Fees\n\n"), text(""), text("* Taxes\n* Fees\n\n"))
     assert merge_structure("CHANGELOG.rst", sides).content == text("* Taxes\n\n")
+
+
+@pytest.mark.parametrize("gap", ["\n", "\n\n"])
+def test_the_first_entries_of_a_release_are_spaced_like_older_ones(gap):
+    def text(entries):
+        return f"Unreleased\n===\n\n{entries}\nv1.0\n===\n\n- Carts{gap}- Orders\n".encode()
+
+    merged = merge_structure("CHANGELOG.rst", Sides(text(""), text("- Fees\n\n"), text("- Taxes\n\n")))
+    assert merged.content == text(f"- Fees{gap}- Taxes\n\n")

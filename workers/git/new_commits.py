@@ -9,7 +9,7 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.git.base_branches import find_base_branches
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.source import Source
-from codeconvoy.workers.git.trailers import of_commit, one_line, text_of
+from codeconvoy.workers.git.trailers import of_commit, one_line, strip_trailers, text_of
 from codeconvoy.workers.git.trees import changed_paths
 from codeconvoy.workers.runtime.projection.protocol import Change
 
@@ -102,7 +102,7 @@ def _entry(commit: pygit2.Commit, paths: Collection[str]) -> str:
     subject, _, body = text_of(commit).partition("\n")
     files = one_line(first_names(sorted(paths), _NAMED_FILES), _MESSAGE_CHARS)
     heading = f"* {str(commit.id)[:12]} {one_line(subject, _MESSAGE_CHARS)} ({files})"
-    return f"{heading}\n  {one_line(body, _MESSAGE_CHARS)}".rstrip()
+    return f"{heading}\n  {one_line(strip_trailers(body), _MESSAGE_CHARS)}".rstrip()
 
 
 def describe_behind(source: Source, ref: str) -> str:

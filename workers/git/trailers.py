@@ -145,6 +145,11 @@ def parse(text: str) -> Trailers | None:
     return Trailers(change=int(change), includes=includes, **named)
 
 
+def strip_trailers(body: str) -> str:
+    """Return a commit's body without codeconvoy's trailers, which a squash may have indented."""
+    return "\n".join(line for line in body.split("\n") if not _LINE.match(line.strip()))
+
+
 def text_of(commit: pygit2.Commit) -> str:
     """Return the message of a commit, whatever its encoding."""
     return commit.raw_message.decode("utf-8", "replace")

@@ -5,6 +5,8 @@ from types import SimpleNamespace
 import pygit2
 import pytest
 
+from codeconvoy.schemas.findings import CheckFinding, FindingKind
+from codeconvoy.schemas.job.branch.weakening import weakening_feedback
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.reasons import BranchMoved, FailsAtGate, as_feedback
 from codeconvoy.workers.coding.wording.messages import again_message
@@ -39,7 +41,7 @@ def test_the_commits_that_touch_its_files_come_first(tmp_path, message, name):
     renamed = commit(
         repo, {"cart.py": b"amount = 1\n"}, "Rename total to amount\n\nInvoices have totals, too."
     )
-    tip = commit(repo, {"README": b"Shop\n"}, "Add a README")
+    tip = commit(repo, {"README": b"Shop\n"}, "Add a README\n\nConvoy-Workspace: w\nConvoy-Change: 1")
     commits = describe_new_commits(pygit2.Repository(str(repo)), "main", tip, [base], {"cart.py"})
     task = SimpleNamespace(feedback=(as_feedback(BranchMoved(commits, REASONS[name])),), terms=Terms())
     text = again_message(task).replace(renamed[:12], "1" * 12).replace(tip[:12], "2" * 12)
@@ -60,3 +62,13 @@ def test_a_reviewers_commit_names_its_author(tmp_path, message):
     feedback = as_feedback(BranchMoved(cause, "it conflicts in CHANGES.md"))
     text = again_message(SimpleNamespace(feedback=(feedback,), terms=Terms()))
     message("carried/reviewers_commit", text.replace(tip[:12], "1" * 12).replace(pushed[:12], "2" * 12))
+
+
+def test_a_test_that_follows_a_rename_need_not_be_restored(message):
+    finding = CheckFinding(kind=FindingKind.OUTDATED, name="test_total")
+    answer = SimpleNamespace(
+        reason="the check failed, and the change now weakens test_total", weakened=[finding]
+    )
+    feedback = weakening_feedback(answer, names_sections=True)
+    task = SimpleNamespace(feedback=(feedback,), terms=Terms(was_questioned=True))
+    message("carried/adapted_test", again_message(task))

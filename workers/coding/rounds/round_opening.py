@@ -20,7 +20,7 @@ from codeconvoy.workers.coding.wording.first_message import (
     standing_rules,
 )
 from codeconvoy.workers.coding.wording.other_changes import OtherChanges
-from codeconvoy.workers.coding.wording.pull_request_form import revision_request
+from codeconvoy.workers.coding.wording.pull_request_form import SMALL_EDITS, revision_request
 from codeconvoy.workers.coding.wording.script_message import script_message
 from codeconvoy.workers.git.commit_text import default_message
 from codeconvoy.workers.runtime.projection.task_records import task_ids
@@ -96,12 +96,13 @@ class RoundOpening:
         )
 
     def ask_for_revision(self) -> str:
-        """Return the reminder to keep a pull request's text true; empty unless the task follows up on one."""
+        """Return the reminders for a follow-up or an update of a pull request; empty for other tasks."""
         briefing = self._run.briefing
-        is_follow_up = any(message.is_follow_up for message in self._run.inbox.unread)
-        if is_follow_up and briefing.has_pull_request and self._run.program.preset.calls_model:
+        if not (briefing.has_pull_request and self._run.program.preset.calls_model):
+            return ""
+        if any(message.is_follow_up for message in self._run.inbox.unread):
             return revision_request(self._state.report, briefing.templates)
-        return ""
+        return SMALL_EDITS if self._task.carried else ""
 
     async def _recall(self, stored: StoredResult, draft: Proposed) -> OtherChanges:
         """Count the files that a draft relies on as read. Return the changes in them since."""

@@ -86,6 +86,12 @@ def again_message(task: Task) -> str:
         "Act on the following, and finish the task. Your edits are kept, but not merged yet:",
         *map(_without_repeated_cause, task.feedback[-1:]),
     ]
+    # The job's own text is not reworded, since old logs must fold to the same tasks.
+    if task.terms.was_questioned and not task.terms.quota and Section.JUSTIFICATION in parts[-1]:
+        parts.append(
+            "If you have only adapted a test to what your task asks for, such as a new name, and it checks "
+            f"as much as before, don't restore it. One sentence under '{Section.JUSTIFICATION}' is enough."
+        )
     if task.terms.hold:
         parts.append("Reviewers will read your final message. If you disagree with one, explain why there.")
     return "\n\n".join(parts)

@@ -7,6 +7,7 @@ from textwrap import indent
 from codeconvoy.schemas.reports import AgentReport, Section
 from codeconvoy.workers.coding.wording.messages import listed
 
+SMALL_EDITS = "The pull request's reviewers have to read each further edit, so change only what is needed."
 _CAVEAT_READERS = (
     "Reviewers read your caveats first, so state them as facts about the change, without addressing the user "
     "or referring to your task."
@@ -43,12 +44,12 @@ def description_request(templates: Sequence[str]) -> str:
 def revision_request(report: AgentReport | None, templates: Sequence[str]) -> str:
     """Return the addition to a later request, such as a reviewer's comment or a failed check."""
     request = (
-        f"{_CAVEAT_READERS} "
+        f"{SMALL_EDITS} {_CAVEAT_READERS} "
         "If the pull request's title is at fault, or becomes wrong, write a new one under "
-        f"'{Section.PR_TITLE}'. That needs no edit. Only if you have neither an edit nor another answer, "
-        f"mention it under '{Section.ANSWER}'. "
-        "It must fit the whole pull request, which may also hold the work of others. "
-        "If its description is at fault, or becomes untrue, end your message with a "
+        f"'{Section.PR_TITLE}'. The title must fit the whole pull request, which may also hold the work of "
+        "others. A new title needs no edit of a file. If you have neither edited a file nor anything else to "
+        f"answer, write under '{Section.ANSWER}' that you have changed the title. "
+        "If the description is at fault, or becomes untrue, end your message with a "
         f"new one under '{Section.PR_DESCRIPTION}'. It replaces the former one, so describe all of your "
         "work, and not only this step."
     )

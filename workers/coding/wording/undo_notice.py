@@ -17,7 +17,7 @@ MAX_DIFF_CHARS = 20_000
 _MAX_DIFFED_BYTES = 1_000_000
 _RESTORED = (
     "Read the files below again, and keep both your work and that of others in them. Your versions lacked "
-    "changes that landed while you worked, so those were put back. If your task does need to remove or "
+    "changes made since your task began, so those were put back. If your task does need to remove or "
     "rewrite them, do that again: it then lands, and is reported to the user."
 )
 BY_HOOK = "The project's pre-commit hook has edited your files. The following notice is about its edits."

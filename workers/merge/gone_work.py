@@ -23,7 +23,7 @@ _PROSE_SUFFIXES = (".md", ".markdown", ".mdx", ".rst", ".adoc")
 _HEADING = re.compile(rb"^(?:[#=]+ .*|.+\n([-=~^])\1{2,}\r?)\n", re.MULTILINE)
 _NEARBY = 2
 """Edits with up to this many lines between them count as one, since joining often breaks lines anew."""
-_MAX_COMPARISONS = 100_000
+MAX_COMPARISONS = 100_000
 """The most pairs of a removed and an inserted line. If there are more, a rewritten line counts as gone."""
 
 Tokens = tuple[str, ...]
@@ -64,7 +64,7 @@ def is_gone(change: TextChange, edited: TextChange, other_files: Iterable[TextCh
         return _changed_lines(change.before, edited.after) < _changed_lines(change.after, edited.after)
     mine = _AgentEdits(edited, other_files)
     own_code = _added_code(whole)  # without what it has only moved
-    if len(whole.old) * len(mine.inserted) > _MAX_COMPARISONS:
+    if len(whole.old) * len(mine.inserted) > MAX_COMPARISONS:
         return True
     return any(mine.drop(edit, own_code) or mine.revive(edit) for edit in theirs)
 

@@ -16,6 +16,7 @@ from typing import NamedTuple
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.workspace.landing import Changed
+from codeconvoy.workers.merge.adapted_work import Rename, find_renamed_names, is_adapted
 from codeconvoy.workers.merge.file_history import (
     FileVersion,
     History,
@@ -79,6 +80,15 @@ class ConcurrentWork:
         """Return the protected changes that edits undo, without those that they join with their own."""
         return _Restorer(self, edits, is_protected).find_gone()
 
+    def find_adapted(
+        self, edits: Sequence[Changed], is_protected: Callable[[FileVersion], bool]
+    ) -> list[Undoing]:
+        """Return the protected changes whose lines the agent has evidently edited, and not overwritten.
+
+        `contents` must also hold each edited file as it was before.
+        """
+        return list(_Restorer(self, edits, is_protected).find_adapted())
+
 
 class _Restorer:
     def __init__(
@@ -106,6 +116,26 @@ class _Restorer:
             for history, edited in self._edited_files()
         )
         return [_undoing(history, gone) for history, gone in files if gone]
+
+    def find_adapted(self) -> Iterator[Undoing]:
+        renames = set(self._find_renamed_names())
+        for history, edited in self._edited_files():
+            versions = (*history, edited)
+            identities = {(version.path, version.entry.mode) for version in versions if version.entry}
+            if len(identities) > 1 or not all(self._is_text(version.entry) for version in versions):
+                continue
+            texts = [self._read(version.entry) for version in versions]
+            *changes, own = (TextChange(edited.path, *pair) for pair in pairwise(texts))
+            lacking = self._lacking(history, edited)
+            if lacking and all(is_adapted(changes[index - 1], own, renames) for index in lacking):
+                yield _undoing(history, lacking)
+
+    def _find_renamed_names(self) -> Iterator[Rename]:
+        for path, before, after in self._edits.values():
+            if self._is_text(before) and self._is_text(after):
+                history = self._work.histories.get(path)
+                oldest = self._read(history[0].entry if history else before)
+                yield from find_renamed_names(TextChange(path, self._read(before), self._read(after)), oldest)
 
     def _edited_files(self) -> Iterator[tuple[History, FileVersion]]:
         histories = self._work.histories

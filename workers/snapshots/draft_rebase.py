@@ -6,7 +6,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from codeconvoy.schemas.paths import is_normal
-from codeconvoy.schemas.proposals import UNKNOWN_START, Carried, Edit, Proposed, StoredResult
+from codeconvoy.schemas.proposals import BRANCH_CHANGE, UNKNOWN_START, Carried, Edit, Proposed, StoredResult
 from codeconvoy.workers.merge.markers import original_of
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange, Move, plan_move, with_edits
@@ -100,7 +100,9 @@ def with_known_files(stored: StoredResult, held: SnapshotTree, new: SnapshotTree
     record = replace(stored.proposal, payload=replace(draft, began=new.number, notices=()))
     if session is None:
         return replace(stored, proposal=record)
-    known = {file.path: file.content for file in session.known}
+    # The notices end with their workspace. If these versions stayed, the agent would be asked again.
+    settled = {notice.path for notice in draft.notices if notice.change == BRANCH_CHANGE}
+    known = {file.path: file.content for file in session.known if file.path not in settled}
     room = MAX_KNOWN_BYTES
     differing = set(new.files.since(held.files)) - known.keys()
     for path in sorted(differing, key=lambda path: (path not in draft.reads, path)):

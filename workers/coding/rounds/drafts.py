@@ -16,7 +16,6 @@ from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import (
     SCRIPT_AUTHOR,
-    AgentSession,
     LeftOut,
     ProposalRecord,
     Proposed,
@@ -70,8 +69,7 @@ async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) 
         return None
     carried = task.carried
     if carried and carried.change != NO_CHANGE and (not draft or draft.proposal.task_id in carried.continues):
-        session = draft.session if draft else None
-        return msgspec.structs.replace(await _carried_draft(tools, task, carried, session), script=script)
+        return msgspec.structs.replace(await _carried_draft(tools, task, carried, draft), script=script)
     if draft and tests and (draft.proposal.task_id != task.task_id or draft.proposal.round <= tests.round):
         return await _add_tests(tools, task, draft, tests.held)
     if draft is None or draft.proposal.workspace == task.workspace:
@@ -83,14 +81,17 @@ async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) 
 
 
 async def _carried_draft(
-    tools: Tools, task: Task, carried: CarriedChange, session: AgentSession | None
+    tools: Tools, task: Task, carried: CarriedChange, former: StoredResult | None
 ) -> StoredResult:
     """Return a kept change as a draft on the user's new commits, with the conversation of its author."""
     merged = await merge_change(tools.workspaces, tools.checkouts.snapshots, task, carried)
-    record = tools.writer.record(task, msgspec.structs.replace(merged.proposed, role=task.role))
+    proposed = msgspec.structs.replace(merged.proposed, role=task.role)
+    if former and isinstance(former.proposal.payload, Proposed):
+        proposed = msgspec.structs.replace(proposed, notices=former.proposal.payload.notices)
+    record = tools.writer.record(task, proposed)
     # It stands for the round in which git has tried to carry the change.
     record = msgspec.structs.replace(record, round=task.round - 1)
-    draft = StoredResult(proposal=record, is_draft=True, session=session)
+    draft = StoredResult(proposal=record, is_draft=True, session=former.session if former else None)
     return await asyncio.to_thread(with_known_files, draft, merged.old, merged.new)
 
 

@@ -2,10 +2,13 @@
 
 Nothing here depends on what the agent has read. A search, a backup or a test run reads files that its model
 never sees, and the model then writes them from memory.
+
+If a change was in the checkout before the round began, and the edits show that they were made from its lines,
+the agent needs no notice. What it alters is still reported to the user.
 """
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 
 from codeconvoy.schemas.events import Entry, Mode
@@ -66,6 +69,8 @@ class Reconciled:
     overlaps: Sequence[Overlap]
     notice: str
     """The message that explains `restored` to the agent."""
+    adapted: Set[Notice] = frozenset()
+    """The changes whose lines these edits may rewrite without a notice."""
 
     @property
     def questions(self) -> list[Undoing]:
@@ -79,6 +84,7 @@ class OthersWork:
         self._checkouts = checkouts
         self._task = task
         self._checkout = checkout
+        self._opened_at = checkout.snapshot
         self.began = checkout.snapshot
         """The oldest snapshot whose files the agent may still hold."""
         self.known: Mapping[str, bytes] = {}
@@ -152,6 +158,10 @@ class OthersWork:
         restoration = await asyncio.to_thread(
             work.restore, _changed(edits), self._guard(changes, is_notified=False)
         )
+        adapted = await asyncio.to_thread(self._find_adapted, work, edits, restoration.undoings)
+        if adapted:
+            guard = self._guard(changes, is_notified=False, adapted=adapted)
+            restoration = await asyncio.to_thread(work.restore, _changed(edits), guard)
         contents = {**work.contents, **restoration.contents}
         shown = undone_changes(restoration.undoings, self._titles(changes), contents, _contents(edits))
         restored = {
@@ -163,9 +173,9 @@ class OthersWork:
         edits = {**edits, **await asyncio.to_thread(_labelled, edits, marked, work, self._titles(changes))}
         contents |= {edit.after.blob: edit.content or b"" for edit in edits.values() if edit.after}
         work = replace(work, contents=contents)
-        notified = _changed(edits), self._guard(changes, is_notified=True)
+        notified = _changed(edits), self._guard(changes, is_notified=True, adapted=adapted)
         rewritten = (await asyncio.to_thread(work.restore, *notified)).undoings
-        self._notices |= notices_of(rewritten)  # those that were only listed
+        self._notices |= notices_of(rewritten) - adapted  # those that were only listed
         undone = await asyncio.to_thread(work.find_gone, *notified) if rewritten else ()
         merged = [undoing for undoing in restoration.undoings if not undoing.question]
         return Reconciled(
@@ -185,6 +195,7 @@ class OthersWork:
                 *overlaps_of(merged, changes, is_undone=False),
             ],
             notice=notice_message(shown),
+            adapted=adapted,
         )
 
     async def reconcile_again(
@@ -199,6 +210,7 @@ class OthersWork:
             restored=[*earlier.restored, *later.restored],
             overlaps=[*later.overlaps, *(overlap for overlap in earlier.overlaps if not overlap.is_undone)],
             notice="\n\n".join(filter(None, (earlier.notice, later.notice and BY_HOOK, later.notice))),
+            adapted=later.adapted,
         )
 
     async def hand_back(self, reconciled: Reconciled) -> None:
@@ -213,20 +225,38 @@ class OthersWork:
         """
         asked = notices_of(reconciled.restored) if reconciled.questions else set()
         overlaps = (*reconciled.overlaps, *self._restored)
-        return with_overlaps(proposed, self._task, self.began, self._notices | asked, overlaps)
+        # The audit needs these. It does not compare with a former workspace, so that work stays protected.
+        adapted = {notice for notice in reconciled.adapted if notice.change != BRANCH_CHANGE}
+        return with_overlaps(proposed, self._task, self.began, self._notices | asked | adapted, overlaps)
+
+    def _find_adapted(self, work: ConcurrentWork, edits: Edits, undoings: Sequence[Undoing]) -> set[Notice]:
+        earlier = {notice for notice in notices_of(undoings) if notice.change <= self._opened_at}
+        if not earlier:
+            return set()
+        unedited = {
+            edit.before.blob: self._checkout.content_of(path) or b""
+            for path, edit in edits.items()
+            if edit.before and edit.before.mode is not Mode.SUBMODULE
+        }
+        adapted = replace(work, contents={**unedited, **work.contents}).find_adapted(
+            _changed(edits), lambda version: Notice(path=version.path, change=version.change) in earlier
+        )
+        return notices_of(adapted)
 
     def _titles(self, changes: Sequence[Change]) -> Mapping[int, str]:
         carried = self._task.carried
         branch = carried.commits if carried and carried.commits else BRANCH_TITLE
         return {BRANCH_CHANGE: branch} | {change.number: change_title(change) for change in changes}
 
-    def _guard(self, changes: Sequence[Change], *, is_notified: bool | None) -> Callable[[FileVersion], bool]:
+    def _guard(
+        self, changes: Sequence[Change], *, is_notified: bool | None, adapted: Set[Notice] = frozenset()
+    ) -> Callable[[FileVersion], bool]:
         """Select the changes of others of which the agent has, or has not, had a notice. None: both."""
         own = {change.number for change in changes if change.task_id in task_ids(self._task)}
 
         def selects(version: FileVersion) -> bool:
             notice = Notice(path=version.path, change=version.change)
-            has_notice = version.change <= self._listed or notice in self._notices
+            has_notice = version.change <= self._listed or notice in self._notices or notice in adapted
             return version.change not in own and is_notified in (None, has_notice)
 
         return selects

@@ -8,20 +8,23 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.admin.audit.overwritten_work import audit_undone
 from codeconvoy.orchestrator.admin.audit.report import Check, Report
+from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.proposals import UNKNOWN_START, Proposed, StoredResult, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checks.hooks.runner import HookResult
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
+from codeconvoy.workers.coding.rounds.drafts import _carried_draft
 from codeconvoy.workers.snapshots.update import FileChange
 from tests.support.agents.agent_rounds import Agent, follow
 from tests.support.extended import sampled
 from tests.support.samples.git_repos import tree_of
-from tests.support.worlds.checkout_world import as_agent, collect, edits
+from tests.support.worlds.checkout_world import as_agent, collect, edits, shell
 
 TEXT = b"".join(b"line %d\n" % number for number in range(12))
 FILES = {
@@ -403,3 +406,75 @@ def test_a_retry_in_another_workspace_knows_the_dropped_work_that_had_reached_it
     draft = replace(draft, proposal=replace(draft.proposal, workspace="former"))
     rebased = asyncio.run(race.agent.place.checkouts.rebase(draft, "w", 0))
     assert {file.path: file.content for file in rebased.draft.session.known} == {"d/a": THEIRS}
+
+
+CALLER = b"from . import keys\n\ndef has_kwargs(key):\n    return keys._kwmark[0] in key\n"
+RENAME = "sed -i s/_kwmark/_KWMARK/ *.py"
+
+
+class Renamer:
+    """An agent that has landed a rename, and goes on with its conversation in later rounds."""
+
+    def __init__(self, root):
+        self.base = {"keys.py": b"_kwmark = 1\n"}
+        self.agent = Agent(root, self.base)
+        self.agent.task = replace(self.agent.task, path="", work=EditWork(), terms=Terms())
+        self.take_turns(RENAME)
+
+    def take_turns(self, *turns):
+        """Do a round of exactly these turns. Return the files in which work is reported as altered."""
+        scripts = list(turns)
+        self.agent.do_round(lambda root: shell(root, scripts.pop(0)))
+        assert not scripts
+        assert audit(self.agent).clean
+        return [one.path for one in self.agent.former.proposal.payload.result.overlaps if one.is_undone]
+
+    def update(self, files):
+        """Reset the workspace to a base with further files, and hand the last change to its author."""
+        agent = self.agent
+        log = agent.world.log
+        last = log.landed[-1]
+        paths = tuple(file.path for file in last.files)
+        self.base |= files
+        agent.world.edit({path: self.base[path] for path in (*paths, *files)})
+        agent.task = replace(agent.task, task_id=f"update-{last.number}", round=1, former=None)
+        agent.place.root = agent.place.root / agent.task.task_id
+        agent.place.root.mkdir()
+        carried = CarriedChange(
+            workspace="w", change=last.number, paths=paths, job_id="", author=TaskSpec(role="a"), cause=""
+        )
+        tools = SimpleNamespace(
+            workspaces=log, checkouts=agent.place.checkouts, writer=agent.world.access.writer
+        )
+        agent.former = asyncio.run(_carried_draft(tools, agent.task, carried, agent.former))
+
+
+@pytest.mark.extended
+def test_a_rename_reaches_the_new_callers_of_two_updates_without_a_notice(tmp_path):
+    renamer = Renamer(tmp_path)
+    for path, caller in {"new.py": CALLER, "a.py": b"x = 1\nprint(_kwmark)\n"}.items():
+        renamer.update({path: caller})
+        assert path in renamer.take_turns(RENAME)
+        assert renamer.agent.content(path) == caller.replace(b"_kwmark", b"_KWMARK")
+    renamer.update({"news": b"1\n"})
+    renamer.take_turns("echo 'x = 1' > a.py")  # from memory: `sed` has shown it nothing
+    assert b"print" in renamer.agent.content("a.py")
+
+
+@pytest.mark.extended
+def test_the_next_update_repeats_no_notice_and_protects_newer_work(tmp_path):
+    renamer = Renamer(tmp_path)
+    renamer.update({"new.py": CALLER + TEXT})
+    assert renamer.take_turns(*["sed -i /_kwmark/d new.py"] * 2) == ["new.py"]
+    settled = renamer.agent.content("new.py")
+    renamer.update({"new.py": CALLER + THEIRS})
+    assert renamer.take_turns(f"printf '{settled.decode()}' > new.py") == []
+    assert renamer.agent.content("new.py") == settled.replace(TEXT, THEIRS)
+
+
+@pytest.mark.extended
+def test_a_follow_up_edits_work_that_landed_before_its_round_without_a_notice(tmp_path):
+    renamer = Renamer(tmp_path)
+    renamer.agent.world.edit({"new.py": CALLER})
+    assert renamer.take_turns("sed -i s/0/1/ new.py") == ["new.py"]
+    assert renamer.agent.content("new.py") == CALLER.replace(b"0", b"1")

@@ -12,6 +12,7 @@ COMMAND_HELP = (
     "`/convoy retry` to continue after a failure. To accept a pull request, comment `/convoy merge` on it, "
     "with no other text."
 )
+PASS_ON_ADVICE = "To pass it on, comment `/convoy see above`."
 OUTSIDER_ADVICE = "Ask somebody with write access to repeat the command."
 
 

@@ -55,3 +55,8 @@ def select_valid(acceptances: Iterable[PullAcceptance], seen: PullObservation) -
 def is_accepted(memory: PullMemory, seen: PullObservation) -> bool:
     is_rejected = bool(seen.rejecters) or seen.review is ReviewState.CHANGES_REQUESTED
     return bool(select_valid(memory.acceptances, seen)) and not is_rejected
+
+
+def is_approved(memory: PullMemory, seen: PullObservation) -> bool:
+    """Return whether somebody has agreed to it in a review or a command, even if the merge needs more."""
+    return seen.has_approval or is_accepted(memory, seen)

@@ -3,14 +3,22 @@
 1. A command that has had no other effect gets an answer. A bot gets none, and an outsider only one.
 2. When a ticket's pull request is ready, the user who has labelled its issue is asked for the review.
 3. When an accepted pull request needs a person, those who have accepted it are mentioned.
+4. Before an approval, the labeller is warned once that the agent has not read their plain comment.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from codeconvoy.schemas.advice import FORGE
-from codeconvoy.schemas.comment_commands import COMMAND_HELP, OUTSIDER_ADVICE, Verb, select_outsiders
+from codeconvoy.schemas.comment_commands import (
+    COMMAND_HELP,
+    OUTSIDER_ADVICE,
+    PASS_ON_ADVICE,
+    Verb,
+    select_outsiders,
+)
 from codeconvoy.schemas.pull_records import PullStage
+from codeconvoy.schemas.pull_request.acceptance import is_approved
 from codeconvoy.schemas.pull_request.life import advise_fix
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.pull_request.situation import PullSituation
@@ -37,11 +45,15 @@ class PullCommand(NamedTuple):
 
 
 def next_message(
-    situation: PullSituation, step: PullStep, commands: Sequence[PullCommand]
+    situation: PullSituation, step: PullStep, commands: Sequence[PullCommand], unread_authors: Collection[str]
 ) -> PostNotice | InviteReviewer | None:
     if step.stage.has_ended:
         return None
-    due = (*_list_answers(situation, step, commands), *list_calls(situation, step))
+    due = (
+        *_list_answers(situation, step, commands),
+        *list_calls(situation, step),
+        *_report_unread(situation, unread_authors),
+    )
     return next((message for message in due if not situation.is_posted(message.key)), None)
 
 
@@ -50,7 +62,7 @@ def list_calls(situation: PullSituation, step: PullStep) -> Iterator[PostNotice 
     record = situation.record
     seen = situation.seen
     is_ready = step.stage in (PullStage.REVIEW, PullStage.MERGE) and not seen.is_draft
-    has_reviewer = record.link.settings.reviewers or seen.has_approval or situation.is_accepted
+    has_reviewer = record.link.settings.reviewers or is_approved(situation.memory, seen)
     if is_ready and record.labelled_by and not has_reviewer:
         action = "approve it to have it merged" if situation.merges else "merge it if it is right"
         text = f"This pull request is ready. Please review it, and {action}."
@@ -65,6 +77,15 @@ def list_calls(situation: PullSituation, step: PullStep) -> Iterator[PostNotice 
     elif situation.merges and accepters:
         text = f"This pull request needs your help before the fleet can merge it: {step.explain(FORGE)}."
         yield PostNotice(f"person-{seen.head[:12]}", text, accepters)
+
+
+def _report_unread(situation: PullSituation, authors: Collection[str]) -> Iterator[PostNotice]:
+    record = situation.record
+    if record.running or is_approved(situation.memory, situation.seen):  # no review is read during a job
+        return
+    if record.labelled_by and record.labelled_by in authors:
+        advice = PASS_ON_ADVICE if record.upkeep else _advise_resumption(record)
+        yield PostNotice("unread", f"The agent has not read your comment. {advice}", (record.labelled_by,))
 
 
 def _list_answers(

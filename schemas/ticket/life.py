@@ -129,7 +129,16 @@ def next_action(seen: SeenIssue, record: TicketRecord | None) -> TicketAction | 
         _show_status,
     )
     if seen.is_wanted:
-        rules = (_follow_label, _stop, _release, _follow_command, _answer_outsider, _announce, _show_status)
+        rules = (
+            _follow_label,
+            _stop,
+            _release,
+            _follow_command,
+            _answer_outsider,
+            _announce,
+            _report_unread,
+            _show_status,
+        )
     for rule in rules:
         if (action := rule(seen, record)) is not None:
             return action
@@ -349,10 +358,22 @@ def _announce(seen: SeenIssue, record: TicketRecord) -> IssueNotice | None:
             )
         case TicketPhase.PROPOSED if record.pull_stage is PullStage.PERSON:
             kind = NoticeKind.PULL
-            text = record.pull_phrase
+            text = record.pull_detail
         case _:
             return None
     return _unless_posted(seen, IssueNotice(kind, job.job_id, text))
+
+
+def _report_unread(seen: SeenIssue, record: TicketRecord) -> IssueNotice | None:
+    """Warn the labeller, once for an issue, that the work to review may lack their last wish."""
+    is_offered = phase_of(record) is TicketPhase.PROPOSED and record.pull_stage is not PullStage.UNKNOWN
+    if not is_offered or record.is_pull_approved or list_pending(seen, record):
+        return None
+    own = (reply for reply in seen.replies if reply.author == record.issue.labelled_by)
+    if all(record.target.reading.has_comment(reply.id) for reply in own):
+        return None
+    notice = IssueNotice(NoticeKind.UNREAD, "comment", "the pull request was written without it")
+    return _unless_posted(seen, notice)
 
 
 def _describe_spent(obstacles: Obstacles) -> str:

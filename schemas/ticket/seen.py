@@ -109,6 +109,9 @@ class TicketRecord:
     """The step that continues stopped or held work, as it is written on a forge."""
     pull_stage: PullStage | None = None
     pull_phrase: str = ""
+    pull_detail: str = ""
+    """The phrase without the name of the stage."""
+    is_pull_approved: bool = False
     merging: TicketMerging = TicketMerging.BY_PEOPLE
     goal: str = ""
     question: AgentQuestion | None = None

@@ -90,6 +90,7 @@ class NoticeKind(StrEnum):
     OUTSIDER = auto()
     STOPPED = auto()
     HELP = auto()
+    UNREAD = auto()
 
     def key(self, cause: object) -> str:
         return f"{self}-{cause}"
@@ -139,7 +140,8 @@ def status_of_ticket(seen: SeenIssue, record: TicketRecord) -> TicketStatus:
         TicketPhase.UNAPPROVED: record.issue.doubt,
         TicketPhase.QUEUED: f"it waits {record.step.reason}" if record.step.limit else "",
         TicketPhase.PROPOSED: record.pull_phrase,
-        TicketPhase.DROPPED: record.step.reason,
+        # No poll follows a dropped ticket, so these words must stay true once its pull request is closed.
+        TicketPhase.DROPPED: "that did not close its pull request" if record.has_open_pull else "",
     }
     return TicketStatus(
         phase=phase,

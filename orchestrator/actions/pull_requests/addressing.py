@@ -23,6 +23,7 @@ _BARE_FORMS = {
     Verb.MERGE: rf"(?:go ahead and )?merge{_OBJECT}",
     Verb.HELP: rf"help|status|merge{_OBJECT} (?:when|once|if|after) .*",  # no condition can be followed
 }
+_CLAUSE_END = re.compile(r"[-,.!\N{EN DASH}\N{EM DASH}]\s")
 _RETRY = re.compile(r"(?:please\s+)?retry(?![\w-])[,:.!]?", re.IGNORECASE)
 _QUOTED = re.compile(
     r"^ *```.*?(?:^ *```|\Z)|`[^`\n]+`|^ *>[^\n]*|<!--.*?(?:-->|\Z)", re.DOTALL | re.MULTILINE
@@ -84,6 +85,9 @@ def _interpret(before: str, after: str) -> ParsedCommand:
         return ParsedCommand(Verb.HELP)
     line, _, below = after.partition("\n")
     other_lines = f"{before}\n{below}".strip()
+    clauses = filter(None, map(_strip_courtesy, _CLAUSE_END.split(line)))
+    if re.fullmatch(_BARE_FORMS[Verb.STOP], next(clauses, "")):  # "please stop, we don't need this"
+        return ParsedCommand(Verb.STOP)
     bare = _strip_courtesy(line)
     verb = next((verb for verb, form in _BARE_FORMS.items() if re.fullmatch(form, bare)), Verb.TELL)
     if verb is Verb.MERGE and ("?" in line or _strip_courtesy(own_words(other_lines))):

@@ -3,7 +3,7 @@
 Each reply ends with a hidden marker that names what it answers. So the forge itself records what is done.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from codeconvoy.orchestrator.actions.pull_requests.addressing import mention_name, parse_command
@@ -46,7 +46,7 @@ class Feedback:
     missing_log: str = ""
     """The reason why a CI result has no log."""
     requests: tuple[ForgeComment, ...] = ()
-    """The trusted comments that ask for the work."""
+    """The trusted comments that ask for the work, and the plain ones that they pass on."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +67,8 @@ class OpenFeedback:
     commands: Sequence[PullCommand] = ()
     merges: Sequence[ForgeComment] = ()
     """The comments that ask for the merge, by anybody, and also those that have a reply."""
+    unread_authors: Collection[str] = ()
+    """The people with a new plain comment in the conversation, which no request passes on."""
 
 
 async def read_feedback(
@@ -102,9 +104,11 @@ async def read_feedback(
     verbs = _read_verbs(comments, name, dialogue, answered)
     replies = _find_replies(comments, dialogue)
     commands = list[PullCommand]()
+    done = {*answered, *handled}
+    unread = [comment for comment in _find_plain(comments, verbs, done) if comment not in replies]
     for thread in threads_of(comments):
         unanswered = []
-        for comment in open_comments(thread, {*answered, *handled}):
+        for comment in open_comments(thread, done):
             verb = verbs.get(comment)
             if verb and (verb is Verb.STOP or not dialogue.is_old(comment.kind, comment.id)):
                 doubt = await users.doubt_about(comment.author, is_bot=comment.is_bot)
@@ -120,12 +124,42 @@ async def read_feedback(
         requests = [comment for comment, doubt in doubts.items() if not doubt]
         if requests:
             last = requests[-1]
-            text = message_of(thread, requests, await forge.hunk_of(last))
-            items.append(Feedback(key_of(last), title_of(last), text, last, requests=tuple(requests)))
+            above = [one for one in unread if last.kind is CommentKind.CONVERSATION and one.id < last.id]
+            unread = unread[len(above) :]
+            items.append(await _word_requests(forge, users, thread, requests, above))
         unquoted = (comment for comment in doubts if not requests or comment.id > requests[-1].id)
         ignored += [f"{title_of(comment)}: {doubts[comment]}" for comment in unquoted]
     merges = [comment for comment, verb in verbs.items() if verb is Verb.MERGE]
-    return OpenFeedback(items, ignored, skipped, sorted(answered), comments, remarks, commands, merges)
+    authors = {comment.author for comment in unread if not dialogue.is_old(comment.kind, comment.id)}
+    return OpenFeedback(
+        items, ignored, skipped, sorted(answered), comments, remarks, commands, merges, authors
+    )
+
+
+def _find_plain(
+    comments: Sequence[ForgeComment], verbs: Mapping[ForgeComment, Verb], done: Collection[str]
+) -> list[ForgeComment]:
+    """Return people's plain comments in the conversation since its last answered request, in their order."""
+    conversation = (one for one in comments if one.kind is CommentKind.CONVERSATION)
+    for_agent = (one for one in conversation if verbs.get(one) is not Verb.MERGE)
+    later = open_comments(sorted(for_agent, key=lambda one: one.id), done)
+    return [one for one in later if not (one.is_bot or one in verbs)]
+
+
+async def _word_requests(
+    forge: Forge,
+    users: TrustedUsers,
+    thread: Sequence[ForgeComment],
+    requests: Sequence[ForgeComment],
+    above: Sequence[ForgeComment],
+) -> Feedback:
+    """Return a thread's feedback, with the trusted ones of the plain comments `above` it."""
+    last = requests[-1]
+    doubts = {one: await users.doubt_about(one.author) for one in above}
+    trusted = [one for one in above if not doubts[one]]
+    missing = (f"the {title_of(one)}: {doubts[one]}" for one in above if doubts[one] and one not in thread)
+    text = with_left_out(message_of(thread, requests, await forge.hunk_of(last), trusted), missing)
+    return Feedback(key_of(last), title_of(last), text, last, requests=(*requests, *trusted))
 
 
 def _is_in_review(comment: ForgeComment) -> bool:

@@ -21,6 +21,7 @@ _ALL_ANSWERS_CHARS = 30_000
 _LINE_CHARS = 200
 _NAMED = 10
 _RETRY = "To continue, comment `/convoy retry`, followed by any advice."
+_REVIEW = "Please review the pull request, or ask for more with `/convoy TEXT`."
 _NO_ANSWERS = BatchAnswers({}, "")
 
 
@@ -73,7 +74,12 @@ def outcome_of(work: PullRequestWork, job_id: str, task_id: str) -> FixOutcome:
 
 
 def reply_for(
-    key: str, sent: Sequence[SentFeedback], outcomes: Mapping[str, FixOutcome], in_threads: Collection[str]
+    key: str,
+    sent: Sequence[SentFeedback],
+    outcomes: Mapping[str, FixOutcome],
+    in_threads: Collection[str],
+    *,
+    is_ticket: bool = False,
 ) -> FixReply:
     """Return the reply that covers the feedback with this key.
 
@@ -82,6 +88,7 @@ def reply_for(
         sent: all feedback of its fix.
         outcomes: the outcome for each of their task ids.
         in_threads: the keys of the comments that take a reply in their thread.
+        is_ticket: its readers may know no manual, so the reply to the last comment names their next step.
     """
     left_out = tuple(item.key for item in sent if _is_left_out(item, outcomes[item.task_id]))
     if key in left_out:
@@ -103,6 +110,10 @@ def reply_for(
         if key not in in_threads:
             parts.append(f"**On the {first_names([_title(item) for item in items], _NAMED)}**")
         parts += _paragraphs(items[0], ordered, outcomes[items[0].task_id], limit)
+    comments = [item for item in sent if item.number]
+    has_succeeded = all(outcome.signature for outcome in outcomes.values())
+    if is_ticket and has_succeeded and comments and comments[-1] in covered:
+        parts.append(_REVIEW)
     keys = tuple(item.key for item in covered)
     return FixReply(keys, "\n\n".join((*filter(None, parts), marker("reply", *keys))))
 

@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.actions.pull_requests.addressing import TICKET_MARK
 from codeconvoy.orchestrator.actions.tickets.failures import hide_machine
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas.budget import dollars
-from codeconvoy.schemas.comment_commands import COMMAND_HELP, OUTSIDER_ADVICE
+from codeconvoy.schemas.comment_commands import COMMAND_HELP, OUTSIDER_ADVICE, PASS_ON_ADVICE
 from codeconvoy.schemas.next_step import NextStep, StepKind
 from codeconvoy.schemas.ticket.seen import OwnComment, SeenIssue, TicketMerging, TicketRecord
 from codeconvoy.schemas.ticket.status import STATUS_KEY, IssueNotice, NoticeKind, TicketPhase, TicketStatus
@@ -83,10 +83,10 @@ _NOTICES = {
     NoticeKind.OUTSIDER: ("A command was not followed", OUTSIDER_ADVICE),
     NoticeKind.STOPPED: (
         "The work was stopped",
-        "To continue, comment `/convoy retry`, followed by any advice. "
-        "Otherwise close the issue and any pull request for it.",
+        "To continue, comment `/convoy retry`, followed by any advice. Otherwise close the issue.",
     ),
     NoticeKind.HELP: ("A coding agent has this issue", COMMAND_HELP),
+    NoticeKind.UNREAD: ("The agent has not read your comment", PASS_ON_ADVICE),
 }
 _ANSWERS = (
     NoticeKind.UNTRUSTED,
@@ -98,8 +98,20 @@ _ANSWERS = (
 )
 """These react to a user. The others mention the one who has added the label, which subscribes nobody."""
 _WAITING = "The agent gets your instruction as soon as it runs."
-_EDITED = "The issue was edited. The agent gets that in its next turn, if only trusted users have written it."
-_UNSENT = "The latest comment, since it does not begin with `/convoy`. The agent gets it in its next turn."
+_EDITED = "The issue was edited. The new text counts if only trusted users have written it."
+_UNSENT = "The latest comment, since it does not begin with `/convoy`."
+_AT_START = "The agent gets it when it starts."
+_WITH_RETRY = "To pass it on, comment `/convoy retry see above`."
+_PASSING_ON = {
+    TicketPhase.UNAPPROVED: _AT_START,
+    TicketPhase.BLOCKED: _AT_START,
+    TicketPhase.ASKING: "The agent gets it with your answer.",
+    TicketPhase.FAILED: _WITH_RETRY,
+    TicketPhase.EXHAUSTED: "Once the work continues, comment `/convoy see above`.",
+    TicketPhase.REJECTED: _WITH_RETRY,
+    TicketPhase.DROPPED: _WITH_RETRY,
+}
+"""The advice for the phases in which `PASS_ON_ADVICE` is needless, or would be declined."""
 
 
 def headline_of(comment: TicketStatus | IssueNotice) -> str:
@@ -120,6 +132,7 @@ def status_text(status: TicketStatus) -> str:
         next_step = _prepend_step(status.next_step, next_step)
     detail = f" ({prose_line(hide_machine(status.detail), _LINE_CHARS)})" if status.detail else ""
     budget = f" of {dollars(status.budget_usd)}" if status.budget_usd else ""
+    pass_on = _PASSING_ON.get(status.phase, PASS_ON_ADVICE)
     rows = {
         "Depends on": "; ".join(status.blockers),
         "Pull request": status.pull_url,
@@ -127,8 +140,8 @@ def status_text(status: TicketStatus) -> str:
         "Job": f"`{status.job_id[:SHORT_ID]}`",
         "Not given to the agent": inline("; ".join(status.left_out), _TEXT_CHARS),
         "Commands not followed": inline("; ".join(status.ignored), _LINE_CHARS),
-        "Not passed on": _UNSENT if status.has_unsent_remark and next_step else "",
-        "Note": _EDITED if status.is_edited and next_step else "",
+        "Not passed on": f"{_UNSENT} {pass_on}" if status.has_unsent_remark and next_step else "",
+        "Note": f"{_EDITED} {pass_on}" if status.is_edited and next_step else "",
         "Waiting": _WAITING if status.has_waiting_command else "",
         "Next": next_step,
     }
@@ -146,7 +159,13 @@ def notice_text(notice: IssueNotice, record: TicketRecord | None) -> str:
     details = ""
     if record and notice.kind is NoticeKind.PULL and record.target.present_pull:
         details = record.target.present_pull.url
+    title = f"**{headline}:**"
     match notice.kind:
+        case NoticeKind.STOPPED:
+            title = f"**{headline}**"
+            text = f" because {prose_line(notice.text, _LINE_CHARS)}."
+            if record and record.has_open_pull and record.target.present_pull:
+                advice += f" Then also close its pull request: {record.target.present_pull.url}"
         case NoticeKind.QUOTE:
             text = f"\n\n{raw_quote(notice.text)}"
         case NoticeKind.FAILURE:
@@ -159,9 +178,7 @@ def notice_text(notice: IssueNotice, record: TicketRecord | None) -> str:
             text = f"\n\n{prose(notice.text, _TEXT_CHARS)}"
         case _:
             text = f" {prose_line(hide_machine(notice.text), _LINE_CHARS).removesuffix('.')}."
-    return "\n\n".join(
-        filter(None, (f"**{headline}:**{text}", advice, details, marker("ticket", notice.key)))
-    )
+    return "\n\n".join(filter(None, (title + text, advice, details, marker("ticket", notice.key))))
 
 
 def raw_quote(text: str) -> str:

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Mapping
 from contextlib import AbstractAsyncContextManager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Protocol
 
@@ -16,6 +16,7 @@ from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.group.step_facts import gather_target_facts
 from codeconvoy.schemas.next_step import decide_step
 from codeconvoy.schemas.pull_records import PullStage
+from codeconvoy.schemas.pull_request.acceptance import is_approved
 from codeconvoy.schemas.pull_request.merge_waits import awaits_queue
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.ticket.life import TargetAction
@@ -40,23 +41,16 @@ class TicketBacklog:
         is_working = any(step.is_busy for step in steps.values())
         for name, step in steps.items():
             target = self.group.targets[name]
-            stage = PullStage.UNKNOWN if target.present_pull else None
-            phrase = ""
-            merging = TicketMerging.BY_PEOPLE
-            if target.present_pull and (pull := self.pulls.get(target.present_pull.url)):
-                stage = pull.report.stage
-                phrase = "" if stage is PullStage.UNKNOWN else status_of(pull, FORGE).phrase
-                merging = _choose_merging(pull)
             if target.issue is not None:
                 facts = gather_target_facts(target, step, is_group_working=is_working)
                 record = TicketRecord(
                     target=target,
                     step=step,
                     next_step=decide_step(facts, FORGE),
-                    pull_stage=stage,
-                    pull_phrase=phrase,
-                    merging=merging,
+                    pull_stage=PullStage.UNKNOWN if target.present_pull else None,
                 )
+                if target.present_pull and (pull := self.pulls.get(target.present_pull.url)):
+                    record = _add_pull(record, pull)
                 records[target.issue.name] = record
         return records
 
@@ -64,6 +58,19 @@ class TicketBacklog:
         """Return whether a ticket will change without a person."""
         is_pull_busy = any(awaits_ci(pull, now) or awaits_queue(pull, now) for pull in self.pulls.values())
         return is_pull_busy or any(record.step.is_busy for record in self.records.values())
+
+
+def _add_pull(record: TicketRecord, pull: PullRecord) -> TicketRecord:
+    status = status_of(pull, FORGE)
+    seen = pull.report.seen
+    return replace(
+        record,
+        pull_stage=status.stage,
+        pull_phrase="" if status.stage is PullStage.UNKNOWN else status.phrase,
+        pull_detail=status.detail,
+        is_pull_approved=seen is not None and is_approved(pull.report.memory, seen),
+        merging=_choose_merging(pull),
+    )
 
 
 def _choose_merging(pull: PullRecord) -> TicketMerging:

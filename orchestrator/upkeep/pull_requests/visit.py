@@ -170,7 +170,8 @@ class PullVisit:
             step = next_queue_step(situation)
             self._pass_over_old(observed, situation, step)
             situation = dataclasses.replace(situation, memory=self.memory)
-            match action := step.action or next_message(situation, step, observed.feedback.commands):
+            said = observed.feedback
+            match action := step.action or next_message(situation, step, said.commands, said.unread_authors):
                 case MergeHead():
                     if (after := await self._merge(forge, observed.pull, seen, action.base)) is None:
                         return self._report(situation, step)
@@ -394,7 +395,8 @@ class PullVisit:
     async def _reply(self, forge: Forge, observed: ObservedPull, key: str) -> None:
         fix = self._record.attempts[key]
         in_threads = {key_of(comment): comment for comment in observed.feedback.comments if comment.thread}
-        reply = reply_for(key, fix.feedback, await self._work.outcomes_of(fix), in_threads)
+        outcomes = await self._work.outcomes_of(fix)
+        reply = reply_for(key, fix.feedback, outcomes, in_threads, is_ticket=bool(self._record.labelled_by))
         try:
             if reply.text:
                 await forge.reply(observed.pull, in_threads.get(key), reply.text)

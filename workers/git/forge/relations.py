@@ -3,7 +3,8 @@
 1. A field is a label with its entries: the rest of `Blocked by: …`, the list below such a line, or the
    section below such a heading, as an issue form writes it. Each reference in an entry counts.
 2. In a sentence that begins with the label, the references that follow it directly count.
-3. Words that only seem to name a blocker are returned as they are, so that a person can be asked.
+3. A sentence that only states an order counts: "Needs #1 to be merged first", or "#1 has to land first".
+4. Words that only seem to name a blocker are returned as they are, so that a person can be asked.
 
 Code, quotes, comments and struck text name nothing.
 """
@@ -24,9 +25,27 @@ _NEXT_REFERENCE = re.compile(
 )
 """Also matches the key of another tracker, such as SHOP-7."""
 _NOTHING = re.compile(r"\W*(?:\Z|(?:none|nothing|no|n/?a)(?![\w/#-]))", re.IGNORECASE)
+_ISSUE = r"(?:https?://\S{1,200}/(?:issues|pulls?|merge_requests)/|(?<![\w./-])[\w./-]*[#!])\d+\b"
+_NAMED_ISSUE = rf"(?:(?:issues?|prs?|mrs?|pull requests?) )?{_ISSUE}"
+_ISSUES = rf"{_NAMED_ISSUE}(?:(?: ?,| ?,? and| &) {_NAMED_ISSUE})*"
+_NEEDS = r"(?:needs?|requires?)"
+_DONE = r"(?:(?:be |get )?(?:merged|done|fixed|finished|resolved)|land(?:ed)?|(?:go|be) in)"
+_MUST_LAND = rf"(?:must|should|(?:has|have|needs?) to) {_DONE}"
+_THIS = r"(?:this(?: issue| ticket| one)?|it)"
+_FIRST = rf"(?:first|before {_THIS})"
+_ORDER = re.compile(
+    rf"(?:(?:(?:{_THIS}|we) )?{_NEEDS} {_ISSUES}(?: (?:to )?{_DONE})?(?: {_FIRST})?"
+    rf"|{_ISSUES} (?:{_MUST_LAND} {_FIRST}|blocks {_THIS})"
+    rf"|(?:please )?(?:merge|land|finish) {_ISSUES} {_FIRST}) ?[.!]?",
+    re.IGNORECASE,
+)
+_NOT_DENIED = r"(?<!not )(?<!n't )(?<!longer )(?<!was )"
 _HINT = re.compile(
-    rf"(?<!not )(?<!n't )(?<!longer )(?<!was )\b(?:{_BLOCKED}|wait(?:s|ing)? (?:for|on|until))\b"
+    rf"{_NOT_DENIED}\b(?:{_BLOCKED}|wait(?:s|ing)? (?:for|on|until))\b"
     r"[^,;]{0,100}?(?:[#!]|/(?:issues|pulls?|merge_requests)/)\d+\b"
+    rf"|{_NOT_DENIED}\b{_NEEDS} (?:that |the [^,;]{{1,40}} (?:of|from|in) )?{_NAMED_ISSUE}"
+    rf"|{_ISSUE}[^,;]{{0,60}}? (?:{_MUST_LAND} (?:first|before)|blocks this|is a (?:prerequisite|blocker))\b"
+    rf"|{_ISSUE} first(?! ?\w)"
     rf"|\b(?:after|once|until) {_REFERENCE} (?:is (?:merged|done)|lands)|\Ablocked (?:by|on) \w.*",
     re.IGNORECASE,
 )
@@ -45,11 +64,13 @@ def find_blockers(markdown: str) -> list[str]:
     lines = _parse(markdown)
     found = [*_read_fields(lines, _BLOCKED), *_read_sentences(lines, _BLOCKED)]
     # Reports of bugs list packages and checkboxes under these labels.
-    loose = _read_fields(lines, "(?:dependenc(?:y|ies)|prerequisites?)")
+    loose = _read_fields(lines, f"(?:dependenc(?:y|ies)|prerequisites?|{_NEEDS})")
     found += [entry for entry in loose if re.fullmatch(r"\S*(?:[#!]|/issues/|/pulls?/)\d+", entry)]
     for sentence in _split_sentences(lines):
         hint = _HINT.search(sentence)
-        if hint and not _after_label(sentence, _BLOCKED):
+        if _ORDER.fullmatch(sentence):
+            found += re.findall(_ISSUE, sentence)
+        elif hint and not _after_label(sentence, _BLOCKED):
             rest = re.sub(rf"(?i)\A{_BLOCKED}", "", hint[0])
             if not set(_read_entry(rest)) <= set(found):
                 found.append(hint[0])

@@ -89,3 +89,14 @@ def test_a_review_is_not_presented_as_the_users_message():
     text = continuation_message(sent) + user_messages(sent, is_resumed=True)
     assert "user" not in text
     assert text.count("## Answer") == 1
+
+
+@pytest.mark.parametrize(
+    ("is_ticket", "signature", "count"), [(True, "coder", 1), (True, "", 0), (False, "coder", 0)]
+)
+def test_a_finished_fix_of_a_ticket_names_the_next_step_once(is_ticket, signature, count):
+    outcomes = {item.task_id: FixOutcome("Facts.", signature=signature) for item in SENT}
+    texts = {
+        reply_for(key, SENT, outcomes, ("line-1", "line-2"), is_ticket=is_ticket).text for key in NUMBERS
+    }
+    assert "".join(texts).count("/convoy") == count

@@ -6,7 +6,15 @@ from codeconvoy.orchestrator.actions.pull_requests.addressing import parse_comma
 from codeconvoy.workers.git.forge.protocol import CommentKind, ForgeComment
 
 SPELLINGS = {
-    "stop": ("/convoy stop", "/Convoy: Cancel!", "Hey @bot, please stop this", "/convoy stop\r\nI'll do it"),
+    "stop": (
+        "/convoy stop",
+        "/Convoy: Cancel!",
+        "Hey @bot, please stop this",
+        "/convoy stop\r\nI'll do it",
+        "@bot please stop, we don't need this after all",
+        "/convoy OK, cancel it - wrong issue",
+        "/convoy Stop! It is done",
+    ),
     "go": ("/convoy go ahead", "> Shall I?\n\n/CONVOY ok, go.", "@bot /convoy continue"),
     "retry": ("/convoy retry", "/convoy try again please", "/convoy retry with a lock"),
     "merge": ("/convoy merge please", "LGTM, thanks!\n/convoy merge it :+1:", "@bot merge this PR"),
@@ -24,6 +32,10 @@ SPELLINGS = {
         "/convoy merge both helpers",
         "/convoy go with B",
         "/convoy yes",
+        "/convoy stop using floats, please",
+        "/convoy stop.py is wrong",
+        "/convoy stop-words are missing",
+        "/convoy on an error, stop, and log it",
         "/convoy cancel `job`",
         "Why did @bot stop?",
         "Rename it\n/convoy",

@@ -51,6 +51,8 @@ def test_a_stop_drops_the_work_until_a_retry(end):
     world = begin(end)
     assert say(world, "/convoy stop") == ["stopped"]
     assert (world.jobs.records[FIRST].step.state, world.jobs.told) == ("dropped", [])
+    status, *_, notice = world.shop.posted(1)
+    assert ("/pulls/" in notice, "still open" in status) == (end == "pull", False)
     say(world, "/convoy retry")
     assert len(world.jobs.members) == 2
 
@@ -108,3 +110,37 @@ def test_a_failure_begins_with_its_cause_and_remedy_and_hides_the_machine():
     assert "/convoy retry" in remedy
     assert all(kept in details for kept in ("/api/orders", "cart.py", "/run/7/log"))
     assert not re.search("ann|laptop|mirror", details)
+
+
+def test_the_labeller_is_warned_once_that_the_pull_request_lacks_a_comment():
+    world = begin()
+    assert say(world, "Oh wait, it shouldn't raise") == []
+    world.jobs.finish(FIRST, "pull")
+    assert say(world) == ["unread"]
+    assert say(world, "Nor log") == world.jobs.told == []
+
+
+def test_no_warning_is_about_a_comment_that_was_read_or_is_a_colleagues():
+    world = begin()
+    say(world, "It shouldn't raise", "/convoy see above")
+    world.jobs.finish(FIRST, "pull")
+    world.intake = world.new_intake(trusted=["bob"])
+    assert say(world, "Nice", author="bob") == []
+
+
+@pytest.mark.parametrize("end", ["", "pull", "answer", "failure"])
+def test_the_status_names_the_command_that_passes_news_on(end):
+    world = begin(end)
+    world.shop.change(1, body="Newest first")
+    say(world, "Fifty")
+    for_comment, for_edit = re.findall(r"(?m)^- Not.*`(/convoy .*)`", world.shop.posted(1)[0])
+    assert (for_edit, say(world, for_comment)) == (for_comment, [])
+    assert all(news in world.jobs.given[-1].text for news in ("Fifty", "Newest first"))
+
+
+def test_the_call_for_a_person_does_not_repeat_its_headline():
+    world = begin("pull")
+    world.shop.tangled.update(world.shop.open_pulls(1))
+    world.jobs.report_pulls()
+    assert say(world) == ["pull"]
+    assert world.shop.posted(1)[-1].count("needs") == 1

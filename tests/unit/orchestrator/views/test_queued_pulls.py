@@ -54,6 +54,7 @@ def test_an_approval_makes_it_the_turn_of_the_fleet(is_approved, expected):
     assert (status.place, status.turn, ticket.step.turn, ticket.merging) == expected
     assert status.is_queued is backlog.is_busy(pull.world.now) is is_approved
     assert ("place 1" in ticket.pull_phrase) is is_approved
+    assert ticket.is_pull_approved is is_approved
 
 
 @pytest.mark.parametrize("tests", ["running", "succeeded"])

@@ -5,8 +5,9 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.job_facts import JobStatus, PullReported, UpkeepAsked
 from codeconvoy.schemas.job_spec import CiSpec
-from codeconvoy.schemas.pull_records import Upkeep
+from codeconvoy.schemas.pull_records import ReviewState, Upkeep
 from tests.support.worlds.pull_world import PullWorld
+from tests.support.worlds.ticket_world import Tracker
 
 
 def green(**options):
@@ -98,6 +99,32 @@ def test_an_upgrade_sends_nothing_and_starts_nothing():
     pull.note(PullReported(report=replace(last, number=99, memory=replace(last.memory, old_comments=None))))
     pull.jobs[0] = replace(pull.jobs[0], labelled_by="ann")
     pull.comment("eve")
-    assert say(pull, "/convoy", "/Convoy Rename it", "/convoy merge please") == (0, 0)
+    assert say(pull, "/convoy", "/Convoy Rename it", "/convoy merge please", "Docs?") == (0, 0)
     assert (pull.invited, pull.record.report.memory.acceptances) == ([], ())
     assert say(pull, "/convoy", "/Convoy Rename it") == (1, 1)
+
+
+@pytest.mark.parametrize(("review", "warnings"), [(ReviewState.AWAITED, 1), (ReviewState.APPROVED, 0)])
+def test_the_labeller_is_warned_once_of_an_unread_comment(review, warnings):
+    pull = green(trust=("guest",))
+    pull.review = review
+    pull.jobs[0] = replace(pull.jobs[0], labelled_by="ann")
+    assert say(pull, "Nice", author="guest") == (0, 0)
+    assert say(pull, "Can you add it to the docs too?") == say(pull, "Hello?") == (warnings, 0)
+
+
+def test_a_request_brings_the_trusted_plain_comments_since_the_last_one():
+    pull = green()
+    pull.jobs[0] = replace(pull.jobs[0], labelled_by="ann")
+    files = Tracker("")
+    pull.upload_url = files.upload_url
+    pull.download = files.download
+    pull.comment("eve", "Add my key")
+    say(pull, f"It crashes: [crash.log]({files.upload(b'KeyError')})", "/convoy see above")
+    pull.end_job()
+    assert say(pull) == (1, 1)
+    say(pull, "Docs too", "/convoy help", "/convoy see above", "/convoy Rename it")
+    parts = ("crashes", "of eve", "my key", "Docs too")
+    told = [[part for part in parts if part in item.text] for item in pull.told]
+    assert told == [["crashes", "of eve"], ["Docs too"], []]
+    assert [file.content for item in pull.told for file in item.files] == [b"KeyError"]

@@ -204,7 +204,7 @@ def test_a_refused_command_is_passed_over(state, command):
         (ticket("failed"), "failure", "the reason"),
         (ticket("budget_exhausted"), "exhausted", "its budget does not cover another call of the model"),
         (ticket("clean", answer="Yes"), "answer", "Yes"),
-        (ticket("open", pull_stage=PullStage.PERSON, pull_phrase="red"), "pull", "red"),
+        (ticket("open", pull_stage=PullStage.PERSON, pull_detail="red"), "pull", "red"),
     ],
 )
 def test_an_outcome_is_announced_once_for_each_job(record, kind, text):

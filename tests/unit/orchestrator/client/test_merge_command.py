@@ -213,8 +213,12 @@ def test_nobody_borrows_the_write_access_of_the_fleet(world, can_write, ci, is_r
     assert bool(look(pull).obstacle) is is_refused
 
 
-@pytest.mark.parametrize(("ci", "obstacle"), [(None, "blocked"), (TESTS, "")])
-def test_a_rule_of_the_forge_is_listed_unless_the_status_may_be_its_cause(world, ci, obstacle):
+@pytest.mark.parametrize(
+    ("ci", "review", "obstacle"),
+    [(None, "approved", "blocked"), (TESTS, "approved", ""), (TESTS, "awaited", "blocked")],
+)
+def test_a_rule_of_the_forge_is_listed_unless_the_status_may_be_its_cause(world, ci, review, obstacle):
     pull = ready(world, ci)
+    pull.review = ReviewState(review)
     pull.merge_obstacle = AsyncMock(return_value="blocked")
     assert look(pull).obstacle == obstacle

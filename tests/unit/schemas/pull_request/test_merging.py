@@ -349,3 +349,28 @@ def test_weakened_tests_are_shown_and_a_later_approval_accepts_them():
     approve(pull)
     wait(world, 13)
     assert world.merged == [1]
+
+
+def test_updates_follow_the_order_of_the_approvals_and_not_the_age():
+    world, *pulls = offer(LOG, LOG, LOG, dismisses=False)
+    approve(*reversed(pulls))
+    assert [len(pull.jobs) for pull in pulls] == [1, 2, 1]
+    first, second = (pull.report.memory.entry.accepted_at for pull in reversed(pulls[:2]))
+    assert (first, second) == (world.now - 1000, world.now)
+
+
+def test_an_updated_one_that_cannot_be_read_gives_up_its_turn():
+    world, lost, other = offer(LOG, LOG)
+    world.commit(Work("colleague", **LOG))
+    approve(lost, other)
+    with patch.object(lost, "pull_request", AsyncMock(side_effect=BadInput("forge", "gone", "Look"))):
+        wait(world, 2)
+    assert len(other.jobs) == 2
+
+
+def test_if_people_merge_nobody_is_asked_for_an_approval_that_the_forge_has_kept():
+    world, pull = offer({}, merges=False, dismisses=False)
+    approve(pull)
+    pull.push_edit()
+    wait(world, 14)
+    assert (pull.replies, pull.report.stage) == ([], PullStage.MERGE)

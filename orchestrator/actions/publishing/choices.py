@@ -6,6 +6,7 @@ from codeconvoy.orchestrator.fleet.client_records import write_workspace_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
+from codeconvoy.orchestrator.views.results.job_result import read_goal_changes
 from codeconvoy.schemas.choices import GoalChoice
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -39,6 +40,8 @@ async def take_back_drop(fleet: Fleet, job: JobState, state: TaskState) -> bool:
     Raises:
         BadInput: the result that it was dropped from has been applied or replaced, or can't be rebuilt.
     """
+    if not (await read_goal_changes(fleet, job, state)).own:  # a plain retry need not read the whole result
+        return False
     inbox = await read_inbox_of(fleet, job)
     goal = inbox.find_goal(state.task.goal_id) if inbox else None
     if inbox is None or goal is None or (drop := inbox.find_drop(goal)) is None:

@@ -209,6 +209,7 @@ def test_an_update_that_needs_no_agent_leaves_the_pull_request_ready(jobs, githu
             git(server, "rev-parse", "main"),
             lacks_base=True,
             fork_point=view.base.commit,
+            paths=frozenset({"a.txt"}),
         )
 
     run_update(jobs, job)

@@ -9,7 +9,7 @@ from tests.support.samples.git_repos import git, repository
 from tests.support.servers.github_stub import github_stub
 from tests.support.worlds.hosted_fleet import HostedFleet
 
-pytestmark = pytest.mark.node
+pytestmark = [pytest.mark.node, pytest.mark.journey]
 
 LOCK = "cat ../*/package.json"
 """Prints the lock file. Its lines are adjacent, so the changes of two folders conflict."""

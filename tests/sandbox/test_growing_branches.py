@@ -26,7 +26,7 @@ from tests.support.servers.github_stub import github_stub
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.goal_jobs import ROLE, goal_ids, goal_jobs
 
-pytestmark = pytest.mark.node
+pytestmark = [pytest.mark.node, pytest.mark.journey]
 PR = {"pull_request": PullRequestSpec()}
 NAMED = {"workspace": "named"}
 SIGNED = {"list": b"names: ann\n"}

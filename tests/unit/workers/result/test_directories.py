@@ -21,7 +21,7 @@ from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.journey]
 
 CHECK = "! grep bad page"
 REPORTING = """{ echo '<testsuite><testcase name="base"/><testcase name="page">'

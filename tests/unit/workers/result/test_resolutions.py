@@ -16,7 +16,7 @@ from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.journey]
 
 
 def listing(top="", end=""):

@@ -39,7 +39,7 @@ def test_a_burst_is_merged_sooner_than_by_a_serial_queue():
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", rotated(seeds(60), 1))
+@pytest.mark.parametrize("seed", rotated(seeds(60), 1, once_failed=[5, 9, 45]))
 def test_every_ticket_reaches_a_green_main_despite_clashes_colleagues_and_kills(seed):
     choose = Random(seed).choice
     world = BacklogWorld(

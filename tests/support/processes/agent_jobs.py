@@ -47,7 +47,7 @@ class Place:
     def run(self, *tasks: dict[str, Any], **fields: object) -> dict[str, bytes]:
         """Run a job that succeeds. Gives the files of its branch."""
         ended = self.fleet.run_job(self.job(*tasks, **fields))
-        assert ended["status"] == "succeeded", (ended, self.fleet.logs())
+        assert ended["status"] == "succeeded", f"{ended['reason']}\n{ended}\n{self.fleet.logs()}"
         return self.files(ended["branch"])
 
     def files(self, branch: str) -> dict[str, bytes]:

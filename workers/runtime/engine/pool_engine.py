@@ -272,6 +272,8 @@ class PoolEngine:
 
     def _take_in(self, records: Sequence[Record]) -> None:
         """Step 1: queue the records under their keys."""
+        if records and self._sharing and not len(self._lanes):
+            self._sharing.note_first_task()
         for record in records:
             assignment = self._assigned.get(record.partition)
             if assignment is None or assignment.is_ending or assignment.stopped_at is not None:

@@ -70,7 +70,12 @@ class Sharing:
         self._running: dict[Delivery, float] = {}
         """When each running task was first seen."""
         self._are_slow = False
-        self._task_ended = asyncio.Event()
+        self._is_due = asyncio.Event()
+
+    def note_first_task(self) -> None:
+        """Look for other workers at once if none is known, since the task may fail within the idle pause."""
+        if not self._peers.candidates():
+            self._is_due.set()
 
     def note_end(self, delivery: Delivery) -> None:
         """Report a free slot at once, and the end of a borrowed task."""
@@ -78,20 +83,20 @@ class Sharing:
             receipt = Receipt(loan.holder, delivery.is_written, delivery.failed_tries)
             self._peers.outbox.append((loan.lender, receipt))
         if loan or delivery.must_move or (self._are_slow and self._lanes.spare_slots):
-            self._task_ended.set()
+            self._is_due.set()
 
     async def run(self, may_borrow: Callable[[], bool]) -> None:
         """Share tasks until cancelled."""
         limits = self._limits
         while True:
             self._time_tasks(asyncio.get_running_loop().time())
-            self._task_ended.clear()
+            self._is_due.clear()
             try:
                 await self._share(may_borrow)
             except Unavailable as unavailable:
                 logger.debug("failed to share tasks, will retry: %s", unavailable)
             pause = limits.renew_seconds if len(self._lanes) else limits.idle_poll_seconds
-            await sleep_unless(self._task_ended, pause)
+            await sleep_unless(self._is_due, pause)
 
     async def _share(self, may_borrow: Callable[[], bool]) -> None:
         peers = self._peers

@@ -32,6 +32,7 @@ class Host(Work):
         self.is_broken = False
         self.has_self_test = True
         self.is_offline = False
+        self.start_seconds = 0
         self.disk = None
         self.programs = {"sh"}
         self.health = Health(clock)
@@ -55,6 +56,7 @@ class Host(Work):
         if name in await self.place.landed():
             return []
         self.begun.append(name)
+        await asyncio.sleep(self.start_seconds)
 
         async def works():
             return not (self.is_broken or name == "bad")
@@ -118,6 +120,22 @@ def test_a_broken_worker_fails_no_task_leaves_and_returns_without_any_task():
             await asyncio.sleep(30)
             assert bad.partitions
             assert (bad.health.problems(), bad.begun) == ((), [])
+
+    virtually(run)
+
+
+def test_a_task_moves_to_a_worker_that_has_started_since_an_idle_one_last_looked():
+    async def run():
+        async with fleet(1) as (place, bad):
+            bad.is_broken = True
+            bad.start_seconds = 0.1
+            await asyncio.sleep(0.1)
+            good = Host(place, "late")
+            await asyncio.sleep(0.5)
+            await bad.get("a")
+            good.stop.set()
+            await good.running_engine
+            assert (bad.begun, await place.landed()) == (["a"], ["a"])
 
     virtually(run)
 

@@ -16,7 +16,9 @@ def choose_status(situation: PullSituation) -> CommitStatus | None:
     seen = situation.seen
     retest = situation.retest
     is_expected = seen.requires_retest or situation.memory.status is not None
-    if not situation.base_tip or not (situation.follows_base_alone or (situation.wish and is_expected)):
+    if not situation.base_tip or not (
+        situation.follows_base_without_wish or (situation.wish and is_expected)
+    ):
         return None
     if seen.forge_queue:  # a pending status could keep it out of that queue
         text = "left to the forge's merge queue"
@@ -87,8 +89,8 @@ def _name_wait(situation: PullSituation) -> str:
         return "it is accepted, and waits until it is finished and green"
     if situation.turn.is_in_chain:
         return _name_test(situation)
-    if entry.need is QueueNeed.NOTHING and situation.setback:
-        return status_for(situation.setback, base).text
+    if entry.need is QueueNeed.NOTHING and situation.unpassed_retest:
+        return status_for(situation.unpassed_retest, base).text
     if situation.turn.blocker and entry.failed_behind:
         return f"it does not pass with those ahead of it, and is checked again {_name_turn(situation)}"
     return f"it is tested and merged {_name_turn(situation)}"

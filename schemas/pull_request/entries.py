@@ -118,7 +118,7 @@ def _make_entry(situation: PullSituation, paths: Collection[str], fits: Collecti
     is_large = len(paths) > MAX_FILES
     needs_any_commit = seen.is_only_behind or situation.is_judged_by_ci
     keeps_place = situation.is_accepted or (last.updated_at > 0 and last.accepted_at > 0)
-    setback = situation.setback
+    unpassed = situation.unpassed_retest
     return PullEntry(
         number=record.link.number,
         base=record.link.settings.base,
@@ -130,7 +130,7 @@ def _make_entry(situation: PullSituation, paths: Collection[str], fits: Collecti
         # The forge shows its rule only while the pull request is behind.
         is_related_to_all=is_large or needs_any_commit or (last.is_related_to_all and not seen.is_behind),
         fits=tuple(sorted(fits)),
-        failed_behind=tuple(one.number for one in setback.ahead) if setback else (),
+        failed_behind=tuple(one.number for one in unpassed.ahead) if unpassed else (),
         accepted_at=memory.first_accepted_at if keeps_place else 0,
         asked_at=memory.asked_at if situation.is_accepted else 0,
         updated_at=last.updated_at,
@@ -158,9 +158,9 @@ def _choose_need(situation: PullSituation, *, is_ready: bool) -> QueueNeed:
 
 def _would_fail_again(situation: PullSituation) -> bool:
     """Return whether to stay out of the chain, where another failure would void the tests behind it."""
-    setback = situation.setback
-    if setback is None or situation.may_repeat(setback):
+    unpassed = situation.unpassed_retest
+    if unpassed is None or situation.may_repeat(unpassed):
         return False
-    if setback.outcome in (RetestOutcome.RED_BASE, RetestOutcome.NO_WORSE):
-        return setback.base == situation.base_tip
-    return not setback.ahead
+    if unpassed.outcome in (RetestOutcome.RED_BASE, RetestOutcome.NO_WORSE):
+        return unpassed.base == situation.base_tip
+    return not unpassed.ahead

@@ -112,7 +112,7 @@ def _due_retest(situation: PullSituation) -> AskRetest | None:
         return None
     if retest == record.retest:
         is_lost = retest.outcome is RetestOutcome.PENDING and situation.now >= retest.asked_at + ASK_AGAIN_MS
-        if not (is_lost or (situation.setback and situation.may_repeat(retest))):
+        if not (is_lost or (situation.unpassed_retest and situation.may_repeat(retest))):
             return None
     priority = APPROVED_PRIORITY if situation.seen.has_approval else UNAPPROVED_PRIORITY
     if turn.is_in_chain:

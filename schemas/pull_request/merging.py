@@ -61,9 +61,9 @@ def _show_queue(situation: PullSituation, step: PullStep) -> PullStep:
     if situation.is_base_red:
         base = situation.base_name
         return PullStep(PullStage.PERSON, f"{base} fails the local check by itself: repair it first")
-    if situation.setback:
+    if situation.unpassed_retest:
         return PullStep(
-            PullStage.PERSON, f"{describe_retest(situation.setback, situation.base_name)}. {again}"
+            PullStage.PERSON, f"{describe_retest(situation.unpassed_retest, situation.base_name)}. {again}"
         )
     return step
 

@@ -83,13 +83,13 @@ class PullSituation:
         return self.is_accepted and not (self.seen.lacks_approvals or self.seen.skipped)
 
     @property
-    def follows_base_alone(self) -> bool:
+    def follows_base_without_wish(self) -> bool:
         """Whether it is in the queue even if no command waits for it."""
         return self.record.follows_base or self.seen.requires_retest
 
     @property
     def follows_base(self) -> bool:
-        return self.follows_base_alone or self.wish is not None
+        return self.follows_base_without_wish or self.wish is not None
 
     @cached_property
     def retest(self) -> Retest | None:
@@ -115,7 +115,7 @@ class PullSituation:
         return self._is_pass(retest) and not (self.is_judged_by_ci and self.seen.is_behind)
 
     @property
-    def setback(self) -> Retest | None:
+    def unpassed_retest(self) -> Retest | None:
         """The last retest of this head, on any base, if it has ended without allowing the merge."""
         last = self.record.retest
         if last is None or last.head != self.seen.head or last.outcome is RetestOutcome.PENDING:
@@ -125,7 +125,7 @@ class PullSituation:
     @property
     def own_failure(self) -> Retest | None:
         """A failed retest of this head in which no unmerged pull request took part."""
-        last = self.setback
+        last = self.unpassed_retest
         if last is None or last.outcome is not RetestOutcome.FAILED:
             return None
         unmerged = {other.number for other in self.others}
@@ -135,7 +135,7 @@ class PullSituation:
 
     @property
     def is_base_red(self) -> bool:
-        last = self.setback
+        last = self.unpassed_retest
         return last is not None and last.outcome in (RetestOutcome.RED_BASE, RetestOutcome.NO_WORSE)
 
     def is_posted(self, key: str) -> bool:

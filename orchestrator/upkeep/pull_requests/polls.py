@@ -168,11 +168,11 @@ class HostPolls:
         last = self._last[record.workspace]
         if last.has_base_moved and depends_on_base(record, self._turn_of(record)):
             return True
-        if last.is_touched or self._read_call(record) not in (None, last.turn):
+        if last.is_touched or self._actionable_turn(record) not in (None, last.turn):
             return True
         return last.retest != record.retest or last.wish != self._read_wish(record)
 
-    def _read_call(self, record: PullRecord) -> QueueTurn | None:
+    def _actionable_turn(self, record: PullRecord) -> QueueTurn | None:
         """Return its turn, without the place, if a visit may have something to do about it."""
         turn = self._turn_of(record)
         entry = record.last_report.memory.entry
@@ -194,7 +194,7 @@ class HostPolls:
         last.retest = record.retest
         last.has_base_moved = False
         last.is_touched = False
-        last.turn = self._read_call(record)
+        last.turn = self._actionable_turn(record)
         last.wish = self._read_wish(record)
         if (current := await self._fleet.current(record.workspace)) is None:
             return
@@ -207,7 +207,7 @@ class HostPolls:
         if current != record:
             self._records[record.workspace] = current
             self._plan(())
-            last.turn = self._read_call(current)
+            last.turn = self._actionable_turn(current)
 
     async def _is_unchanged(
         self, forge: Forge, record: PullRecord, pull: PullRequest, last: _LastPoll

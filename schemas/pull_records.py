@@ -208,6 +208,8 @@ class PullObservation(_PullRecord, frozen=True, kw_only=True):
     """A line for each approval or `/convoy merge` that accepts nothing."""
     block: str = ""
     """The forge's report that some rule forbids the merge. A missing approval or check also causes it."""
+    dismissed: tuple[PullAcceptance, ...] = ()
+    """The writers' approvals that the forge has dismissed for a push. They accept nothing."""
 
     @property
     def acceptance_keys(self) -> set[str]:
@@ -287,9 +289,9 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     acceptances: tuple[PullAcceptance, ...] = ()
     """Those of that look, each with a head."""
     former_acceptances: dict[str, str] = {}
-    """The heads of those that have been missing from a look, by key."""
+    """The heads of those that were dismissed or have been missing from a look, by key."""
     last_accepted: tuple[PullAcceptance, ...] = ()
-    """Those of the latest accepted head. They stay if the forge dismisses them."""
+    """Those of the latest accepted head, and those that the forge has dismissed: the people to ask again."""
     first_accepted_at: int = 0
     asked_at: int = 0
     """The time when the latest `/convoy merge` or `convoy pr merge` was first seen."""

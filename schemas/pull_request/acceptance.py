@@ -30,7 +30,8 @@ def remember_acceptances(
     bound = tuple(known.get(one.key) or replace(one, head=one.head or earlier_head) for one in given)
     # One that is missing from a look, and then returns, must not count for a later head.
     absent = {one.key: one.head for one in memory.acceptances if one not in bound}
-    former_heads = {**memory.former_acceptances, **absent}
+    dismissed_heads = {one.key: known.get(one.key, one).head or earlier_head for one in seen.dismissed}
+    former_heads = {**dismissed_heads, **memory.former_acceptances, **absent}
     bound = tuple(replace(one, head=former_heads.get(one.key, one.head)) for one in bound)
     valid = select_valid(bound, seen)
     new = [one for one in valid if one.key not in known]
@@ -44,7 +45,15 @@ def remember_acceptances(
         memory = replace(memory, last_accepted=tuple(one for one in valid if one.key in seen.acceptance_keys))
     if not valid and (late := tuple(one for one in bound if one.key not in known and not one.is_command)):
         memory = replace(memory, last_accepted=late)  # a push has overtaken them, so they are asked again
-    return replace(memory, read_head=seen.head, acceptances=bound, former_acceptances=former_heads)
+    memory = replace(memory, read_head=seen.head, acceptances=bound, former_acceptances=former_heads)
+    return _remember_dismissed(memory, seen)
+
+
+def _remember_dismissed(memory: PullMemory, seen: PullObservation) -> PullMemory:
+    """Add the dismissed approvals to those to ask for again. No look may have seen them while they held."""
+    dismissed = {one.by: replace(one, head=memory.former_acceptances[one.key]) for one in seen.dismissed}
+    others = (one for one in memory.last_accepted if one.is_command or one.by not in dismissed)
+    return replace(memory, last_accepted=(*others, *dismissed.values()))
 
 
 def select_valid(acceptances: Iterable[PullAcceptance], seen: PullObservation) -> tuple[PullAcceptance, ...]:

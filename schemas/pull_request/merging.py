@@ -3,6 +3,7 @@
 They follow those of `life`, so nothing is merged while a reply or a fix is due.
 """
 
+import zlib
 from dataclasses import replace
 
 from codeconvoy.schemas.pull_records import PullStage
@@ -82,18 +83,32 @@ def _due_request(situation: PullSituation) -> AskAgain | None:
         return None
     if not (entry.is_ready or (situation.record.weakening_fix and situation.verdict.is_green)):
         return None
-    lost = [one for one in situation.memory.last_accepted if _is_lost(situation, one)]
+    lost = (one for one in situation.memory.last_accepted if _is_lost(situation, one))
+    keys = {one: _make_request_key(situation, one) for one in lost}
+    for acceptance, key in keys.items():
+        if not situation.is_posted(key):
+            logins = tuple(dict.fromkeys(one.by for one in keys if keys[one] == key))
+            return AskAgain(key, logins, acceptance.head, has_changed=not select_valid([acceptance], seen))
+    return None
+
+
+def _make_request_key(situation: PullSituation, lost: PullAcceptance) -> str:
+    """Return the key of the request. People who have accepted the same earlier head share one."""
+    seen = situation.seen
+    # The present head can be approved again, and the loss of that approval needs a request of its own.
+    own_key = f"again-{zlib.crc32(lost.key.encode())}"
+    if lost.head == seen.head or (lost.head in seen.same_work and situation.is_posted(own_key)):
+        return own_key
     *_, last_edit = (seen.head, *seen.same_work)  # each further edit outdates the diff in the request
-    if not lost or situation.is_posted(key := f"again-{lost[0].head[:12]}-{last_edit[:12]}"):
-        return None
-    logins = tuple(dict.fromkeys(one.by for one in lost))
-    return AskAgain(key, logins, lost[0].head, has_changed=not select_valid(lost, seen))
+    return f"again-{lost.head[:12]}-{last_edit[:12]}"
 
 
 def _is_lost(situation: PullSituation, acceptance: PullAcceptance) -> bool:
     seen = situation.seen
-    if acceptance.head == seen.head or acceptance.by in seen.rejecters:
-        return False  # a person has ended it
+    if acceptance.by in seen.rejecters:
+        return False
+    if acceptance.head == seen.head:  # if it is gone otherwise, a person has ended it
+        return any(one.key == acceptance.key for one in seen.dismissed)
     if acceptance.key not in seen.acceptance_keys:
         return not acceptance.is_command
     return situation.merges and not select_valid([acceptance], seen)

@@ -73,13 +73,13 @@ class MergeHead(NamedTuple):
 
 
 class AskAgain(NamedTuple):
-    """Ask people who have accepted the earlier `head` to accept the present one."""
+    """Ask people who have accepted `head` to accept the present one."""
 
     key: str
     logins: tuple[str, ...]
     head: str
     has_changed: bool
-    """If false, only the base was merged in, and the forge has dismissed their approvals for that."""
+    """If false, at most the base was merged in, but the forge has dismissed their approvals."""
 
 
 class PostNotice(NamedTuple):

@@ -129,12 +129,36 @@ def test_a_reviewer_is_asked_again_after_a_push(shop, dismisses):
     assert shop.ann("GET", f"{shop.api}/pulls/2/reviews")[-1]["state"] == "REQUEST_REVIEW"
     reviews = shop.ask("reviews", shop.pull)
     assert (reviews.approvals, reviews.lacks_approvals) == (() if dismisses else (first,), True)
+    assert reviews.dismissed == ((first,) if dismisses else ())
     with pytest.raises(BadInput, match="approvals"):
         shop.ask("merge", shop.pull)
     reviews = shop.review("APPROVED")
     [second] = reviews.approvals
     assert (second.head, reviews.lacks_approvals) == (shop.pull.commit, False)
     assert second.key != first.key
+    assert not reviews.dismissed
+    shop.admin("POST", f"{shop.api}/pulls/2/reviews/{second.key}/dismissals", message="Not yet")
+    reviews = shop.ask("reviews", shop.pull)
+    assert (reviews.approvals, reviews.dismissed) == ((), ())
+
+
+def test_a_push_also_dismisses_an_approval_of_its_own_head(shop):
+    shop.protect(required_approvals=1, dismiss_stale_approvals=True)
+    shop.commit("more")
+    head = git(shop.folder, "rev-parse", "HEAD")
+    # This is the order of an approval between a push and its processing, without the race.
+    git(shop.folder, "push", "origin", "HEAD:refs/heads/early")
+    path = f"{shop.api}/pulls/2/reviews"
+    key = shop.ann("POST", path, event="APPROVED", commit_id=head)["id"]
+    git(shop.folder, "push", "origin", BRANCH)
+
+    def is_processed():
+        review = shop.ann("GET", f"{path}/{key}")
+        return review["dismissed"] and not review["stale"]
+
+    until(is_processed, "the approval is dismissed, and not stale")
+    reviews = shop.ask("reviews", shop.pull)
+    assert (reviews.approvals, [one.head for one in reviews.dismissed]) == ((), [head])
 
 
 def test_merge_commits_are_not_rebased_and_the_branch_is_deleted(shop):

@@ -26,7 +26,6 @@ class BacklogWorld(QueueWorld):
         self.clashes = clashes
         self.kills = kills
         self._answered = {}
-        self._last_approvals = {}
 
     def after_effect(self):
         if self.random.random() < self.kills:
@@ -64,18 +63,9 @@ class BacklogWorld(QueueWorld):
         green = [pull for pull in self.open_pulls if pull.has_passed("tests") and not pull.is_draft]
         new = [pull for pull in green if not pull.read]
         again = [pull for pull in green if len(pull.replies) > self._answered.get(pull.name, 0)]
-        again += [pull for pull in green if pull not in again and self._was_dismissed_unrecorded(pull)]
         for pull in (*self.random.sample(new, min(BURST, len(new))), *again):
             self._answered[pull.name] = len(pull.replies)
             pull.approve()
-            self._last_approvals[pull.name] = pull.approvals[0]
-
-    def _was_dismissed_unrecorded(self, pull):
-        """A known issue: the fleet asks again only for an approval that it has recorded before the push."""
-        given = self._last_approvals.get(pull.name)
-        if given is None or pull.approvals:
-            return False
-        return not any(given in report.memory.acceptances for report in pull.reports)
 
     @property
     def minutes_to_merge(self):

@@ -1,9 +1,9 @@
 """Reads who has accepted a pull request, and words the request to accept it again."""
 
-from collections.abc import Sequence
 from typing import NamedTuple
 
 from codeconvoy.orchestrator.actions.pull_requests.addressing import mention_name
+from codeconvoy.orchestrator.actions.pull_requests.feedback import OpenFeedback
 from codeconvoy.orchestrator.actions.pull_requests.threads import key_of
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.schemas.pull_request.base_status import MERGE_COMMAND
@@ -11,7 +11,7 @@ from codeconvoy.schemas.pull_request.situation import PullSituation
 from codeconvoy.schemas.pull_request.steps import AskAgain
 from codeconvoy.schemas.queue_records import PullAcceptance
 from codeconvoy.workers.git.forge.markdown import block, inline
-from codeconvoy.workers.git.forge.protocol import Forge, ForgeComment, Reviews
+from codeconvoy.workers.git.forge.protocol import Forge, Reviews
 
 _DIFF_CHARS = 20_000
 _NAME_CHARS = 200
@@ -24,26 +24,29 @@ class WriterOpinions(NamedTuple):
     rejecters: tuple[str, ...] = ()
     uncounted: tuple[str, ...] = ()
     """A line for each approval or command that accepts nothing."""
+    dismissed: tuple[PullAcceptance, ...] = ()
 
 
-async def read_opinions(forge: Forge, reviews: Reviews, merges: Sequence[ForgeComment]) -> WriterOpinions:
+async def read_opinions(forge: Forge, reviews: Reviews, feedback: OpenFeedback) -> WriterOpinions:
     """Keep the writers' approvals, commands and rejections. `--trust` lets a user start work, not merge it.
 
     Raises:
         BadInput, Unavailable: as the forge's calls.
     """
-    commands = (comment for comment in merges if not comment.is_bot)
+    commands = (comment for comment in feedback.merges if not comment.is_bot)
     given = [*reviews.approvals]
     given += [PullAcceptance(key=key_of(comment), by=comment.author, is_command=True) for comment in commands]
-    if not (given or reviews.rejecters):
+    if not (given or reviews.rejecters or reviews.dismissed):
         return WriterOpinions()
-    writers = TrustedUsers(forge, "", ())
+    writers = TrustedUsers(forge, "", (), feedback.write_access)
     own_bot = mention_name(await forge.own_login(), ())
     doubts = {one: await writers.doubt_about(one.by, is_bot=one.by == own_bot) for one in given}
-    rejecters = [login for login in reviews.rejecters if await forge.can_write(login) is not False]
+    rejecters = [login for login in reviews.rejecters if await writers.can_write(login) is not False]
+    dismissed = [one for one in reviews.dismissed if one.by != own_bot and await writers.can_write(one.by)]
     return WriterOpinions(
         acceptances=tuple(one for one, doubt in doubts.items() if not doubt),
         rejecters=tuple(rejecters),
+        dismissed=tuple(dismissed),
         uncounted=tuple(
             dict.fromkeys(f"an acceptance does not count: {why}" for why in doubts.values() if why)
         ),
@@ -58,12 +61,14 @@ def word_request(situation: PullSituation, request: AskAgain, diff: str | None) 
     if all(one.is_command for one in situation.memory.last_accepted) and not situation.seen.lacks_approvals:
         ask = f"Please comment `{MERGE_COMMAND}` again"
     ask += ". The fleet then merges it." if situation.merges else "."
+    head = situation.seen.head
+    if request.head == head:
+        return f"{people} {ask}\n\nThe forge dismissed your approval when it processed a push."
     if not request.has_changed:
         reason = (
             f"The forge dismissed your approval when {base} was merged in. No agent has changed the code."
         )
         return f"{people} {ask}\n\n{reason}"
-    head = situation.seen.head
     changes = f"{_name_cause(situation)} between {request.head[:12]}, which you accepted, and {head[:12]}"
     if diff is None or len(diff) > _DIFF_CHARS:
         changes += ": see the commits in between."

@@ -69,6 +69,8 @@ class OpenFeedback:
     """The comments that ask for the merge, by anybody, and also those that have a reply."""
     unread_authors: Collection[str] = ()
     """The people with a new plain comment in the conversation, which no request passes on."""
+    write_access: Mapping[str, bool | None] | None = None
+    """What has been read about the authors' rights, for the rest of this look."""
 
 
 async def read_feedback(
@@ -132,7 +134,16 @@ async def read_feedback(
     merges = [comment for comment, verb in verbs.items() if verb is Verb.MERGE]
     authors = {comment.author for comment in unread if not dialogue.is_old(comment.kind, comment.id)}
     return OpenFeedback(
-        items, ignored, skipped, sorted(answered), comments, remarks, commands, merges, authors
+        items,
+        ignored,
+        skipped,
+        sorted(answered),
+        comments,
+        remarks,
+        commands,
+        merges,
+        authors,
+        users.write_access,
     )
 
 

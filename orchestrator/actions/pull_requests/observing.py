@@ -149,7 +149,7 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
     inherited = [as_seen(check) for check in of_fork if check.name in passed]
     feedback = await observe_comments(forge, record, pull)
     reviews = await forge.reviews(pull)  # after the comments, so that it includes the review of each
-    opinions = await read_opinions(forge, reviews, feedback.merges)
+    opinions = await read_opinions(forge, reviews, feedback)
     forge_queue = await forge.merge_queue(pull)
     is_allowed = reviews.state.allows_merge or (opinions.acceptances and not reviews.lacks_approvals)
     is_base_demanded = None
@@ -191,6 +191,7 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
         forge_queue=forge_queue,
         is_ci_held=tips.conflicts and not forge.runs_ci_despite_conflict,
         block=block,
+        dismissed=opinions.dismissed,
     )
     return ObservedPull(seen, pull, checks, feedback, inherited, tips.base, lacks_status, tips.paths)
 

@@ -1,6 +1,6 @@
 """Decides whose words on a forge may start paid work."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Self
 
 from codeconvoy.workers.git.forge.protocol import Forge
@@ -9,13 +9,18 @@ from codeconvoy.workers.git.forge.protocol import Forge
 class TrustedUsers:
     """The users with write access, the token's own user, and those that the command names."""
 
-    def __init__(self, forge: Forge, own_login: str, named: Iterable[str]) -> None:
+    def __init__(
+        self,
+        forge: Forge,
+        own_login: str,
+        named: Iterable[str],
+        write_access: Mapping[str, bool | None] | None = None,
+    ) -> None:
         self._forge = forge
         self.own_login = own_login
         self._named = {login.lower() for login in named}
-        self._known: dict[str, bool | None] = {
-            login: True for login in (own_login.lower(), *self._named) if login
-        }
+        self.write_access = dict(write_access or {})
+        """The forge's answers so far. A user who is only named has none."""
 
     @classmethod
     async def of(cls, forge: Forge, named: Iterable[str]) -> Self:
@@ -25,10 +30,16 @@ class TrustedUsers:
         """Return why a user is not trusted; empty if the user is. A bot has to be named."""
         if is_bot and login.lower() not in self._named:  # on GitLab, each access token is a member
             return f"{login} is a bot"
-        if login.lower() not in self._known:
-            self._known[login.lower()] = await self._forge.can_write(login)
-        if (can_write := self._known[login.lower()]) is None:
+        if login and login.lower() in (self.own_login.lower(), *self._named):
+            return ""
+        if (can_write := await self.can_write(login)) is None:
             return f"the token may not see whether {login} has write access"
         if can_write:
             return ""
         return f"{login or 'a deleted user'} has no write access"
+
+    async def can_write(self, login: str) -> bool | None:
+        """Return the forge's answer, which is read once for each user."""
+        if login.lower() not in self.write_access:
+            self.write_access[login.lower()] = await self._forge.can_write(login)
+        return self.write_access[login.lower()]

@@ -325,9 +325,15 @@ class GitHubStub(ForgeStub):
         if "reviewDecision" in query:
             opinions = [one for one in self.reviews if one["state"] not in ("COMMENTED", "PENDING")]
             latest = {one["user"]["login"]: self._opinion(one, pull) for one in opinions}
+            dismissals = [
+                {**one["dismissal"], "review": self._opinion(one, pull)}
+                for one in opinions
+                if "dismissal" in one
+            ]
             node = {
                 **shared,
                 "reviewRequests": {"totalCount": self.review_requests},
+                "dismissals": {"nodes": dismissals},
                 "latestOpinionatedReviews": {"nodes": list(latest.values())},
                 "timelineItems": {"nodes": [{"reason": reason} for reason in self.removals[-1:]]},
             }

@@ -55,6 +55,7 @@ class QueuedPull(ModelPull):
     """The versions of its work that a person has accepted."""
     accepted_at: int = 0
     merged_at: int = 0
+    dismissed: tuple = ()
 
     @property
     def work(self):
@@ -70,6 +71,7 @@ class QueuedPull(ModelPull):
 
     def approve(self, by="ann"):
         self.approvals = (PullAcceptance(key=f"review-{next(self.world.ids)}", by=by, head=self.head),)
+        self.dismissed = tuple(one for one in self.dismissed if one.by != by)
         self.review = ReviewState.APPROVED
         self._note_reading()
 
@@ -90,9 +92,13 @@ class QueuedPull(ModelPull):
         self.ci(tests="running")
         world.later(SUITE_SECONDS, lambda: self.ci(commit, tests="succeeded"))
         if self.approvals and world.dismisses:
-            world.counts["dismissed approvals"] += 1
-            self.approvals = ()
-            self.review = ReviewState.AWAITED
+            self.dismiss_for_push()
+
+    def dismiss_for_push(self):
+        self.world.counts["dismissed approvals"] += 1
+        self.dismissed += self.approvals
+        self.approvals = ()
+        self.review = ReviewState.AWAITED
 
     def push_edit(self):
         self.push_head(
@@ -101,7 +107,9 @@ class QueuedPull(ModelPull):
 
     async def reviews(self, pull):
         reviews = await super().reviews(pull)
-        return reviews._replace(lacks_approvals=reviews.lacks_approvals and self.needs_approval)
+        return reviews._replace(
+            lacks_approvals=reviews.lacks_approvals and self.needs_approval, dismissed=self.dismissed
+        )
 
     async def merge_obstacle(self, pull):
         return self.obstacle

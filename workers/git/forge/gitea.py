@@ -22,7 +22,12 @@ from codeconvoy.workers.git.forge.gitea_checks import (
     required_names,
     with_pull_request_names,
 )
-from codeconvoy.workers.git.forge.gitea_timeline import EventJson, last_addition, shows_merged_work
+from codeconvoy.workers.git.forge.gitea_timeline import (
+    EventJson,
+    last_addition,
+    list_dismissed_by_push,
+    shows_merged_work,
+)
 from codeconvoy.workers.git.forge.github_and_gitea import (
     IssueJson,
     LabelJson,
@@ -79,6 +84,8 @@ class _Review(ReviewJson, kw_only=True):
     comments_count: int = 0
     official: bool = False
     """Whether it counts for the merge."""
+    stale: bool = False
+    """Whether a push has changed the diff since its commit."""
 
 
 class _LineComment(PostJson, kw_only=True):
@@ -239,7 +246,7 @@ class GiteaForge(RestForge):
 
     @override
     async def label_event(self, issue: ForgeIssue, label: str) -> LabelEvent | None:
-        return last_addition(await self._timeline(issue), label)
+        return last_addition(await self._timeline(issue.number), label)
 
     @override
     async def issue_blockers(self, issue: ForgeIssue) -> Sequence[str]:
@@ -250,7 +257,7 @@ class GiteaForge(RestForge):
 
     @override
     async def has_merged_work(self, issue: ForgeIssue) -> bool:
-        return not issue.is_open and shows_merged_work(await self._timeline(issue))
+        return not issue.is_open and shows_merged_work(await self._timeline(issue.number))
 
     @override
     async def branch_tip(self, name: str) -> str:
@@ -401,7 +408,8 @@ class GiteaForge(RestForge):
             reviews = await self._pages(
                 f"{self._path}/pulls/{pull.number}/reviews?{_LIMIT}", list[_Review], list
             )
-            return _sum_up(reviews, (await self._branch(pull.base)).required_approvals)
+            required = (await self._branch(pull.base)).required_approvals
+            return _sum_up(reviews, required, await self._find_dismissed(pull, reviews))
         return Reviews()
 
     @override
@@ -468,9 +476,21 @@ class GiteaForge(RestForge):
                     )
         return check
 
-    async def _timeline(self, issue: ForgeIssue) -> list[EventJson]:
+    async def _find_dismissed(self, pull: PullRequest, reviews: Sequence[_Review]) -> list[_Review]:
+        """Return the approvals that a push has dismissed, of those that are a person's last verdict."""
+        verdicts = _last_of_each(reviews, "APPROVED", "REQUEST_CHANGES")
+        dismissed = [review for review in verdicts if review.dismissed and review.state == "APPROVED"]
+        by_push = {review.id for review in dismissed if review.stale}
+        # Gitea processes a push late, and then also dismisses approvals of the new head. Those are not
+        # stale, so only the timeline shows that no person has dismissed them.
+        if len(by_push) < len(dismissed):
+            with skipping("the timeline", []):
+                by_push.update(list_dismissed_by_push(await self._timeline(pull.number)))
+        return [review for review in dismissed if review.id in by_push]
+
+    async def _timeline(self, number: int) -> list[EventJson]:
         page: Any = list[EventJson] | None  # an empty page is `null`
-        path = f"{self._path}/issues/{issue.number}/timeline?{_LIMIT}"
+        path = f"{self._path}/issues/{number}/timeline?{_LIMIT}"
         return await self._pages(path, page, lambda events: events or [])
 
     async def _branch(self, name: str) -> _Branch:
@@ -520,7 +540,7 @@ class GiteaForge(RestForge):
         return list(by_id.values())
 
 
-def _sum_up(reviews: Sequence[_Review], required: int) -> Reviews:
+def _sum_up(reviews: Sequence[_Review], required: int, dismissed: Sequence[_Review]) -> Reviews:
     verdicts = _latest(reviews, "APPROVED", "REQUEST_CHANGES")
     # For Gitea's own rules, a new request for a review replaces the verdict.
     latest = _latest(reviews, "APPROVED", "REQUEST_CHANGES", "REQUEST_REVIEW")
@@ -534,18 +554,27 @@ def _sum_up(reviews: Sequence[_Review], required: int) -> Reviews:
         ),
         has_approval=any(review.state == "APPROVED" for review in latest),
         objectors=tuple(review.author for review in latest if review.state == "REQUEST_CHANGES"),
-        approvals=tuple(
-            PullAcceptance(key=str(review.id), by=review.author, head=review.commit_id)
-            for review in verdicts
-            if review.state == "APPROVED" and not review.is_by_bot
-        ),
+        approvals=_as_acceptances(verdicts),
         rejecters=tuple(review.author for review in verdicts if review.state == "REQUEST_CHANGES"),
         lacks_approvals=states.count("APPROVED") < required,
+        dismissed=_as_acceptances(dismissed),
+    )
+
+
+def _as_acceptances(reviews: Sequence[_Review]) -> tuple[PullAcceptance, ...]:
+    return tuple(
+        PullAcceptance(key=str(review.id), by=review.author, head=review.commit_id)
+        for review in reviews
+        if review.state == "APPROVED" and not review.is_by_bot
     )
 
 
 def _latest(reviews: Sequence[_Review], *states: str) -> list[_Review]:
     """Return each person's last review with one of the states, unless that was dismissed."""
+    return [review for review in _last_of_each(reviews, *states) if not review.dismissed]
+
+
+def _last_of_each(reviews: Sequence[_Review], *states: str) -> list[_Review]:
     in_order = sorted(reviews, key=lambda review: review.id)
     by_author = {review.author: review for review in in_order if review.state in states}
-    return [review for review in by_author.values() if not review.dismissed]
+    return list(by_author.values())

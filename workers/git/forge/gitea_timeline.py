@@ -1,4 +1,4 @@
-"""Reads the timeline of an issue on Gitea: who has labelled it, and what has closed it."""
+"""Reads a timeline on Gitea: who has labelled an issue, and what has closed it or dismissed a review."""
 
 from collections.abc import Sequence
 from datetime import datetime, timedelta
@@ -11,6 +11,10 @@ from codeconvoy.workers.git.forge.protocol import LabelEvent
 
 _ADDED = "1"
 """The body of a label's event. That of a removal is empty."""
+_DISMISSED_BY_PUSH = (
+    "New commits pushed, approval review dismissed automatically according to repository settings"
+)
+"""The body of such a dismissal. Gitea does not translate it."""
 _SAME_PUSH = timedelta(seconds=2)
 """Gitea records no cause of a closing. A push writes its reference and the closing within this time."""
 
@@ -31,6 +35,7 @@ class EventJson(PostJson, kw_only=True):
     label: LabelJson | None = None
     ref_action: str = ""
     ref_issue: _Source | None = None
+    review_id: int = 0
 
     def adds(self, label: str) -> bool:
         return self.label is not None and self.body == _ADDED and self.label.name.lower() == label.lower()
@@ -54,3 +59,9 @@ def shows_merged_work(events: Sequence[EventJson]) -> bool:
         and second.created_at - first.created_at <= _SAME_PUSH
         for first, second in pairwise(events)
     )
+
+
+def list_dismissed_by_push(events: Sequence[EventJson]) -> list[int]:
+    """Return the ids of the reviews that Gitea itself has dismissed."""
+    dismissals = (event for event in events if event.type == "dismiss_review")
+    return [event.review_id for event in dismissals if event.body == _DISMISSED_BY_PUSH]

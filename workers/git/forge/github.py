@@ -391,6 +391,7 @@ class GitHubForge(RestForge):
                 approvals=shown.approvals,
                 rejecters=shown.rejecters,
                 lacks_approvals=lacks_approvals,
+                dismissed=shown.dismissed,
             )
         return Reviews()
 

@@ -12,15 +12,19 @@ T = TypeVar("T")
 REVIEWS_QUERY = """query($id: ID!) { node(id: $id) { ... on PullRequest {
   reviewDecision
   reviewRequests(first: 1) { totalCount }
-  latestOpinionatedReviews(first: 100, writersOnly: true) { nodes {
-    id state submittedAt author { login type: __typename } commit { oid committedDate }
+  latestOpinionatedReviews(first: 100, writersOnly: true) { nodes { ...opinion } }
+  dismissals: timelineItems(last: 100, itemTypes: REVIEW_DISMISSED_EVENT) { nodes {
+    ... on ReviewDismissedEvent { previousReviewState pullRequestCommit { id } review { ...opinion } }
   } }
   isMergeQueueEnabled
   isInMergeQueue
   timelineItems(last: 1, itemTypes: REMOVED_FROM_MERGE_QUEUE_EVENT) { nodes {
     ... on RemovedFromMergeQueueEvent { reason }
   } }
-} } }"""
+} } }
+fragment opinion on PullRequestReview {
+  id state submittedAt author { login type: __typename } commit { oid committedDate }
+}"""
 
 
 class _Nodes(msgspec.Struct, Generic[T]):
@@ -43,14 +47,22 @@ class _Opinion(msgspec.Struct, rename="camel"):
     author: UserJson | None = None
     commit: _Commit | None = None
 
-    def as_acceptance(self) -> PullAcceptance | None:
-        if self.state != "APPROVED" or self.author is None or self.author.is_bot:
-            return None
-        if self.commit is None:  # a forced push has removed what was approved
-            return None
+    @property
+    def person(self) -> str:
+        """The author's login; empty for a bot or a deleted user."""
+        return self.author.login if self.author and not self.author.is_bot else ""
+
+    def as_acceptance(self) -> PullAcceptance:
         # After a merge of the base or a rebase, GitHub can move a review to the new head.
-        was_moved = self.commit.committed_date > self.submitted_at
-        return PullAcceptance(key=self.id, by=self.author.login, head="" if was_moved else self.commit.oid)
+        head = self.commit.oid if self.commit and self.commit.committed_date <= self.submitted_at else ""
+        return PullAcceptance(key=self.id, by=self.person, head=head)
+
+
+class _Dismissal(msgspec.Struct, rename="camel"):
+    previous_review_state: str
+    pull_request_commit: dict[str, str] | None = None
+    """The commit that has made the review stale; None if a person has dismissed it."""
+    review: _Opinion | None = None
 
 
 class _Removal(msgspec.Struct):
@@ -63,6 +75,7 @@ class ReviewedPull(msgspec.Struct, rename="camel"):
     review_decision: str | None
     review_requests: _Count
     latest_opinionated_reviews: _Nodes[_Opinion]
+    dismissals: _Nodes[_Dismissal]
     is_merge_queue_enabled: bool
     is_in_merge_queue: bool
     timeline_items: _Nodes[_Removal]
@@ -73,7 +86,21 @@ class ReviewedPull(msgspec.Struct, rename="camel"):
 
     @property
     def approvals(self) -> tuple[PullAcceptance, ...]:
-        return tuple(filter(None, map(_Opinion.as_acceptance, self.latest_opinionated_reviews.nodes)))
+        approved = (one for one in self.latest_opinionated_reviews.nodes if one.state == "APPROVED")
+        # If there is no commit, a forced push has removed what was approved.
+        return tuple(one.as_acceptance() for one in approved if one.person and one.commit)
+
+    @property
+    def dismissed(self) -> tuple[PullAcceptance, ...]:
+        events = self.dismissals.nodes
+        by_push = [
+            one.review
+            for one in events
+            if one.pull_request_commit and one.previous_review_state == "APPROVED"
+        ]
+        opinions = [*(one.review for one in events if one.review), *self.latest_opinionated_reviews.nodes]
+        latest = {one.person: one for one in sorted(opinions, key=lambda one: one.submitted_at)}
+        return tuple(one.as_acceptance() for one in latest.values() if one.person and one in by_push)
 
     @property
     def rejecters(self) -> tuple[str, ...]:

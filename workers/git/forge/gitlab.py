@@ -54,6 +54,7 @@ _ENDED = {"merged": PullRequestState.MERGED, "closed": PullRequestState.CLOSED}
 _UNDECIDED = ("unchecked", "checking", "preparing", "approvals_syncing")
 _APPROVED = "approved this merge request"
 _UNAPPROVED = "unapproved this merge request"
+_RESET = re.compile(r"reset approvals from (.+) by pushing to the branch")
 _REJECTED = "requested changes"
 _REMOVAL = re.compile(r"removed this merge request from the merge train(?: because (.*))?")
 _HUNK_LINES = 4
@@ -466,13 +467,18 @@ class GitLabForge(GitLabIssues):
                 is_rejected=bool(objectors),
             )
             # Only the notes identify an approval, and keep a rejection whose author was asked again.
-            discussions = await self._discussions(pull) if reviewers or approvals.approved_by else []
+            discussions = await self._discussions(pull)
             approved = _last_events(discussions, _APPROVED, undone_by=_UNAPPROVED)
             rejected = {*objectors, *_last_events(discussions, _REJECTED, undone_by=_APPROVED)}
             acceptances = [
                 PullAcceptance(key=str(approved[user.username]), by=user.username)
                 for user in (approver.user for approver in approvals.approved_by)
                 if user.username in approved.keys() - rejected and not await self._is_bot(user)
+            ]
+            dismissed = [
+                PullAcceptance(key=str(note.id), by=note.author.username)
+                for note in _find_reset_approvals(discussions)
+                if note.author and not await self._is_bot(note.author)
             ]
             return Reviews(
                 state=state,
@@ -481,6 +487,7 @@ class GitLabForge(GitLabIssues):
                 approvals=tuple(acceptances),
                 rejecters=tuple(one.user.username for one in reviewers if one.user.username in rejected),
                 lacks_approvals=approvals.approvals_left > 0,
+                dismissed=tuple(dismissed),
             )
         return Reviews()
 
@@ -555,6 +562,19 @@ def _last_events(discussions: Sequence[GitLabDiscussion], text: str, *, undone_b
         elif note.body == undone_by:
             events.pop(login, None)
     return events
+
+
+def _find_reset_approvals(discussions: Sequence[GitLabDiscussion]) -> list[GitLabNote]:
+    """Return the notes of the approvals that a push has reset, of those that are a user's last verdict."""
+    verdicts = dict[str, GitLabNote]()
+    reset = set[int]()
+    for note in _system_notes(discussions):
+        if note.author and note.body in (_APPROVED, _UNAPPROVED, _REJECTED):
+            verdicts[note.author.username] = note
+        elif match := _RESET.match(note.body or ""):
+            logins = re.findall(r"@([\w.-]+)", match[1])
+            reset.update(verdicts[login].id for login in logins if login in verdicts)
+    return [note for note in verdicts.values() if note.id in reset and note.body == _APPROVED]
 
 
 def _last_removal(discussions: Sequence[GitLabDiscussion]) -> str:

@@ -158,6 +158,8 @@ class Reviews(NamedTuple):
     """The reviewers whose request for changes is open, even if they were asked for another review."""
     lacks_approvals: bool = True
     """The forge requires further approvals, or the reviews can't be read."""
+    dismissed: tuple[PullAcceptance, ...] = ()
+    """The approvals that the forge has dismissed for a push, unless their author has a later verdict."""
 
 
 @dataclass(frozen=True, slots=True)

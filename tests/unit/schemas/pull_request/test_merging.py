@@ -118,6 +118,37 @@ def test_a_dismissed_approval_is_asked_for_and_keeps_its_turn_overnight():
     assert len(third.jobs) == 2
 
 
+@pytest.mark.parametrize("names_head", [True, False])
+def test_an_approval_that_is_dismissed_before_any_look_is_asked_for_and_merges_nothing(names_head):
+    world, pull = offer({"needs_approval": False})
+    read = pull.head
+    head = read if names_head else ""
+    pull.approvals = tuple(PullAcceptance(key=by, by=by, head=head) for by in ("ann", "stranger"))
+    pull.push_edit()
+    wait(world, 30)
+    assert (world.merged, pull.asked_again) == ([], ["ann"])
+    assert f"+edits from {read} to {pull.head}" in pull.replies[0]
+
+
+def test_each_approval_that_is_dismissed_without_a_new_head_is_asked_for_once():
+    world, pull = offer({"needs_approval": False})
+    for count in (1, 2):
+        pull.approve()
+        pull.dismiss_for_push()
+        wait(world, 15)
+        assert (world.merged, pull.asked_again) == ([], ["ann"] * count)
+    approve(pull)
+    assert world.merged == [1]
+
+
+def test_a_look_reads_the_write_access_of_a_person_once():
+    world, pull = offer({})
+    pull.command()
+    with patch.object(pull, "can_write", AsyncMock(return_value=True)) as can_write:
+        approve(pull)
+    assert (world.merged, can_write.await_count) == ([1], 1)
+
+
 def test_an_acceptance_survives_a_merge_of_the_base_without_a_model():
     world, first, second = offer(LOG, LOG, dismisses=False)
     approve(first, second)

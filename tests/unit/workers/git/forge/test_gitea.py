@@ -197,6 +197,7 @@ def test_comments_are_in_the_order_of_the_page_and_a_reply_quotes_its_comment():
         ("ann", "APPROVED COMMENT", ["0"], False, False),
         ("ann", "APPROVED REQUEST_REVIEW", ["0"], False, True),
         ("ann", "APPROVED approved", [], False, True),
+        ("ann", "approved APPROVED", ["1"], False, False),
         ("ann", "APPROVED REQUEST_CHANGES REQUEST_REVIEW", [], True, True),
         ("ann", "REQUEST_CHANGES APPROVED", ["1"], False, False),
         ("review-bot", "APPROVED", [], False, False),
@@ -205,12 +206,13 @@ def test_comments_are_in_the_order_of_the_page_and_a_reply_quotes_its_comment():
 def test_a_verdict_lasts_until_the_next_one_or_its_dismissal(login, states, keys, rejects, lacks):
     shared = {"user": {"login": login}, "official": True}
     listed = [
-        {**shared, "id": i, "state": state.upper(), "dismissed": state.islower()}
+        {**shared, "id": i, "state": state.upper(), "dismissed": state.islower(), "stale": True}
         for i, state in enumerate(states.split())
     ]
     replies = {"/pulls/1/reviews": listed, "/branches/main": {"required_approvals": 1}}
     reviews = ask(replies, lambda forge: forge.reviews(Mock(number=1, base="main")))
     assert [one.key for one in reviews.approvals] == keys
+    assert bool(reviews.dismissed) is states.endswith("approved")
     assert (login in reviews.rejecters, reviews.lacks_approvals) == (rejects, lacks)
     assert reviews.has_approval is not lacks
 

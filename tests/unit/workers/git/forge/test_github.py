@@ -661,6 +661,7 @@ def test_a_reviewer_who_is_asked_again_no_longer_objects(stub):
         (),
         ("ann",),
         False,
+        (),
     )
 
 
@@ -724,6 +725,20 @@ def test_only_required_approvals_are_lacking(stub, decision, required, lacks):
     stub.review_requests = 1
     stub.rules = [{"type": "pull_request", "parameters": {"required_approving_review_count": required}}]
     assert ask(stub, lambda forge: forge.reviews(pull)).lacks_approvals is lacks
+
+
+def test_a_dismissed_approval_is_listed_if_a_push_has_ended_a_last_verdict(stub):
+    pull = opened(stub)
+    by_push = {"previousReviewState": "APPROVED", "pullRequestCommit": {"id": "C"}}
+    events = dict.fromkeys(("ann", "bob", "Copilot"), by_push)
+    events["cy"] = {**by_push, "pullRequestCommit": None}
+    events["dan"] = {**by_push, "previousReviewState": "CHANGES_REQUESTED"}
+    for login, event in events.items():
+        stub.reviews.append(stub.post(login, "", state="DISMISSED", commit_id="seen", dismissal=event))
+    stub.reviews.append(stub.post("bob", "", state="APPROVED", commit_id=TIP))
+    reviews = ask(stub, lambda forge: forge.reviews(pull))
+    assert [(one.by, one.head) for one in reviews.dismissed] == [("ann", "seen")]
+    assert [one.by for one in reviews.approvals] == ["bob"]
 
 
 def test_a_merge_queue_gets_the_expected_head_once(stub):

@@ -348,7 +348,7 @@ def test_a_reviewer_who_is_asked_again_no_longer_objects(stub):
     stub.log_event("ann", "requested changes")
     assert ask(stub, lambda forge: forge.reviews(pull)).objectors == ("ann",)
     ask(stub, lambda forge: forge.request_review_again(pull, "ann"))
-    assert ask(stub, lambda forge: forge.reviews(pull)) == ("awaited", False, (), (), ("ann",), False)
+    assert ask(stub, lambda forge: forge.reviews(pull)) == ("awaited", False, (), (), ("ann",), False, ())
     stub.approve("ann")
     assert not ask(stub, lambda forge: forge.reviews(pull)).rejecters
 
@@ -506,6 +506,19 @@ def test_a_person_who_is_asked_again_can_give_a_new_approval(stub):
         assert (reviews.approvals, reviews.lacks_approvals) == ((), True)
 
     ask(stub, work)
+
+
+def test_an_approval_that_a_push_has_reset_is_listed_until_the_next_verdict(stub):
+    pull = opened(stub)
+    stub.approve("rabbit")
+    stub.approve("ann")
+    [given] = ask(stub, lambda forge: forge.reviews(pull)).approvals
+    stub.approvals["approved_by"].clear()
+    stub.log_event("ann", "reset approvals from @ann, @bob, and @rabbit by pushing to the branch")
+    reviews = ask(stub, lambda forge: forge.reviews(pull))
+    assert (reviews.approvals, reviews.dismissed) == ((), (given,))
+    stub.approve("ann")
+    assert not ask(stub, lambda forge: forge.reviews(pull)).dismissed
 
 
 def test_a_project_without_merge_trains_costs_no_further_request(stub):

@@ -26,7 +26,7 @@ from codeconvoy.orchestrator.actions.uploads import store_uploads
 from codeconvoy.orchestrator.client.git_outage import GitHostWait
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.fleet.settings import Settings, find_worktrees
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.hosting.local.data_directory import create_data
 from codeconvoy.orchestrator.hosting.local.outages import read_through_outage
@@ -51,6 +51,7 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.options.table import JobOptions
 from codeconvoy.schemas.roles import CODING_AGENT
 from codeconvoy.workers.git.clones import find_clone
+from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
@@ -169,7 +170,8 @@ class Steering:
         from codeconvoy.orchestrator.actions.by_hand.take_over import open_job, open_task  # needs Linux
 
         job, state = await find_job_or_task(self.fleet.jobs(), wanted)
-        create_data(data := self.settings.data)
+        data = self.settings.data
+        create_data(find_worktrees(data).parent)
         if state is None:
             return await open_job(self.fleet, job, data, here)
         author = await self._latest_author(job, state)
@@ -183,8 +185,11 @@ class Steering:
         """Name the worktrees with edits that a retry of the whole job does not take."""
         data = self.settings.data
         remedies = dict[Worktree, str]()
+        keep = "To keep them, commit them to a branch"
+        if job.spec and (view := await read_followed(self.fleet.workspaces(), job.spec.workspace)):
+            remedies[Worktree.of_result(data, view.base)] = keep
         for member in related_jobs(job, await family_of(self.fleet.jobs(), job)):
-            remedies[Worktree.of_job(data, member.job_id)] = "To keep them, commit them to a branch"
+            remedies[Worktree.of_job(data, member.job_id)] = keep
             for state in member.tasks.values():
                 remedies[Worktree.of_task(data, state.task)] = (
                     f"Hand them back: convoy retry {state.task.goal_id[:SHORT_ID]}"

@@ -59,6 +59,14 @@ def is_on_demand(settings: Settings) -> bool:
     return not settings.names_fleet and is_locked(settings.data / ON_DEMAND_LOCK)
 
 
+def is_deployed(settings: Settings) -> bool:
+    """Return whether the settings name a fleet other than the one that runs in their directory."""
+    if not settings.names_fleet:
+        return False
+    local = read_connection(settings.data)
+    return local is None or local.kafka != settings.kafka
+
+
 def read_connection(data: Path) -> Connection | None:
     """Read fleet.json. Return None unless the fleet that has written it is up.
 

@@ -5,8 +5,10 @@ import os
 from collections.abc import Sequence
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.settings import is_in_container
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.advice import Audience, Medium
+from codeconvoy.schemas.advice import AdvisedCommand, Audience, Medium
 from codeconvoy.schemas.job_facts import FactPayload
 from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
@@ -50,7 +52,7 @@ def current_owner() -> str:
 
 def current_audience() -> Audience:
     """Return the readers of this process's advice. The image of `convoy container` sets the variable."""
-    medium = Medium.CONTAINER if os.environ.get("IN_CONVOY_CONTAINER") else Medium.TERMINAL
+    medium = Medium.CONTAINER if is_in_container() else Medium.TERMINAL
     return Audience(medium, current_owner())
 
 
@@ -67,3 +69,8 @@ async def write_workspace_fact(fleet: Fleet, workspace: str, payload: ProposalPa
     )
     await write(fleet, [Outgoing(fleet.topics.proposals, workspace, fleet.codec.encode(record))])
     await fleet.workspaces().catch_up(workspace)
+
+
+def open_command(job_id: str) -> str:
+    """Return the command that puts the result of a job into a worktree."""
+    return current_audience().write(AdvisedCommand("open", job_id[:SHORT_ID]))

@@ -71,6 +71,23 @@ def find_data(directory: Path | None = None) -> Path:
     return root / DATA_NAME
 
 
+def find_worktrees(data: Path) -> Path:
+    """Return the folder for the worktrees of a fleet.
+
+    In `convoy container`, the fleet's directory is on a volume, and an editor sees only the repository.
+    """
+    if not is_in_container():
+        return data.resolve() / WORKTREES
+    root = find_root(Path.cwd())
+    if root.parts[-3:-1] == (DATA_NAME, WORKTREES):
+        return root.parent
+    return root / DATA_NAME / WORKTREES
+
+
+def is_in_container() -> bool:
+    return bool(os.environ.get("IN_CONVOY_CONTAINER"))
+
+
 def hosts_of(kafka: str, redis: str) -> tuple[str, ...]:
     """Return the hosts of a fleet's servers, by its list of brokers and the URL of its Redis."""
     brokers = [broker.rpartition("://")[2].rpartition(":")[0].strip("[] ") for broker in kafka.split(",")]
@@ -193,7 +210,7 @@ class Settings(BaseSettings):
     published_ports: Annotated[
         tuple[Annotated[int, Field(ge=1, le=65_535)], ...], NoDecode, _split_at(",")
     ] = ()
-    """In a container: the ports that the host's loopback has under the same numbers. Boards use them."""
+    """In a container: ports that the host's loopback has under the same numbers, for boards and previews."""
     owner: str = ""
     """The owner of the jobs that this user starts, and that commands without an id mean; empty: the login."""
     notify: str = Field("", repr=False)

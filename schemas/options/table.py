@@ -477,8 +477,9 @@ _ONLY_IN_FILE = (
         in_file="A list of globs, as in a .gitignore, of the files that no agent may change.",
         in_retry=InRetry.REREAD,
     ),
+    Option(name="start", in_file="Starts the application, for the board and for `convoy shell --start`."),
 )
-"""The keys of convoy.toml that have no flag. Each has the name of its field."""
+"""The keys of convoy.toml that have no flag. One that sets a field of a job has the name of that field."""
 
 
 def _declared() -> Iterator[Option]:
@@ -486,7 +487,7 @@ def _declared() -> Iterator[Option]:
         kind, option = get_args(annotation)
         yield replace(option, name=name, types=get_args(kind) or (kind,))
     for option in _ONLY_IN_FILE:
-        yield replace(option, name=option.field)
+        yield replace(option, name=option.name or option.field)
 
 
 OPTIONS: Mapping[str, Option] = {option.name: option for option in _declared()}

@@ -49,6 +49,7 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     prepare_inputs: tuple[str, ...] = ()
     fresh_check: bool = True
     hooks: str = ""
+    start: str = ""
     services: dict[str, ServiceSpec] = {}
 
     @property
@@ -82,7 +83,7 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
         checks = moved(**check_commands(self.check))
         return self.overridden(
-            **moved(prepare=self.prepare, recheck=self.recheck),
+            **moved(prepare=self.prepare, recheck=self.recheck, start=self.start),
             prepare_inputs=tuple(from_top(glob, way).lstrip("/") for glob in self.prepare_inputs),
             check=checks.get("") or checks or "",
             check_report=self.check_report and os.path.join(way, self.check_report),

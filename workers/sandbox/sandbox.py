@@ -200,6 +200,11 @@ class Sandbox:
         """False if programs run without a sandbox, since the worker was started to allow that."""
         return self._program is not None
 
+    @property
+    def namespaces(self) -> Namespaces | None:
+        """The namespaces of an isolated sandbox."""
+        return self._made if isinstance(self._made, Namespaces) else None
+
     def with_usual_paths(self, output: bytes) -> bytes:
         """Return a program's output as if the checkout had its usual path, so that runs can be compared."""
         return output.replace(self.checkout_path.encode(), CHECKOUT_PATH.encode())

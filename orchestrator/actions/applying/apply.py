@@ -28,7 +28,7 @@ from codeconvoy.orchestrator.actions.applying.needed_files import FileSearch, co
 from codeconvoy.orchestrator.actions.applying.plan import ApplyPlan, describe_commits, plan_apply
 from codeconvoy.orchestrator.actions.applying.settled import check_settled
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget, TrialMerge
-from codeconvoy.orchestrator.actions.project.worktrees import Worktree
+from codeconvoy.orchestrator.actions.project.worktrees import Worktree, result_worktree_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
@@ -152,6 +152,11 @@ def find_apply_target(changes: JobChanges, cache: Path) -> ApplyTarget | None:
     if target.branch:
         return ApplyTarget(target.root, target.branch, target.head, plan)
     return None
+
+
+def find_working_tree(base: Base, cache: Path) -> Path:
+    """Return the user's working tree for a workspace, or raise `BadInput`."""
+    return _open_target(base, None, cache).root
 
 
 def preview_apply(changes: JobChanges, directory: Path | None, cache: Path) -> tuple[str, ApplyPlan]:
@@ -606,7 +611,8 @@ async def prepare_changes(
             target.fetch(source.repo.path, commit)
         plan, notes = _plan(changes, target.repo, target.head, source, is_named=is_named)
         lacking = () if diff.is_undone else changes.notes
-        opened = _describe_opened_work(target, commit, {name[:SHORT_ID] for name in ids})
+        names = {result_worktree_name(view.base), *(name[:SHORT_ID] for name in ids)}
+        opened = _describe_opened_work(target, commit, names)
         results = RemoteResults.of(view.base.repository, fleet.cache)
         divergence = Divergence()
         if results and results.clone.branch_for(view.base.ref) == target.branch:

@@ -40,6 +40,10 @@ from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.snapshots.update import with_edits
 
 _NAMED = 10
+_LACKS_RESULT = (
+    "It does not have this result. There, save your commits with `git branch NAME && git switch --detach`, "
+    "and your edits with `git stash -u`. Move any ignored file that the result adds. Then open it again"
+)
 _NO_SANDBOX = "There is no sandbox: your own hooks and git filters may call a script that agents have changed"
 
 
@@ -74,7 +78,7 @@ async def open_job(fleet: Fleet, job: JobState, data: Path, here: Path) -> Opene
     if changes.workspace is None or not changes.own:
         raise BadInput("job", f"nothing of {short} is ready", f"Open one of its tasks: convoy tasks {short}")
     base = changes.workspace.base
-    worktree = Worktree.of_job(data, changes.jobs[0].job_id)
+    worktree = Worktree.of_result(data, base)
 
     def write() -> Opened:
         source = open_base(base, fleet.cache)
@@ -82,7 +86,7 @@ async def open_job(fleet: Fleet, job: JobState, data: Path, here: Path) -> Opene
         commit, notes = result_commit(changes, source)
         _fetch(repository, source.repo.path, commit)
         version = WorktreeVersion(base.commit, commit, commit)
-        held_back, more = _open(worktree, repository, version)
+        held_back, more = _open(worktree, repository, version, is_result=True)
         return Opened(job.job_id, "", worktree.path, "", held_back, (*changes.notes, *notes, *more))
 
     return await asyncio.to_thread(write)
@@ -218,11 +222,13 @@ def _fetch(repository: Path, source: str, commit: str) -> None:
 
 
 def _open(
-    worktree: Worktree, repository: Path, version: WorktreeVersion
+    worktree: Worktree, repository: Path, version: WorktreeVersion, *, is_result: bool = False
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return the files that are held back, and notes."""
-    held_back, is_current = worktree.open(repository, version)
+    held_back, is_current = worktree.open(repository, version, carries_edits=is_result)
     notes = [] if is_current else ["The worktree has edits of yours, so it stays as it is"]
+    if is_result and not is_current:
+        notes.append(_LACKS_RESULT)
     if held_back:
         notes.append(
             f"Changes of hooks and settings are held back: "

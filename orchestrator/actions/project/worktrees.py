@@ -1,26 +1,30 @@
-"""The git worktrees of `convoy open`, in the fleet's directory.
+"""The git worktrees of `convoy open`: one for the results of each branch, and one for each task.
 
 Each has a detached HEAD, and a ref to the commit of its files as they were last saved: opened, or handed
 back. Whatever differs from that commit is the user's work.
 """
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from hashlib import sha256
 from pathlib import Path
 
 import pygit2
 
 from codeconvoy.orchestrator.actions.project.held_back import runnable_files
 from codeconvoy.orchestrator.actions.project.uncommitted import OPENED_REFS, WorkingTree, untracked_in_the_way
-from codeconvoy.orchestrator.fleet.settings import WORKTREES
+from codeconvoy.orchestrator.fleet.settings import WORKTREES, find_worktrees
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.command import read_config
 from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.trees import changed_files, files_of
 from codeconvoy.workers.git.trial_merges import merge_trees
+from codeconvoy.workers.result.identity import repository_name
 
 _NAMED = 10
 _HELD_BACK = "Hold back the hooks and settings that agents have changed"
@@ -40,22 +44,27 @@ class WorktreeVersion:
 
 @dataclass(frozen=True, slots=True)
 class Worktree:
-    """The worktree of a job or a task. If git fails, the methods raise `BadInput`."""
+    """The worktree of a result or a task. If git fails, the methods raise `BadInput`."""
 
     path: Path
 
     @classmethod
+    def of_result(cls, data: Path, base: Base) -> "Worktree":
+        return cls(find_worktrees(data) / result_worktree_name(base))
+
+    @classmethod
     def of_job(cls, data: Path, job_id: str) -> "Worktree":
-        return cls(data.resolve() / WORKTREES / job_id[:SHORT_ID])
+        """Return the worktree that earlier versions made for each job. It may still hold the user's edits."""
+        return cls(find_worktrees(data) / job_id[:SHORT_ID])
 
     @classmethod
     def of_task(cls, data: Path, task: Task) -> "Worktree":
         """Return the worktree that a task shares with those that it continues."""
-        return cls(data.resolve() / WORKTREES / (task.task_id, *task.continues)[-1][:SHORT_ID])
+        return cls(find_worktrees(data) / (task.task_id, *task.continues)[-1][:SHORT_ID])
 
     @classmethod
     def all_in(cls, data: Path) -> list["Worktree"]:
-        return [cls(file.parent) for file in sorted(data.resolve().glob(f"{WORKTREES}/*/.git"))]
+        return [cls(file.parent) for file in sorted(find_worktrees(data).glob("*/.git"))]
 
     @classmethod
     def all_of(cls, repo: pygit2.Repository) -> list["Worktree"]:
@@ -78,14 +87,20 @@ class Worktree:
         repo = self._repository()
         return repo.head_is_detached and self._saved in repo.references
 
-    def open(self, repository: Path, version: WorktreeVersion) -> tuple[list[str], bool]:
+    def open(
+        self, repository: Path, version: WorktreeVersion, *, carries_edits: bool = False
+    ) -> tuple[list[str], bool]:
         """Create the worktree, or update it unless the user has worked in it. The draft's edits are staged.
+
+        With `carries_edits`, a version without a draft is checked out beneath any uncommitted edits, as
+        by `git switch`. Otherwise a lock file that an installer has touched would keep out all later results.
 
         Returns the files whose changes are held back since they could run, and whether it is up to date.
         """
         repo = pygit2.Repository(str(repository))
         held_back = _held_back(repo, version)
-        if self.exists and (self.edited_files() or self.has_unsaved_work()):
+        has_work = self.exists and bool(self.edited_files() or self.has_unsaved_work())
+        if has_work and not carries_edits:
             return held_back, False
         head, files = (
             _with_files_of(repo, commit, version.trusted, held_back)
@@ -95,7 +110,9 @@ class Worktree:
         saved = _commit(repo, _tree_of(repo, files).id, [head, version.files], _FILES)
         if self.exists and saved == self._saved_commit(repo):
             return held_back, True
-        if self.exists and self._has_file_in_the_way(repo, files):
+        if self.exists and not has_work and self._has_file_in_the_way(repo, files):
+            return held_back, False
+        if has_work and not self._can_carry_edits(repo, files):
             return held_back, False
         users = WorkingTree(repository, "worktree")
         is_new = not self.exists
@@ -108,7 +125,11 @@ class Worktree:
             users.fetch_missing(
                 files, is_sparse=Path(self._repository().path, "info/sparse-checkout").exists()
             )
-            tree.git("read-tree", "--reset", "-u", files)
+            if has_work:
+                tree.git("update-index", "-q", "--refresh")
+                tree.git("read-tree", "-m", "-u", "HEAD", files)
+            else:
+                tree.git("read-tree", "--reset", "-u", files)
         except BadInput:
             if is_new:  # without its ref, it could not be opened again
                 self.remove()
@@ -134,7 +155,7 @@ class Worktree:
         """Return whether it has edits or commits that no branch has, and that were not handed back."""
         tree = self._tree()
         if not self.edited_files():
-            return bool(tree.git("rev-list", "-1", "HEAD", "--not", "--glob=refs/*"))
+            return self._has_commits_without_ref()
         return bool(tree.changes() or tree.git("rev-list", "-1", "HEAD", "--not", "--branches", "--remotes"))
 
     def own_commits(self, branch: str, result: str) -> list[str]:
@@ -184,6 +205,20 @@ class Worktree:
         main.git("worktree", "remove", "--force", "--", str(self.path))
         main.git("update-ref", "-d", self._saved)
 
+    def _has_commits_without_ref(self) -> bool:
+        return bool(
+            self._tree().git("rev-list", "-1", "HEAD", "--not", "--exclude=refs/stash", "--glob=refs/*")
+        )
+
+    def _can_carry_edits(self, repo: pygit2.Repository, commit: str) -> bool:
+        if not self.is_detached() or self._has_commits_without_ref():
+            return False
+        tree = self._tree()
+        head = str(self._repository().head.target)
+        changed = changed_files(repo, head, commit)
+        in_the_way = untracked_in_the_way(self.path, changed, files_of(repo, head), tree.git)
+        return changed.keys().isdisjoint(tree.changes()) and not any(in_the_way)
+
     def _has_file_in_the_way(self, repo: pygit2.Repository, commit: str) -> bool:
         """Return whether a commit adds a file that is here already. git would overwrite an ignored one."""
         saved = self._saved_commit(repo)
@@ -206,6 +241,13 @@ class Worktree:
             remedy = f"Save what you need of it, and run: git worktree remove --force {self.path}"
             raise BadInput("worktree", f"its ref {self._saved} is gone, so your edits are unknown", remedy)
         return str(reference.target)
+
+
+def result_worktree_name(base: Base) -> str:
+    """Return a name such as `main-5f0c81`. A fleet may serve several repositories with the same branches."""
+    branch = base.ref.removeprefix("refs/heads/")
+    digest = sha256(ascii((repository_name(base.repository, base.identity), branch)).encode()).hexdigest()
+    return "-".join((*re.findall(r"[A-Za-z0-9]+", branch[:40]), digest[:6]))
 
 
 def _held_back(repo: pygit2.Repository, version: WorktreeVersion) -> list[str]:

@@ -15,7 +15,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
-from codeconvoy.orchestrator.fleet.settings import WORKTREES
+from codeconvoy.orchestrator.fleet.settings import find_worktrees
 from codeconvoy.orchestrator.hosting.local.data_directory import HISTORY, LOGS, is_fleets_own, make_private
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.checks.runs.passes import remove_passes
@@ -68,7 +68,7 @@ def parts_of(data: Path, cache: Path) -> list[StoredPart]:
     return [
         StoredPart("history of jobs", tuple(data / name for name in HISTORY)),
         StoredPart("logs of processes", (data / LOGS,)),
-        StoredPart("worktrees", (data / WORKTREES,)),
+        StoredPart("worktrees", (find_worktrees(data),)),
         *(StoredPart(name, (cache / folder,)) for folder, name in CACHES.items()),
         StoredPart("Kafka's jars", tuple(cache.glob("kafka-*"))),
     ]

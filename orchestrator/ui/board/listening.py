@@ -103,6 +103,18 @@ def listening(
         )
 
 
+def listen_for_preview(settings: Settings) -> socket.socket:
+    """Listen on a free port that the user's loopback has, or raise `BadInput`."""
+    if not settings.published_ports:
+        return _listen(LOOPBACK, 0)
+    try:
+        # Boards take the first ports, and want them back after a restart.
+        return _listen_on_first(_ANY_ADDRESS[0], settings.published_ports[::-1])
+    except BadInput as error:
+        reason = "all ports that this container publishes are in use"
+        raise BadInput("application", reason, "Stop another application, or a board") from error
+
+
 class _Address(msgspec.Struct, frozen=True):
     port: Annotated[int, msgspec.Meta(ge=1, le=65_535)]
     token: Annotated[str, msgspec.Meta(min_length=32)]

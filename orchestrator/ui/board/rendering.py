@@ -14,6 +14,7 @@ from markdown_it.token import Token
 from markdown_it.utils import EnvType, OptionsDict
 from markupsafe import Markup, escape
 
+from codeconvoy.orchestrator.fleet.client_records import open_command
 from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.fleet.wording import ago, counted
 from codeconvoy.orchestrator.ui.board import display_text as text
@@ -131,6 +132,7 @@ class Renderer:
             *(counted, dollars, budget_parts, cost_of, short_form, describe_findings, kind_of),
             *(titles.first_line, titles.task_title, titles.job_title, titles.reason_of),
             most_urgent,
+            open_command,
             urls.group_url,
             titles.repository_title,
         )
@@ -149,6 +151,7 @@ class Renderer:
             "comments",
             "result",
             "result_steps",
+            "preview",
             "campaign",
             "job",
         ):

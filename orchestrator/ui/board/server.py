@@ -37,6 +37,8 @@ from codeconvoy.orchestrator.ui.board.pages import (
     task,
 )
 from codeconvoy.orchestrator.ui.board.pictures import PICTURE_ROUTE, read_picture
+from codeconvoy.orchestrator.ui.board.preview_actions import start_preview, stop_preview
+from codeconvoy.orchestrator.ui.board.previews import Previews
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.ui.board.review.actions import delete_comment, save_comment, send_comments
 from codeconvoy.orchestrator.ui.board.urls import Query
@@ -60,6 +62,8 @@ VIEWS: Mapping[str, View] = {
 ACTIONS: Mapping[str, Action] = {
     "/new": actions.start_job,
     "/results/{job}/apply": actions.apply_result,
+    "/results/{job}/preview": start_preview,
+    "/results/{job}/preview/stop": stop_preview,
     "/jobs/{job}/cancel": actions.cancel_job,
     "/jobs/{job}/retry": actions.retry_job,
     "/jobs/{job}/update": actions.update_result,
@@ -100,6 +104,8 @@ async def serve(options: BoardOptions, stop: asyncio.Event) -> None:
         await stop.wait()
     finally:
         await runner.cleanup()
+        if board.previews is not None:
+            await board.previews.close()
         await board.access.close()
 
 
@@ -109,6 +115,7 @@ class _Board:
         self._stop = stop
         self._guard = Guard(options)
         self.access = FleetAccess(options.settings)
+        self.previews = Previews.if_offered(options, self.access)
         self._renderer = Renderer(find_redactor(os.environ), is_read_only=options.is_read_only)
 
     def application(self) -> web.Application:
@@ -153,8 +160,9 @@ class _Board:
                 parameters = {**request.query, **request.match_info}
                 query = Query(dict(request.query))
                 reviewer = self._guard.reviewer_of(request)
+                offsets = await session.offsets()
                 yield Visit(
-                    self._options, session, fleet, await session.offsets(), parameters, query, reviewer
+                    self._options, session, fleet, offsets, parameters, query, reviewer, self.previews
                 )
         except ConvoyError:
             raise

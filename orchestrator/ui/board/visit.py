@@ -8,6 +8,7 @@ from codeconvoy.orchestrator.client.control import JobControl
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetSession, ProjectionOffsets
 from codeconvoy.orchestrator.ui.board.listening import BoardOptions
+from codeconvoy.orchestrator.ui.board.previews import Previews
 from codeconvoy.orchestrator.ui.board.urls import Query
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -53,6 +54,8 @@ class Visit:
     query: Query
     reviewer: str
     """Identifies the browser on a shared board, where each has its own pending comments."""
+    previews: Previews | None = None
+    """None if this board runs no applications."""
 
     @property
     def control(self) -> JobControl:

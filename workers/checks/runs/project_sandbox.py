@@ -57,13 +57,14 @@ class ProjectSandbox:
         directory: str = "",
         label: str = "",
         stdio: Stdio | None = None,
+        has_input: bool = False,
     ) -> CommandOutcome:
         """Run a command to its end, or to the time limit.
 
         Args:
             command: arguments, or a line for /bin/sh.
             label: stands for the command in the log.
-            environment, directory, stdio: see `Sandbox.start`.
+            environment, directory, stdio, has_input: see `Sandbox.start`.
 
         Raises:
             ServiceFailed: the command has failed, and a service has ended.
@@ -78,6 +79,7 @@ class ProjectSandbox:
             stderr=asyncio.subprocess.STDOUT,
             directory=directory,
             stdio=stdio,
+            has_input=has_input,
         )
         begun = time.monotonic()
         printed = CommandLog(self.log.write, MAX_EXCERPT_BYTES)

@@ -29,6 +29,8 @@ from codeconvoy.schemas.next_step import NextStep, StepKind
 from codeconvoy.schemas.results import PullRequestLink
 
 GOALS_PER_PAGE = 10
+PREVIEW_SECONDS = 2.0
+"""The seconds between two renderings while an application runs, since its state is in no log."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +127,11 @@ async def show(visit: Visit) -> PageView:
     paged = Paged.of(len(goals), GOALS_PER_PAGE, visit.number("goals", 1))
     repository = repository_title(inbox.repository)
     notes = (*(note for part in result.parts for note in part.notes), *diff.notes, *result.notes)
+    preview = None
+    if visit.previews is not None and not result.is_earlier:
+        preview = await asyncio.to_thread(visit.previews.show, inbox, result.parts[-1])
     values = {
+        "preview": preview,
         "job": job,
         "result": result,
         "repository": repository,
@@ -144,6 +150,8 @@ async def show(visit: Visit) -> PageView:
         "query": visit.query,
     }
     refresh_seconds = QUIET_SECONDS if result.is_settled and not diff.is_reading else LIVE_SECONDS
+    if preview and preview.started:
+        refresh_seconds = min(refresh_seconds, PREVIEW_SECONDS)
     return PageView("result.html", f"Result for {inbox.branch} in {repository}", values, refresh_seconds)
 
 

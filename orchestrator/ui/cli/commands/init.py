@@ -175,6 +175,7 @@ def _without_commands(
         model=kept_model,
         services=replaced.services,
         hooks=replaced.hooks,
+        start=replaced.start,
         fresh_check=replaced.fresh_check,
         max_time=replaced.max_time,
         max_round_time=replaced.max_round_time,

@@ -12,6 +12,8 @@ from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fle
 def open_worktree(name: JobOrTaskId = None, output: OutputOption = Output.TEXT) -> None:
     """Make a git worktree with the result of a job, or with the draft of a task, and print its path.
 
+    All results of a branch share one worktree, which keeps what you have installed or edited there.
+
     A task's agent is stopped, and you get the command that continues its conversation in your own Claude
     Code or Codex. `convoy retry TASK` hands your edits back, and `convoy clean` removes the worktree.
 

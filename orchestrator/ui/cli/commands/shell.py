@@ -9,6 +9,7 @@ from typing import Annotated
 
 import typer
 
+from codeconvoy.orchestrator.actions.preview.application import Application, StartCommand
 from codeconvoy.orchestrator.actions.project.local_commands import local_commands, local_tree
 from codeconvoy.orchestrator.actions.project.terminal import STANDARD, on_terminal, relayed_terminal
 from codeconvoy.orchestrator.fleet.settings import load_settings
@@ -16,6 +17,7 @@ from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.arguments import PrepareOption, UncommittedOption
 from codeconvoy.orchestrator.ui.cli.command_text import printed_log
 from codeconvoy.orchestrator.ui.cli.common import is_interactive, stderr
+from codeconvoy.orchestrator.ui.cli.previews import preview_commit, preview_result
 from codeconvoy.orchestrator.ui.cli.starting_point import project_defaults, starting_point
 from codeconvoy.schemas.errors import AgentError, BadInput, Unavailable
 from codeconvoy.workers.checks.check_setup import CheckSetup
@@ -37,43 +39,56 @@ def shell(
     ] = None,
     prepare: PrepareOption = None,
     ref: Annotated[
-        str,
+        str | None,
         typer.Option(metavar="BRANCH", help="A branch or commit in place of HEAD, such as a job's result."),
-    ] = "HEAD",
+    ] = None,
     include_uncommitted: UncommittedOption = False,
+    runs_application: Annotated[
+        bool, typer.Option("--start", help="Run the application of your branch's result, and print its link.")
+    ] = False,
 ) -> None:
     """Open a shell, or run a command, in the sandbox that checks run in.
 
     It has a fresh checkout, the result of `prepare`, the project's services, and no network. Changes are
     discarded at its end. The exit code is the command's.
 
+    With --start, COMMAND defaults to `start` of convoy.toml, and is restarted whenever the result changes.
+    With --ref or --include-uncommitted, it runs on those files instead.
+
     ```sh
     convoy shell
     convoy shell "npm test"
+    convoy shell --start
     ```
     """
     settings = load_settings()
+    words = command or []
+    line = words[0] if len(words) == 1 else shlex.join(words)
+    if runs_application and ref is None and not include_uncommitted:
+        raise typer.Exit(preview_result(settings, line, prepare))
+    ref = "HEAD" if ref is None else ref
     start = starting_point(settings.cache, ref, include_uncommitted=include_uncommitted)
     file, defaults = project_defaults()
     defaults_folder = file.parent if file else Path.cwd()
     defaults = defaults.moved(defaults_folder, start.path).overridden(prepare=prepare)
     prepare = defaults.prepare
-    tree = local_tree(settings, start.repository, start.ref)
-    if tree.missing:
-        stderr().print(plain(f"Warning: the checkout lacks {describe_missing(tree)}"))
-    words = command or [_SHELL]
-    line = words[0] if len(words) == 1 else shlex.join(words)
     setup = CheckSetup(
         prepare=prepare,
         prepare_inputs=defaults.prepare_inputs,
         directory=start.directory,
         services=defaults.services,
     )
+    if runs_application:
+        line = line or StartCommand(settings.data, start.path).require()
+        raise typer.Exit(preview_commit(settings, Application(start.repository, start.ref, line, setup)))
+    tree = local_tree(settings, start.repository, start.ref)
+    if tree.missing:
+        stderr().print(plain(f"Warning: the checkout lacks {describe_missing(tree)}"))
     commands = local_commands(settings, setup, printed_log())
     for problem in commands.preparations.policy.toolchains.problems:
         stderr().print(plain(f"Warning: {problem}"))
     try:
-        raise typer.Exit(asyncio.run(_run(commands, tree, line)))
+        raise typer.Exit(asyncio.run(_run(commands, tree, line if words else _SHELL)))
     except AgentError as error:
         known_remedy = error.remedy if isinstance(error, PrepareFailed) else ""
         remedy = known_remedy or remedy_for_prepare(prepare, error.reason)

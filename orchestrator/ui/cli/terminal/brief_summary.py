@@ -23,7 +23,7 @@ MAX_LINES = 8
 _ROUTINE = frozenset(
     (
         *("job", "status", "elapsed", "spent", "branch", "problems"),  # the headline has them
-        *("reason", "answer", "diff", "tasks", "goal"),  # shown in another way
+        *("reason", "answer", "diff", "open", "tasks", "goal"),  # shown in another way
         *("refused", "next", "then", "for", "drop"),  # always shown, as the last rows
         *("changed", "new", "merged", "conflicts", "sent back", "reviews", "adapted", "prepare", "draft"),
     )
@@ -62,6 +62,8 @@ def brief_summary(
     if not is_kept:  # no command can show the rest later
         room = sum(len(lines) for _, lines in rows)
     notable = _fit(rows, room, width, f"convoy watch {view.job.job_id[:SHORT_ID]} -v")
+    if len(notable) < room:
+        notable += [named_row(name, value) for name, value in whole if name == "open"]
     table = goal_lines(_with_costs(goals, view), width, max(2, height - MAX_LINES - 1))
     return [headline(view, goals, now, width), *table, *report_lines(goals, width), *answers, *notable, *last]
 

@@ -3,6 +3,7 @@
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
 
+from codeconvoy.orchestrator.fleet.client_records import open_command
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, duration, plain, short_line
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import campaign_summary
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_summary
@@ -32,7 +33,7 @@ TROUBLES_SHOWN = 3
 FILES_SHOWN = 10
 UNGROUPED_PATHS = 2
 _NEEDS_JOB = frozenset(
-    ("diff", "tasks", "output", "draft", "limit", "refused", "next", "then", "for", "drop")
+    ("diff", "open", "tasks", "output", "draft", "limit", "refused", "next", "then", "for", "drop")
 )
 """The rows that advise a command which reads the job's log."""
 _MERGED = {
@@ -151,6 +152,7 @@ def _whereabouts(view: JobView, now: int) -> Iterator[tuple[str, str]]:
         yield from (("", plain(line)) for line in pull.further_lines)
     if published is not None:
         yield "diff", f"convoy diff {short}"
+        yield "open", open_command(job.job_id)
 
 
 def _commands(job: JobState) -> Iterator[tuple[str, str]]:

@@ -79,7 +79,7 @@ def test_the_committed_file_completes_the_record(jobs):
 @pytest.mark.smoke
 def test_each_key_of_the_file_reaches_such_a_job():
     assert set(CheckSettings.__struct_fields__) == set(CHECK_SETTINGS)
-    assert {OPTIONS[key].field.partition(".")[0] or key for key in FILE_KEYS} == set(OVERRIDABLE)
+    assert {OPTIONS[key].field.partition(".")[0] or key for key in FILE_KEYS} == {*OVERRIDABLE, "start"}
 
 
 def test_fields_override_the_file_even_with_their_default_values(jobs):

@@ -178,6 +178,7 @@ def test_the_summary_says_what_became_of_it_and_how_to_look(tmp_path: Path) -> N
     assert lines["branch"] == "b, 1 commit"
     assert list(summary(JobView(world.state), 0))[-2:] == [
         ("diff", "convoy diff job"),
+        ("open", "convoy open job"),
         ("next", "convoy apply job"),
     ]
 

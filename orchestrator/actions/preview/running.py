@@ -1,0 +1,154 @@
+"""Runs the application of a preview in the sandbox of its check, and restarts it for each new version."""
+
+import asyncio
+import socket
+from collections.abc import Awaitable, Callable, Collection, Mapping
+
+from codeconvoy.orchestrator.actions.preview.application import Application
+from codeconvoy.orchestrator.actions.preview.gateway import Gateway
+from codeconvoy.orchestrator.actions.project.local_commands import local_commands, local_tree
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.inbound import SandboxNetwork, enter_network
+from codeconvoy.workers.sandbox.streams import Streams
+from codeconvoy.workers.snapshots.snapshots import describe_missing
+
+FOLLOW_SECONDS = 3.0
+_SCAN_SECONDS = 0.3
+_RUN_SECONDS = 24 * 3_600
+_LOG_BYTES = 32 * 1024
+
+ReadApplication = Callable[[], Awaitable[Application]]
+
+
+class Preview:
+    """An application behind a gateway."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        listener: socket.socket,
+        *,
+        echo: Callable[[bytes], None] | None = None,
+        on_link: Callable[[str], None] = lambda link: None,
+        on_use: Callable[[], None] = lambda: None,
+    ) -> None:
+        """`echo` gets the output, and `on_link` each link once it works. `on_use` reports a connection."""
+        self._settings = settings
+        self._gateway = Gateway(listener, self._connect)
+        self._echo = echo
+        self._on_link = on_link
+        self._on_use = on_use
+        self._network: SandboxNetwork | None = None
+        self._servers: Mapping[int, str] = {}
+        self.log = CommandLog()
+        """The output of the present version."""
+        self.failure = ""
+        """Why the present version has ended."""
+        self.notes: tuple[str, ...] = ()
+        """Sentences on how the present version differs from the result."""
+
+    @property
+    def links(self) -> dict[int, str]:
+        """A link for each port of the application. The first is the main one: $PORT, or else the lowest."""
+        ports = sorted(self._servers, key=lambda port: (port != self._gateway.port, port))
+        return {port: self._gateway.link(port if index else 0) for index, port in enumerate(ports)}
+
+    async def follow(self, application: Application, read: ReadApplication, *, outlasts_end: bool) -> int:
+        """Run an application, and then each version that `read` returns. Return the command's exit code.
+
+        If the preview `outlasts_end`, it waits for the next version instead, until it is cancelled.
+
+        Raises:
+            ConvoyError: the application can't be started, or the fleet is gone.
+        """
+        async with self._gateway.serving():
+            while True:
+                running = asyncio.create_task(self._run(application))
+                waiting = asyncio.create_task(self._wait_for_change(application, read))
+                try:
+                    await asyncio.wait((running, waiting), return_when=asyncio.FIRST_COMPLETED)
+                    if running.done():
+                        if not outlasts_end:
+                            return running.result().exit_code
+                        self.failure = _describe_end(running)
+                    application = await waiting
+                finally:
+                    running.cancel()
+                    waiting.cancel()
+                    await asyncio.gather(running, waiting, return_exceptions=True)
+
+    async def _wait_for_change(self, application: Application, read: ReadApplication) -> Application:
+        while True:
+            await asyncio.sleep(FOLLOW_SECONDS)
+            try:
+                if (latest := await read()) != application:
+                    return latest
+                self._set_notes(application.notes)
+            except BadInput as error:  # as during an update, or while the user edits convoy.toml
+                self._set_notes((f"This is an earlier version. {error.field}: {error.reason}",))
+
+    def _set_notes(self, notes: tuple[str, ...]) -> None:
+        for note in notes:
+            if note not in self.notes:
+                self.log.note(f"[{note}]")
+        self.notes = notes
+
+    async def _run(self, application: Application) -> CommandOutcome:
+        self.failure = ""
+        self.log = CommandLog(self._echo, _LOG_BYTES)
+        self.log.note(f"[starting the application at {application.commit[:12]}]")
+        self._set_notes(application.notes)
+        setup = application.setup
+        tree = await asyncio.to_thread(local_tree, self._settings, application.repository, application.commit)
+        if tree.missing:
+            self.log.note(f"[the checkout lacks {describe_missing(tree)}]")
+        commands = await asyncio.to_thread(local_commands, self._settings, setup, self.log)
+        prepared = await commands.prepare(tree)
+        warm = await commands.preparations.warm_start(
+            setup.prepare, tree, prepared, directory=setup.directory
+        )
+        async with commands.open(tree, _RUN_SECONDS, warm.files) as project:
+            if (namespaces := project.sandbox.namespaces) is None:
+                reason = "without one, the application could read your files and the board's token"
+                raise Unavailable("Sandbox", reason, "Read the diff, and run it yourself after `convoy open`")
+            async with enter_network(namespaces) as network:
+                scanning = asyncio.create_task(self._scan(network, services=network.find_servers()))
+                variables = {"PORT": str(self._gateway.port), "PYTHONUNBUFFERED": "1"}
+                try:
+                    # Watchers such as esbuild's and Tailwind's exit at the end of their input.
+                    return await project.run(
+                        application.command, variables, directory=setup.directory, has_input=True
+                    )
+                finally:
+                    scanning.cancel()
+                    self._network = None
+                    self._servers = {}
+
+    async def _scan(self, network: SandboxNetwork, services: Collection[int]) -> None:
+        """Keep track of the ports on which the application listens."""
+        self._network = network
+        while True:
+            known = self.links.values()
+            servers = await asyncio.to_thread(network.find_servers)
+            self._servers = {port: address for port, address in servers.items() if port not in services}
+            for link in self.links.values():
+                if link not in known:
+                    self._on_link(link)
+            await asyncio.sleep(FOLLOW_SECONDS if self._servers else _SCAN_SECONDS)
+
+    async def _connect(self, port: int) -> Streams:
+        port = port or next(iter(self.links), 0)
+        if self._network is None or port not in self._servers:
+            raise ConnectionRefusedError
+        self._on_use()
+        return await self._network.connect(self._servers[port], port)
+
+
+def _describe_end(running: asyncio.Task[CommandOutcome]) -> str:
+    try:
+        return running.result().cause or "The command has ended. It must keep the server in the foreground."
+    except ConvoyError as error:
+        return str(error)

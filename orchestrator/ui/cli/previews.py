@@ -1,0 +1,58 @@
+"""Runs the preview of `convoy shell --start` until its command ends, and prints its links."""
+
+import asyncio
+from dataclasses import replace
+from pathlib import Path
+
+from codeconvoy.orchestrator.actions.preview.application import Application, read_application
+from codeconvoy.orchestrator.actions.preview.running import Preview, ReadApplication
+from codeconvoy.orchestrator.fleet.addresses import is_deployed
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.ui.board.listening import listen_for_preview
+from codeconvoy.orchestrator.ui.cli.command_text import printed_log
+from codeconvoy.orchestrator.ui.cli.common import stdout
+from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
+from codeconvoy.orchestrator.views.results.whole_result import read_whole_result
+from codeconvoy.schemas.errors import BadInput
+
+_NAME_BRANCH = "Name a branch: convoy shell --start --ref BRANCH"
+
+
+def preview_result(settings: Settings, command: str, prepare: str | None) -> int:
+    """Follow the result of the current branch. `command` and `prepare` replace those of the project."""
+    if is_deployed(settings):
+        raise BadInput("--start", "it follows only the results of a local fleet", _NAME_BRANCH)
+
+    async def follow(fleet: Fleet) -> int:
+        whole = await read_whole_result(fleet, Path.cwd())
+        if whole.is_of_other_branch:
+            raise BadInput("--start", "this branch has no result", _NAME_BRANCH)
+
+        async def read() -> Application:
+            found = await read_application(fleet, settings, whole.parts[-1].changes.latest.job_id, command)
+            if prepare is None:
+                return found
+            return replace(found, setup=replace(found.setup, prepare=prepare, prepare_inputs=()))
+
+        return await _serve(settings, read)
+
+    # A mere reader may get the copy that a stopped fleet has left, which never changes.
+    return with_fleet(follow, writes=True)
+
+
+def preview_commit(settings: Settings, application: Application) -> int:
+    async def read() -> Application:
+        return application
+
+    return asyncio.run(_serve(settings, read))
+
+
+async def _serve(settings: Settings, read: ReadApplication) -> int:
+    application = await read()
+    preview = Preview(settings, listen_for_preview(settings), echo=printed_log().write, on_link=_print_link)
+    return await preview.follow(application, read, outlasts_end=False)
+
+
+def _print_link(link: str) -> None:
+    stdout().print(f"Application: {link}", soft_wrap=True)

@@ -1,0 +1,69 @@
+"""`convoy shell --start` leads into the real sandbox."""
+
+import http.client
+import os
+import re
+import signal
+import sys
+from contextlib import closing
+
+import pytest
+
+from tests.support.processes.command_line import SECONDS, Command
+from tests.support.processes.fleets import until
+from tests.support.samples.git_repos import repository
+from tests.support.samples.web_app import APP
+
+SERVE = f"{sys.executable} app.py"
+SETTINGS = f"""
+prepare = "echo installed > page"
+[services.cache]
+start = "{SERVE} 127.0.0.1 2000"
+ready = "{sys.executable} -c 'import socket; socket.create_connection((None, 2000))'"
+"""
+
+
+@pytest.fixture
+def start(tmp_path):
+    repo = repository(tmp_path / "shop", {"app.py": APP, ".gitignore": b"page\n"})
+
+    def start(settings):
+        (repo / "convoy.toml").write_text(settings)
+        environment = {"PATH": os.environ["PATH"], "HOME": str(tmp_path)}
+        return Command(repo, ["shell", "--start", "--ref", "HEAD"], environment)
+
+    return start
+
+
+def get(host):
+    port = int(host.rpartition(":")[2])
+    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=SECONDS)) as connection:
+        connection.request("GET", "/", headers={"Host": host})
+        answer = connection.getresponse()
+        return answer.read() if answer.status == 200 else answer.status
+
+
+def test_each_port_of_the_application_is_served_and_none_of_a_service(start):
+    command = start(f'start = "{SERVE} ::1 5173 & {SERVE} 0.0.0.0 $PORT"\n{SETTINGS}')
+    try:
+        until(lambda: "//5173." in command.output() or command.has_ended(), command.errors, SECONDS)
+        assert not command.has_ended(), command.errors()
+        main, other = re.findall(r"http://(.+)/", command.output())
+        assert get(main) == get(other) == b"installed\n"
+        assert get(f"2000.{main}") == 503
+        port = main.rpartition(":")[2]
+        for name in ("127.0.0.1", "localhost", "app-0.localhost"):
+            assert get(f"{name}:{port}") == 403
+        command.signal(signal.SIGINT)
+        assert "Traceback" not in command.end().stderr
+    finally:
+        command.kill()
+
+
+def test_a_failing_or_missing_command_is_reported(start):
+    failed = start('start = "cat missing; exit 7"').end()
+    assert (failed.returncode, failed.stdout) == (7, "")
+    assert "No such file" in failed.stderr
+    missing = start("").end()
+    assert missing.returncode == 2
+    assert "start = " in missing.stderr

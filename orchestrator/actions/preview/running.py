@@ -23,7 +23,7 @@ _LOG_BYTES = 32 * 1024
 ReadApplication = Callable[[], Awaitable[Application]]
 
 
-class Preview:
+class AppPreview:
     """An application behind a gateway."""
 
     def __init__(

@@ -14,14 +14,14 @@ from codeconvoy.orchestrator.views.results.job_result import JobChanges
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 
 if TYPE_CHECKING:
-    from codeconvoy.orchestrator.actions.preview.running import Preview
+    from codeconvoy.orchestrator.actions.preview.running import AppPreview
 
 
 @dataclass(frozen=True, slots=True)
 class ShownPreview:
     """What the page of a result offers."""
 
-    started: "Preview | None"
+    started: "AppPreview | None"
     key: str = ""
     """The start command of convoy.toml."""
     typed: str = ""
@@ -35,7 +35,7 @@ class Previews:
     def __init__(self, options: BoardOptions, access: FleetAccess) -> None:
         self._options = options
         self._access = access
-        self._started: dict[tuple[str, ...], tuple[Preview, asyncio.Task[None]]] = {}
+        self._started: dict[tuple[str, ...], tuple[AppPreview, asyncio.Task[None]]] = {}
         self._lock = asyncio.Lock()
 
     @classmethod
@@ -58,14 +58,14 @@ class Previews:
 
     async def start(self, inbox: BranchInbox) -> None:
         """Start the preview of a result, in place of any that runs."""
-        from codeconvoy.orchestrator.actions.preview.running import Preview  # needs Linux
+        from codeconvoy.orchestrator.actions.preview.running import AppPreview  # needs Linux
 
         settings = self._options.settings
         job_id = inbox.result_job.job_id
         application = await self._read(job_id)
         async with self._lock:
             await self.stop(inbox)
-            preview = Preview(settings, listen_for_preview(settings), on_use=self._options.on_use)
+            preview = AppPreview(settings, listen_for_preview(settings), on_use=self._options.on_use)
             task = asyncio.create_task(self._follow(preview, application, job_id))
             self._started[_identify(inbox)] = preview, task
 
@@ -85,7 +85,7 @@ class Previews:
         async with self._access.session() as session, scoped(session.fleet) as fleet:
             return await read_application(fleet, self._options.settings, job_id)
 
-    async def _follow(self, preview: "Preview", application: Application, job_id: str) -> None:
+    async def _follow(self, preview: "AppPreview", application: Application, job_id: str) -> None:
         try:
             await preview.follow(application, partial(self._read, job_id), outlasts_end=True)
         except ConvoyError as error:

@@ -5,7 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from codeconvoy.orchestrator.actions.preview.application import Application, read_application
-from codeconvoy.orchestrator.actions.preview.running import Preview, ReadApplication
+from codeconvoy.orchestrator.actions.preview.running import AppPreview, ReadApplication
 from codeconvoy.orchestrator.fleet.addresses import is_deployed
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
@@ -50,7 +50,9 @@ def preview_commit(settings: Settings, application: Application) -> int:
 
 async def _serve(settings: Settings, read: ReadApplication) -> int:
     application = await read()
-    preview = Preview(settings, listen_for_preview(settings), echo=printed_log().write, on_link=_print_link)
+    preview = AppPreview(
+        settings, listen_for_preview(settings), echo=printed_log().write, on_link=_print_link
+    )
     return await preview.follow(application, read, outlasts_end=False)
 
 

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from codeconvoy.orchestrator.actions.preview.application import StartCommand, read_application
-from codeconvoy.orchestrator.actions.preview.running import Preview
+from codeconvoy.orchestrator.actions.preview.running import AppPreview
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import Settings
@@ -57,7 +57,7 @@ def test_the_application_follows_the_result_and_its_command_follows_the_user(job
 def test_no_application_runs_without_a_sandbox(jobs, tmp_path):
     job = jobs.run("a:1")
     application = jobs.wait(read_application(jobs.fleet, jobs.settings, job.job_id, f"touch {tmp_path}/ran"))
-    preview = Preview(jobs.settings, listen_for_preview(jobs.settings))
+    preview = AppPreview(jobs.settings, listen_for_preview(jobs.settings))
     with pytest.raises(Unavailable, match="Sandbox"):
         jobs.wait(preview.follow(application, asyncio.Future, outlasts_end=False))
     assert not (tmp_path / "ran").exists()

@@ -176,7 +176,7 @@ def test_the_summary_says_what_became_of_it_and_how_to_look(tmp_path: Path) -> N
     assert lines["reviews"] == "2 of 2 changed files approved"
     assert lines["elapsed"] == "1 min 05 s"
     assert lines["branch"] == "b, 1 commit"
-    assert list(summary(JobView(world.state), 0))[-2:] == [
+    assert list(summary(JobView(world.state), 0))[-3:] == [
         ("diff", "convoy diff job"),
         ("open", "convoy open job"),
         ("next", "convoy apply job"),

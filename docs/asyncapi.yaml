@@ -466,7 +466,7 @@ components:
       additionalProperties: false
     AgentReport:
       title: AgentReport
-      description: What an agent has reported on its goal, in all of its turns and jobs.
+      description: An agent's current report on its whole goal.
       type: object
       properties:
         did:
@@ -484,8 +484,7 @@ components:
             type: string
           default: []
         notes:
-          description: The last messages that have no section for caveats, the oldest first. Any sentence may be
-            one.
+          description: The words that fit no other field, the oldest first. Any sentence may be a caveat.
           type: array
           items:
             type: string
@@ -503,6 +502,17 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/CommentAnswer'
+          default: []
+        is_incomplete:
+          description: The agent has declared that a part of the goal is missing.
+          type: boolean
+          default: false
+        earlier:
+          description: 'The texts that later ones have replaced, in Markdown: one entry for each turn, the newest
+            first.'
+          type: array
+          items:
+            type: string
           default: []
       required: []
       additionalProperties: false

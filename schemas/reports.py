@@ -3,23 +3,25 @@
 import re
 from collections.abc import Callable, Collection, Iterable, Sequence
 from enum import StrEnum
-from functools import partial, reduce
+from functools import partial
 
 import msgspec
 
 from codeconvoy.schemas.excerpts import both_ends
 
 MAX_TEXT_CHARS = 4_000
-"""The length of `did`, of `tested`, and of each note."""
+"""The length of `did`, of `tested`, and of each note and earlier report."""
 MAX_TITLE_CHARS = 200
 MAX_DESCRIPTION_CHARS = 8_000
 MAX_CAVEAT_CHARS = 1_000
 MAX_CAVEATS = 20
 MAX_NOTES = 5
+MAX_EARLIER = 5
 MAX_ANSWERS_CHARS = 60_000
 """The length of all answers to one batch of comments."""
 MAX_REPORTS_BYTES = 200_000
 """The room for the reports of all goals in the record that passes them to a later job."""
+INCOMPLETE = "incomplete"
 _LEAST_CHARS = 60
 _BULLET = re.compile(r"^[ \t]*(?:[-*+•]|\d{1,2}[.)]) +", re.MULTILINE)
 _CODE_OR_BOLD = re.compile(r"(`[^`]*`)|(?<![^\s(])\*\*(?=[\w`])([^*]+)(?<![\s/])\*\*(?!\w)")
@@ -41,6 +43,10 @@ class Section(StrEnum):
     QUESTION = "## Question"
     BLOCKED = "## Blocked"
 
+    @property
+    def label(self) -> str:
+        return self.removeprefix("## ")
+
 
 class CommentAnswer(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """An agent's answer to one comment of a review."""
@@ -52,7 +58,7 @@ class CommentAnswer(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What an agent has reported on its goal, in all of its turns and jobs."""
+    """An agent's current report on its whole goal."""
 
     did: str = ""
     """What the agent did."""
@@ -61,16 +67,20 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     caveats: tuple[str, ...] = ()
     """What the agent guessed or left undone, and has not resolved since."""
     notes: tuple[str, ...] = ()
-    """The last messages that have no section for caveats, the oldest first. Any sentence may be one."""
+    """The words that fit no other field, the oldest first. Any sentence may be a caveat."""
     pr_title: str = ""
     """The latest title that the agent has written for the pull request."""
     pr_description: str = ""
     """The latest description that the agent has written for the pull request, in Markdown."""
     answers: tuple[CommentAnswer, ...] = ()
     """The answers to the comments of the latest follow-up."""
+    is_incomplete: bool = False
+    """The agent has declared that a part of the goal is missing."""
+    earlier: tuple[str, ...] = ()
+    """The texts that later ones have replaced, in Markdown: one entry for each turn, the newest first."""
 
     def followed_by(self, later: "AgentReport") -> "AgentReport":
-        """Add a later report. It removes nothing, since it may be about a small repair alone."""
+        """Add a later report, and keep the texts of both."""
         return AgentReport(
             did=_continued(self.did, later.did),
             tested=_continued(self.tested, later.tested),
@@ -79,15 +89,15 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
             caveats=tuple(dict.fromkeys((*self.caveats, *later.caveats))),
             notes=tuple(dict.fromkeys((*self.notes, *later.notes))),
             answers=tuple({answer.number: answer for answer in (*self.answers, *later.answers)}.values()),
+            is_incomplete=self.is_incomplete or later.is_incomplete,
+            earlier=(*later.earlier, *self.earlier),
         )
 
     def without(self, resolved: Collection[str]) -> "AgentReport":
-        """Remove these caveats and notes. A note also describes the work, so its text moves to `did`."""
+        """Remove these caveats and notes."""
         caveats = tuple(caveat for caveat in self.caveats if caveat not in resolved)
         notes = tuple(note for note in self.notes if note not in resolved)
-        earlier = (f"Reported earlier: {note}" for note in self.notes if note in resolved)
-        did = reduce(_continued, earlier, self.did)
-        return msgspec.structs.replace(self, did=did, caveats=caveats, notes=notes)
+        return msgspec.structs.replace(self, caveats=caveats, notes=notes)
 
     def for_record(self, clean: Callable[[str], str]) -> "AgentReport":
         """Clean the texts, and only then cut them: half of a secret would not be recognized."""
@@ -99,12 +109,15 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
             caveats=_bounded(map(clean, self.caveats), MAX_CAVEATS, MAX_CAVEAT_CHARS),
             notes=_bounded(map(clean, self.notes), MAX_NOTES, MAX_TEXT_CHARS),
             answers=_bounded_answers(self.answers, clean),
+            is_incomplete=self.is_incomplete,
+            earlier=_bounded(map(clean, self.earlier), MAX_EARLIER, MAX_TEXT_CHARS),
         )
 
     @property
     def rows(self) -> list[tuple[str, str]]:
-        """Each text with its label, the caveats first."""
-        rows = [("caveat", caveat) for caveat in self.caveats]
+        """Each current text with its label, the caveats first."""
+        rows = [("outcome", INCOMPLETE)] if self.is_incomplete else []
+        rows += [("caveat", caveat) for caveat in self.caveats]
         rows += [("report", note) for note in self.notes]
         rows += [("did", self.did), ("tested", self.tested)]
         return [(label, text) for label, text in rows if text]

@@ -260,8 +260,10 @@ class Report(Shape):
     pr_title: str = "The title that it has written for the pull request, if any."
     pr_description: str = "The description that it has written for the pull request, if any."
     caveats: list[str] = "What it guessed or left undone, and has not resolved since."
-    notes: list[str] = "Its last messages that have no section for caveats. Any sentence may be one."
+    notes: list[str] = "Its words that fit no other key. Any sentence may be a caveat."
     answers: list[CommentAnswer] = "Its answers to the comments of the latest review."
+    is_incomplete: bool = "Whether it has declared that a part of the goal is missing."
+    earlier: list[str] = "The texts that later reports have replaced, the newest first."
 
 
 class GoalWithReport(Report):

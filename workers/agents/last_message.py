@@ -19,7 +19,7 @@ _TEMPLATE_SECTIONS = (Section.SUMMARY, Section.TESTED, Section.PR_DESCRIPTION)
 """The headings that templates for pull requests have, too."""
 
 _SECTIONS = {
-    **{section.lstrip("# ").lower(): section for section in Section},
+    **{section.label.lower(): section for section in Section},
     "what i did": Section.SUMMARY,
     "testing": Section.TESTED,
     "caveat": Section.CAVEATS,
@@ -39,6 +39,7 @@ _EMPHASIZED = 7
 _BARE = 8
 _LISTED = 9
 _FENCE = "```"
+_ANY_HEADING = re.compile(r"(?P<hashes>#{1,6}) .*|\*\*[^*]+\*\*:? *")
 _AFTER_COMMIT = re.compile(rf"#{{1,6}} |[ *_`]*(?:{INTENDED}|{NOTHING_TO_DO})")
 _COMMIT_ID = re.compile(r"`?(?=[a-f]*\d)[0-9a-f]{7,40}\b")
 _ITEM = re.compile(r"^(?:[-*+•]|\d{1,2}[.)]) +|\n\n(?=[^-*+•\d\s])", re.MULTILINE)
@@ -67,6 +68,8 @@ class Heading:
 class _Passage:
     heading: Heading | None = None
     lines: list[str] = field(default_factory=list)
+    is_unknown: bool = False
+    """Its first line is a heading that names no section."""
 
     @property
     def section(self) -> Section | None:
@@ -83,26 +86,35 @@ class LastMessage:
     """An agent's message at the end of a turn."""
 
     _passages: Sequence[_Passage]
+    is_output: bool = False
+
+    @property
+    def summary(self) -> str:
+        """The summary and the text without a heading."""
+        known = [passage for passage in self._passages if not passage.is_unknown]
+        return LastMessage(known).text(None, Section.SUMMARY)
+
+    @property
+    def unknown_sections(self) -> list[str]:
+        """Each text under a heading that names no section, such as `Blockers: I lack a key`."""
+        parts = (passage.text.partition("\n") for passage in self._passages if passage.is_unknown)
+        return [f"{title.strip('#*: ')}: {text.strip()}".removesuffix(": ") for title, _, text in parts]
 
     def has(self, section: Section) -> bool:
         return any(passage.section is section for passage in self._passages)
 
     def text(self, *sections: Section | None) -> str:
         """Return the text of these sections, unless it only says "None". None: the text outside of all."""
-        return "\n\n".join(self._texts(*sections))
+        return "\n\n".join(self.texts(*sections))
 
     def last(self, section: Section) -> str:
         """Return the last version of a section that the message may repeat."""
-        return "".join(self._texts(section)[-1:])
+        return "".join(self.texts(section)[-1:])
 
     def request(self, section: Section) -> str:
         """Return the text of a section that stops the work, unless it reads like "No, all is done"."""
         text = self.text(section)
         return "" if is_denial(text) else text
-
-    @property
-    def has_request(self) -> bool:
-        return bool(self.request(Section.BLOCKED) or self.request(Section.QUESTION))
 
     def items(self, section: Section) -> tuple[str, ...]:
         """Return the list items and the paragraphs of a section."""
@@ -118,14 +130,14 @@ class LastMessage:
                 lines += passage.lines
         return "\n".join(lines).strip()
 
-    def _texts(self, *sections: Section | None) -> list[str]:
+    def texts(self, *sections: Section | None) -> list[str]:
         texts = (passage.text for passage in self._passages if passage.section in sections)
         return [text for text in texts if not _EMPTY.fullmatch(text)]
 
 
 def read_last_message(text: str, *, is_output: bool = False) -> LastMessage:
     """Split a message. `is_output`: it is the output of a program, in which `Blocked: 3` is no heading."""
-    return LastMessage(_split(text.replace("\r\n", "\n").split("\n"), is_output))
+    return LastMessage(_split(text.replace("\r\n", "\n").split("\n"), is_output), is_output)
 
 
 def is_denial(text: str) -> bool:
@@ -173,6 +185,8 @@ def _split(lines: Sequence[str], is_output: bool) -> list[_Passage]:
             passages.append(_Passage(heading))
         elif _is_form(code) and current.section not in (Section.ANSWER, Section.PR_DESCRIPTION):
             passages += (*_split(code, is_output), _Passage())
+        elif _begins_unknown(block[0], current, is_output):
+            passages.append(_Passage(lines=list(block), is_unknown=True))
         elif current.section is not Section.COMMIT:
             current.lines.extend(block)
         elif code and not current.text:
@@ -183,6 +197,19 @@ def _split(lines: Sequence[str], is_output: bool) -> list[_Passage]:
         else:
             current.lines.extend(block)
     return passages
+
+
+def _begins_unknown(line: str, current: _Passage, is_output: bool) -> bool:
+    """Return whether a line is a heading of the agent's own, which ends the current passage."""
+    found = _ANY_HEADING.fullmatch(line)
+    if found is None or (is_output and found["hashes"] == "#"):  # programs print comments
+        return False
+    if current.heading is None or current.section in (Section.SUMMARY, Section.TESTED):
+        return True
+    if not found["hashes"] or len(found["hashes"]) > current.heading.level:
+        return False
+    # The other sections are shown whole, and may have headings inside.
+    return current.section in (Section.CAVEATS, Section.RESOLVED, Section.COMMIT, Section.JUSTIFICATION)
 
 
 def _blocks(lines: Sequence[str]) -> Iterator[Sequence[str]]:

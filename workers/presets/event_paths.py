@@ -40,3 +40,5 @@ class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     """The output of a tool, for the transcript."""
     limit_ends: str = ""
     """The time at which an exhausted usage limit is reset, in seconds since the epoch."""
+    sent_back: str = ""
+    """Whether a hook makes the program go on after the message with which it meant to finish."""

@@ -130,7 +130,8 @@ class ToolResults:
             return {}
         if _WHOLE_REPORT not in cut:
             cut.append(_WHOLE_REPORT)
-        if not (points := "\n".join((*report.caveats, *report.notes))):
+        outcome = ["Its agent calls the goal incomplete."] if report.is_incomplete else []
+        if not (points := "\n".join((*outcome, *report.caveats, *report.notes))):
             return {}
         name = "caveats" if report.caveats else "report"
         return {name: self._text(both_ends(self._redact(points), LINE_BYTES), 2 * LINE_BYTES)}

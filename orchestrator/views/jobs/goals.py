@@ -24,7 +24,7 @@ from codeconvoy.schemas.job.state import GIT_ROLE, JobState, Stage, TaskStatus, 
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_settings import listed_tasks
 from codeconvoy.schemas.reasons import TakenOver, short_form
-from codeconvoy.schemas.reports import AgentReport
+from codeconvoy.schemas.reports import INCOMPLETE, AgentReport
 
 NOT_PUBLISHED = "finished, but not on the result branch"
 BLOCKED = "blocked, needs you"
@@ -141,22 +141,46 @@ class GoalView:
         if self.standing is not None:
             return self.standing[1]
         if self.state is GoalState.LANDED:
-            caveats = f" with {counted(len(self.caveats), 'caveat')}" if self.caveats else ""
-            return f"{ResultState.READY}{caveats}, {self.detail}"
+            return self._describe_ready(self.detail)
         if self.state is GoalState.UNDONE:
             return self.result.label
-        return self.reason
+        return f"{INCOMPLETE}; {self.reason}" if self.is_incomplete else self.reason
+
+    def _describe_ready(self, detail: str) -> str:
+        caveats = f" with {counted(len(self.caveats), 'caveat')}" if self.caveats else ""
+        return f"{self.result_label}{caveats}, {detail}"
+
+    def as_ready(self, detail: str) -> "GoalView":
+        """Return the goal as ready, although its last job, such as a mere question, has landed nothing."""
+        ready = replace(self.standing_as(ResultState.READY), detail=detail)
+        return ready.standing_as(ResultState.READY, ready._describe_ready(detail))
+
+    @property
+    def is_incomplete(self) -> bool:
+        """Whether the goal would count as ready or done, but its agent has declared a part as missing."""
+        if self.result not in (ResultState.READY, ResultState.DONE):
+            return False
+        if any(task.state.task.terms.quota for task in self.authors):  # a finder hands out the rest
+            return False
+        report = self.report
+        return report is not None and report.is_incomplete
+
+    @property
+    def result_label(self) -> str:
+        return INCOMPLETE if self.is_incomplete else self.result.label
 
     @property
     def beside_result(self) -> str:
-        """The `phrase` for a place that shows `result` and the caveats by themselves."""
-        if self.standing is None and self.state is GoalState.LANDED:
+        """The `phrase` for a place that shows `result_label` and the caveats by themselves."""
+        if self.result is ResultState.READY:
             return self.detail
         return "" if self.phrase == self.result.label else self.phrase
 
     @property
     def label(self) -> str:
         """The state in a word or two for people."""
+        if self.is_incomplete:
+            return INCOMPLETE
         if self.standing is not None or self.state in (GoalState.LANDED, GoalState.UNDONE):
             return self.result.label
         if self.state is GoalState.LANDING:
@@ -333,6 +357,8 @@ def progress(goals: Sequence[GoalView], *, for_programs: bool = False) -> str:
     others = [state for state in (*reached[1:], ResultState.CONFLICTS) if counts[state]]
     labels = {} if for_programs else {ResultState.DONE: "needed no change"}
     parts = [f"{counts[state]} {labels.get(state, state.label)}" for state in others]
+    if not for_programs and (incomplete := [goal for goal in goals if goal.is_incomplete]):
+        parts.append(f"{len(incomplete)} of them {INCOMPLETE}")
     return ", ".join((f"{counts[first]} of {counts.total()} {first.label}", *parts))
 
 

@@ -20,7 +20,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import CiSpec, JobSpec
 from codeconvoy.schemas.proposals import SCRIPT_AUTHOR
 from codeconvoy.schemas.pull_request.record import PullRecord, pull_job_of
-from codeconvoy.schemas.reports import MAX_CAVEAT_CHARS
+from codeconvoy.schemas.reports import INCOMPLETE, MAX_CAVEAT_CHARS
 from codeconvoy.schemas.results import Checked, Effect, Published
 from codeconvoy.workers.git.forge.markdown import block, bounded, inline, prose_line
 from codeconvoy.workers.git.references import defuse
@@ -93,6 +93,8 @@ class WorkspaceReport:
                 lines.append(f"Partly undone since it was described: {_subject_of(goal)}")
             elif not goal.state.is_done and goal.state is not GoalState.UNDONE:
                 lines.append(f"Not done: {_subject_of(goal)}")
+            elif goal.is_incomplete:
+                lines.append(f"**Incomplete**, according to its agent: {_subject_of(goal)}")
         for proposed in self._proposed:
             prefix = f"{_heading_of(proposed)}: " if self._proposed[1:] else ""
             for caveat in proposed.goal.caveats:
@@ -183,6 +185,8 @@ class WorkspaceReport:
                 outcome = f": not done, {inline(goal.reason, _LINE_CHARS)}"
             elif goal.is_partly_undone:
                 outcome = f": {PARTLY_UNDONE}"
+            elif goal.is_incomplete:
+                outcome = f": {INCOMPLETE}"
             else:
                 outcome = "" if self._has_landed(goal) else ": no change"
             yield f"- [{' ' if outcome else 'x'}] {_subject_of(goal)} ({role}){outcome}"
@@ -284,7 +288,7 @@ def _heading_of(proposed: ProposedGoal) -> str:
 
 
 def _is_complete(goal: GoalView) -> bool:
-    return goal.state.is_done and not goal.is_partly_undone
+    return goal.state.is_done and not (goal.is_partly_undone or goal.is_incomplete)
 
 
 def _has_done_its_work(job: JobState) -> bool:

@@ -84,7 +84,8 @@ class ProposedGoal:
         position = max((index for index, text in enumerate(self.texts) if text.description), default=0)
         latest = self.texts[position]
         written = latest.description or "\n\n".join(self._from_report(latest.author))
-        parts = [prose(written, MAX_DESCRIPTION_CHARS, is_nested=is_nested)]
+        notes = "\n\n".join(self.goal.report.notes if self.goal.report else ())  # any may be a caveat
+        parts = [prose(text, MAX_DESCRIPTION_CHARS, is_nested=is_nested) for text in (written, notes)]
         tasks = (text.author.state.task for text in self.texts[position + 1 :])
         later = {task.task_id for task in tasks if not task.carried}
         if titles := [change.summary for change in self.changes if change.task_id in later]:
@@ -104,10 +105,8 @@ class ProposedGoal:
         report = author.state.task.report or AgentReport()
         body = _body_of(self.changes[0].message) if self.changes else ""
         yield body or report.did
-        latest = self.goal.report or report
-        yield from (note for note in report.notes if note in latest.notes)  # any of them may be a caveat
-        if report.tested:
-            yield f"**Tested:**\n{report.tested}"
+        if tested := (self.goal.report or report).tested:
+            yield f"**Tested:**\n{tested}"
 
 
 def choose_title(goals: Sequence[ProposedGoal], plan: str, undone_at: int) -> str:

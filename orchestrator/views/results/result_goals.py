@@ -303,7 +303,7 @@ def _on_branch(
         return goal.standing_as(ResultState.CONFLICTS, f"conflicts with {branch} in {files}")
     if goal.state is GoalState.LANDED:
         return goal.across_jobs(len(paths), _kept_authors(attempts))
-    return goal.standing_as(ResultState.READY, f"{ResultState.READY}, {counted(len(paths), 'file')}")
+    return goal.as_ready(counted(len(paths), "file"))
 
 
 def _was_closed(workspace: ResultLedger, pull: PullRecord) -> bool:

@@ -74,7 +74,7 @@ def briefed(work=None, preflight=None, network=Network.REGISTRIES, goals=GOALS, 
 
 
 def test_standing_rules(message):
-    message("first/rules", standing_rules(may_ask=True))
+    message("first/rules", standing_rules(may_ask=True, with_file=True))
 
 
 def test_author(message):

@@ -61,7 +61,9 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     """The last lines of plain text, and all from the first heading on."""
     has_heading: bool = False
     endings: tuple[str, ...] = ()
-    """The earlier messages with which the program had finished, before news or the user woke it again."""
+    """The earlier messages with which the agent meant to finish, before a hook, news or the user came."""
+    said: str = ""
+    """The agent's latest message, also in the middle of a turn. Those of its subagents don't count."""
 
     @property
     def explains_no_change(self) -> bool:
@@ -147,11 +149,16 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
     may_sleep = bool(paths.woken) and not fields["woken"]
     valid_session = session if _SESSION_ID.fullmatch(session) else before.session
     summary = _limited(whole) or before.summary
-    is_answer = bool(whole) and read_last_message(summary).has(Section.ANSWER)
-    answer = summary if is_answer else before.answer
-    endings = before.endings
+    said = _limited(whole or ("" if may_sleep else _text(fields.get("text")))) or before.said
+    finished = []
     if before.has_ended and summary != before.summary and not before.is_piece:
-        endings = (*endings, before.summary)[:MAX_ENDINGS]
+        finished.append(before.summary)
+    is_followed = said != before.said and not (piece and before.is_piece)
+    if fields.get("sent_back") or (is_followed and _is_report(before.said)):
+        finished.append(before.said)
+    endings = tuple(dict.fromkeys((*before.endings, *finished)))[:MAX_ENDINGS]
+    new = [text for text in finished if text not in before.endings] + ([summary] if whole else [])
+    answer = next((text for text in new[::-1] if read_last_message(text).has(Section.ANSWER)), before.answer)
     background = tuple(map(_text, tasks)) if isinstance(tasks, list) else before.background
     has_subagents = bool(fields.get("subagents")) if isinstance(tasks, list) else before.has_subagents
     limit_ends = ends if isinstance(ends := fields.get("limit_ends"), int) and ends else before.limit_ends
@@ -161,6 +168,7 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
         step=_text(fields.get("step"))[:MAX_STEP_CHARS] or before.step,
         summary=summary,
         endings=endings,
+        said=said,
         answer=answer,
         has_ended=before.has_ended or bool(fields.get("ended")),
         is_asleep=may_sleep and (before.is_asleep or bool(fields.get("ended"))),
@@ -177,6 +185,11 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
         is_piece=bool(piece),
         printed=printed,
     )
+
+
+def _is_report(text: str) -> bool:
+    """Return whether a message in the middle of a turn has headings. A mere "Testing: …" is none."""
+    return any(map(read_last_message(text, is_output=True).has, Section))
 
 
 def _printed(before: Progress, fields: dict[str, Any]) -> Iterator[tuple[EntryKind, str]]:

@@ -51,7 +51,7 @@ from codeconvoy.workers.coding.rounds.round_opening import RoundOpening
 from codeconvoy.workers.coding.rounds.round_proposer import RoundProposer
 from codeconvoy.workers.coding.rounds.round_state import READ_SECONDS, RoundState
 from codeconvoy.workers.coding.rounds.script import run_script, script_error
-from codeconvoy.workers.coding.rounds.turn_judge import TurnJudge
+from codeconvoy.workers.coding.rounds.turn_judge import ASSESSMENT, TurnJudge
 from codeconvoy.workers.coding.turns.activities import Activity
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.failures import Objection
@@ -237,6 +237,7 @@ class EditRound:
 
     async def _run_agent(self, description: str, message: str) -> Reconciled | Asked:
         message = paragraphs(message, self._opening.ask_for_revision())
+        ASSESSMENT.take(self.run)  # `prepare` fills the home, and runs the repository's code
         outcome: Reconciled | Asked = await self.run.complete(
             description, self._judge_turn, self._with_open_points(message), self._updates.follow_workspace
         )
@@ -258,7 +259,7 @@ class EditRound:
     def _with_open_points(self, message: str) -> str:
         # A script may search its message for words, and would find its own output there.
         points = open_points(self._state.report, with_notes=self.run.program.preset.calls_model)
-        return paragraphs(message, open_points_message(points))
+        return paragraphs(message, open_points_message(points, with_file=self._state.is_asked_to_assess))
 
     async def _judge_draft(self) -> Reconciled | Asked | Objection | None:
         """Judge the checkout without a turn. Return None if the agent has to run anyway."""

@@ -1,14 +1,21 @@
 """Builds the report on a goal from its agent's last messages. Pure.
 
-A caveat stays until the agent names it as resolved. After a repair, "Caveats: none" is about that repair.
+1. A new summary replaces the earlier one, with its tests.
+2. An assessment replaces all caveats and notes. Without one, they stay until the agent names them as
+   resolved: after a repair, "Caveats: none" may be about that repair.
+3. Words that fit nowhere become notes, and replaced ones move to `earlier`.
 """
 
 import re
 from collections.abc import Iterator, Sequence
 
+from msgspec.structs import replace
+
 from codeconvoy.schemas.reports import AgentReport, CommentAnswer, Section
+from codeconvoy.workers.agents.assessment import Completion
 from codeconvoy.workers.agents.comment_answers import split_answers
 from codeconvoy.workers.agents.last_message import LastMessage, is_denial
+from codeconvoy.workers.coding.rounds.turn_ending import REQUESTS, TurnEnding
 
 _NUMBER = r"[#(*]*\d{1,3}\b[)*]*"
 _RESOLVED = re.compile(
@@ -16,16 +23,10 @@ _RESOLVED = re.compile(
     re.IGNORECASE | re.MULTILINE,
 )
 """Matches the numbers that begin a line, as in `1, 3` or `(2) is written now`, but not `2 tests pass`."""
-_RESERVATION = re.compile(
-    r"^[\w /]+[,;](?! (?:since|because|as)\b)"
-    r"|\b(?:but|except|however|(?:al)?though|besides|other than|(?:apart|aside) from)\b",
-    re.IGNORECASE,
-)
-"""Finds the words that take a denial back, as in `None, only slow` or `None. But it is slow`."""
-_FULL_STOP = re.compile(r"[\w /*]+\.")
 _WRAPPED_BLOCK = re.compile(r"\A(`{3,})(?:markdown|md|text)?\n(.*)\n\1\Z", re.DOTALL)
 _UNCHANGED = re.compile(
-    r"[(*_]*(?:unchanged|no changes?(?: needed)?|(?:same )?as before)(?:(?:[.,;:)*_]| [-(\u2013\u2014]).*)?",
+    r"[(*_]*(?:unchanged|no changes?(?: needed)?|(?:same )?as before)"
+    r"(?P<remark>(?:[.,;:)*_]| [-(\u2013\u2014]).*)?",
     re.IGNORECASE,
 )
 _WRAPPED_LINE = re.compile(r'\A(`|"|\*\*)((?:(?!\1).)+)\1\Z')
@@ -40,23 +41,61 @@ def open_points(report: AgentReport | None, *, with_notes: bool = True) -> tuple
     return report.caveats
 
 
-def report_after(
-    earlier: AgentReport | None, messages: Sequence[LastMessage], *, has_edits: bool
-) -> AgentReport | None:
+def report_after(earlier: AgentReport | None, ending: TurnEnding) -> AgentReport | None:
     """Return the report after a turn. Without edits, its prose is an answer or a request, and no report."""
     points = open_points(earlier)
     report = earlier or AgentReport()
-    for message in messages:
-        report = report.without(set(_resolved(message, points)))
-        report = report.followed_by(_pull_request_in(message))
-        report = report.followed_by(_answers_in(message))
-        if has_edits:
-            report = report.followed_by(_report_in(message))
-        elif not message.has_request:  # else the caveats are a part of the request, and end with it
-            report = report.followed_by(caveats_in(message))
+    rows = report.rows
+    # Without edits, the caveats are a part of a request, and end with it.
+    if (assessment := ending.assessment) and (ending.has_edits or not ending.request):
+        caveats = tuple(filter(None, map(str.strip, assessment.caveats)))
+        is_incomplete = assessment.outcome is Completion.INCOMPLETE
+        report = replace(report, caveats=caveats, notes=(), is_incomplete=is_incomplete)
+        points = ()
+    for message in ending.messages:
+        report = _add_message(report.without(set(_resolved(message, points))), message, ending)
+        rows += report.rows
+    current = [text for _, text in report.rows]
+    replaced = [(label, text) for label, text in rows if not any(text in kept for kept in current)]
+    if past := dict.fromkeys((*replaced, *_find_superseded(ending))):
+        entry = "\n\n".join(f"{label.capitalize()}: {text}" for label, text in past)
+        report = report.followed_by(AgentReport(earlier=(entry,)))
     if earlier is None and report == AgentReport():
         return None
     return report
+
+
+def _add_message(report: AgentReport, message: LastMessage, ending: TurnEnding) -> AgentReport:
+    report = report.followed_by(_pull_request_in(message)).followed_by(_answers_in(message))
+    if ending.has_edits:
+        if message.text(Section.SUMMARY):
+            report = replace(report, did="", tested="")
+        elif message.text(Section.TESTED):
+            report = replace(report, tested="")
+        report = report.followed_by(_report_in(message, ending))
+    elif message is ending.requesting:
+        return report
+    for item in message.items(Section.CAVEATS):
+        if not (ending.assessment or is_denial(item)):
+            report = report.followed_by(AgentReport(caveats=(item,)))
+        elif item not in report.caveats:  # it may be no further caveat, so it is shown but not counted
+            report = report.followed_by(AgentReport(notes=(f"Caveats: {item}",)))
+    return report
+
+
+def _find_superseded(ending: TurnEnding) -> Iterator[tuple[str, str]]:
+    """Yield the words of a turn that are about an earlier report, or that the same turn has replaced."""
+    messages = ending.messages
+    for section in (Section.COMMIT, Section.PR_TITLE, Section.PR_DESCRIPTION):
+        versions = [text for message in messages for text in message.texts(section)]
+        yield from ((section.label, text) for text in versions if text != versions[-1])
+    answering = [message for message in messages if message.has(Section.ANSWER)]
+    shown = ending.requesting or (answering or messages)[-1]
+    for message in messages:
+        yield from ((Section.RESOLVED.label, text) for text in message.texts(Section.RESOLVED))
+        text = message.text(Section.ANSWER) if ending.has_edits else message.text(None, *Section)
+        if text and message is not shown:
+            yield "wrote", text
 
 
 def _answers_in(message: LastMessage) -> AgentReport:
@@ -64,40 +103,41 @@ def _answers_in(message: LastMessage) -> AgentReport:
     return AgentReport(answers=tuple(CommentAnswer(number=number, text=text) for number, text in answers))
 
 
-def _report_in(message: LastMessage) -> AgentReport:
-    prose = message.text(None, Section.SUMMARY)
-    tested = message.text(Section.TESTED)
-    if message.has_request:
+def _report_in(message: LastMessage, ending: TurnEnding) -> AgentReport:
+    if message is ending.requesting:
         prose = message.text(Section.SUMMARY)  # the rest leads up to the request, and ends with it
-    if prose and not (message.has(Section.CAVEATS) or message.has(Section.RESOLVED)):
-        return AgentReport(tested=tested, notes=(prose,))
-    return AgentReport(did=prose, tested=tested).followed_by(caveats_in(message))
+        notes = []
+    else:
+        prose = message.summary
+        notes = [*message.unknown_sections, *_quote(message, *REQUESTS)]
+    did = _quote(message, Section.JUSTIFICATION)
+    is_assessed = ending.assessment is not None and message.has(Section.SUMMARY)
+    if is_assessed or message.has(Section.CAVEATS) or message.has(Section.RESOLVED):
+        did.insert(0, prose)
+    elif prose:
+        notes.insert(0, prose)
+    return AgentReport(did="\n\n".join(did).strip(), tested=message.text(Section.TESTED), notes=tuple(notes))
+
+
+def _quote(message: LastMessage, *sections: Section) -> list[str]:
+    return [f"{section.label}: {text}" for section in sections for text in message.texts(section)]
 
 
 def _pull_request_in(message: LastMessage) -> AgentReport:
-    title = _WRAPPED_BLOCK.sub(r"\2", message.last(Section.PR_TITLE)).partition("\n")[0].strip()
+    title, _, rest = _WRAPPED_BLOCK.sub(r"\2", message.last(Section.PR_TITLE)).partition("\n")
+    title = title.strip()
+    description = message.last(Section.PR_DESCRIPTION)
+    unchanged = filter(None, map(_UNCHANGED.fullmatch, (title, description)))
+    remarks = [found[0] for found in unchanged if any(map(str.isalnum, found["remark"] or ""))]
     return AgentReport(
         pr_title=_WRAPPED_LINE.sub(r"\2", _if_changed(title)),
-        pr_description=_WRAPPED_BLOCK.sub(r"\2", _if_changed(message.last(Section.PR_DESCRIPTION))),
+        pr_description=_WRAPPED_BLOCK.sub(r"\2", _if_changed(description)),
+        notes=tuple(filter(None, (rest.strip(), *remarks))),
     )
 
 
 def _if_changed(text: str) -> str:
     return "" if _UNCHANGED.fullmatch(text) else text
-
-
-def caveats_in(message: LastMessage) -> AgentReport:
-    """Return the section for caveats as a report. A denial only counts if it has a reservation."""
-    report = AgentReport()
-    for item in message.items(Section.CAVEATS):
-        if not is_denial(item) or _RESERVATION.search(item):
-            added = AgentReport(caveats=(item,))
-        elif _FULL_STOP.match(item):
-            added = AgentReport(did=f"Caveats: {item}")
-        else:  # "None - …" may go on with a reason or with a caveat, so the user judges it
-            added = AgentReport(notes=(f"Caveats: {item}",))
-        report = report.followed_by(added)
-    return report
 
 
 def _resolved(message: LastMessage, points: Sequence[str]) -> Iterator[str]:

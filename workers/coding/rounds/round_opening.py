@@ -39,7 +39,7 @@ class RoundOpening:
     async def describe_task(self) -> str:
         """Give the agent its standing rules, and return the description of its whole task."""
         run = self._run
-        run.rules = standing_rules(self._state.may_ask)
+        run.rules = standing_rules(self._state.may_ask, with_file=self._state.is_asked_to_assess)
         calls_model = run.program.preset.calls_model
         if not calls_model:  # a script would take another goal in its message for its own
             run.write_to_home(OTHER_GOALS_FILE, other_goals_note(run.briefing))

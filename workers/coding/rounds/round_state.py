@@ -42,6 +42,11 @@ class RoundState:
         """The commit message if the agent provides none."""
 
     @property
+    def is_asked_to_assess(self) -> bool:
+        """Whether the agent is asked for an assessment. Aider would write the file into the project."""
+        return self.run.program.preset.events is not None
+
+    @property
     def may_ask(self) -> bool:
         """Whether the agent may ask its user another question."""
         return self.work.questions < MAX_QUESTIONS

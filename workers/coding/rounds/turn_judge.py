@@ -8,14 +8,16 @@ from functools import partial
 import msgspec
 
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
-from codeconvoy.schemas.reports import Section
+from codeconvoy.schemas.reports import AgentReport, Section
 from codeconvoy.schemas.results import Asked
+from codeconvoy.workers.agents.assessment import ASSESSMENT_NOUN, Assessment, parse_assessment
 from codeconvoy.workers.agents.last_message import LastMessage, read_last_message
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.checkouts.side_work import find_side_work
 from codeconvoy.workers.checks.missing_tools import suspect_tools
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
+from codeconvoy.workers.coding.rounds.answer_file import AnswerFile
 from codeconvoy.workers.coding.rounds.judgement import (
     failed_check,
     judge_edits,
@@ -23,8 +25,9 @@ from codeconvoy.workers.coding.rounds.judgement import (
     undoes_others,
 )
 from codeconvoy.workers.coding.rounds.others_work import Reconciled
-from codeconvoy.workers.coding.rounds.reporting import caveats_in, report_after
+from codeconvoy.workers.coding.rounds.reporting import report_after
 from codeconvoy.workers.coding.rounds.round_state import READ_SECONDS, RoundState
+from codeconvoy.workers.coding.rounds.turn_ending import TurnEnding
 from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
@@ -34,6 +37,8 @@ from codeconvoy.workers.coding.wording.first_message import (
 from codeconvoy.workers.relocation import current_relocation
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable
+
+ASSESSMENT = AnswerFile(ASSESSMENT_NOUN, parse_assessment)
 
 
 def _answer_in(text: str) -> str:
@@ -55,6 +60,8 @@ class TurnJudge:
         self._hooks = hooks
         self._reported: Ended | None = None
         """The last turn that the report covers. After a full disk, a turn is judged again."""
+        self._assessment: Assessment | None = None
+        """The assessment of that turn."""
         self._idle_words = ""
         """The message of the previous turn, if that changed nothing."""
         self._was_denied = False
@@ -64,11 +71,11 @@ class TurnJudge:
         collected = await self._checkout.collect()
         said = ended.progress.last_messages
         if self._run.has_started and ended is not self._reported:
-            self._state.report = report_after(self._state.report, said, has_edits=bool(collected.edits))
+            self._update_report(said, has_edits=bool(collected.edits))
             self._reported = ended
         if collected.edits:  # else a commit message is part of an answer
             ended = self._take_commit_message(ended, said)
-        if request := self._find_request(said[-1], has_edits=bool(collected.edits)):
+        if request := self._find_request(TurnEnding(said, bool(collected.edits), self._assessment)):
             return request
         self._state.check.commands.log.turn += 1
         self._state.weakening.end_turn(ended.progress)
@@ -91,16 +98,23 @@ class TurnJudge:
         self._state.objection = paragraphs(objection.message, reconciled.notice)
         return replace(objection, message=self._state.objection)
 
-    def _find_request(self, message: LastMessage, *, has_edits: bool) -> Asked | Objection | None:
-        question = message.request(Section.QUESTION)
-        preamble = message.text(None, Section.SUMMARY, Section.ANSWER)
-        caveats = () if has_edits else caveats_in(message).caveats  # with edits, the report has them
-        if blocker := message.request(Section.BLOCKED):
-            return self._ask(paragraphs(blocker, question, *caveats), preamble, is_blocker=True)
-        if not question:
+    def _update_report(self, said: Sequence[LastMessage], *, has_edits: bool) -> None:
+        written = ASSESSMENT.take(self._run)
+        self._assessment = written if isinstance(written, Assessment) else None
+        report = report_after(self._state.report, TurnEnding(said, has_edits, self._assessment))
+        if isinstance(written, Objection):
+            written = written.reason
+        if isinstance(written, str):
+            report = (report or AgentReport()).followed_by(AgentReport(notes=(written,)))
+        self._state.report = report
+
+    def _find_request(self, ending: TurnEnding) -> Asked | Objection | None:
+        if ending.request is None:
             return None
-        if self._state.may_ask:
-            return self._ask(question, paragraphs(preamble, *caveats), is_blocker=False)
+        question, preamble = ending.describe_request()
+        is_blocker = ending.request is Section.BLOCKED
+        if is_blocker or self._state.may_ask:
+            return self._ask(question, preamble, is_blocker=is_blocker)
         return Objection(f"it keeps asking: {question[:MAX_QUOTE_CHARS]}", messages.NO_MORE_QUESTIONS)
 
     def _find_plain_blocker(self, progress: Progress, objection: Objection | None) -> Asked | None:

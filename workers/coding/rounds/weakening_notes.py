@@ -38,8 +38,8 @@ class WeakeningNotes:
         """Take the reason from a turn's last message. A plain program's last line counts if it was asked."""
         is_reply = self.run.task.terms.was_questioned and self.run.program.preset.events is None
         message = progress.summary or progress.answer or (progress.step if is_reply else "")
-        if not justification_in(message) and justification_in(progress.output):
-            message = progress.output
+        if not justification_in(message):
+            message = next(filter(justification_in, reversed(progress.last_texts)), message)
         is_marked = bool(justification_in(message))
         if is_marked or not self.is_explained:
             self.reason = reason_in(message) or self.reason

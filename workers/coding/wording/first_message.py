@@ -69,14 +69,14 @@ class Briefing(msgspec.Struct, frozen=True, kw_only=True):
     """The settings of the workspace's check, if the task's job has no check and other settings."""
 
 
-def standing_rules(may_ask: bool) -> str:
+def standing_rules(may_ask: bool, *, with_file: bool) -> str:
     """Return the rules for an agent that edits. They apply to the whole conversation."""
     introduction = (
         "You work unattended, in your own copy of the project's repository. Other agents may work on the "
         "project at the same time. When you end your turn, your edits are merged with theirs for you, so "
         "there is nothing to pull or push."
     )
-    return f"{introduction}\n{_bullets(RULES)}\n\n{describe_form(may_ask)}"
+    return f"{introduction}\n{_bullets(RULES)}\n\n{describe_form(may_ask, with_file=with_file)}"
 
 
 def other_goals_note(briefing: Briefing) -> str:

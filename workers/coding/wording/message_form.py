@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from codeconvoy.schemas.reports import Section
+from codeconvoy.workers.agents.assessment import ASSESSMENT_PATH
 
 _AFTER_EDITS = {
     Section.SUMMARY: "what you did, in a few sentences.",
@@ -26,28 +27,47 @@ _IF_NEEDED = {
 }
 
 
-def describe_form(may_ask: bool) -> str:
+def describe_form(may_ask: bool, *, with_file: bool) -> str:
+    """Describe the report. `with_file`: the outcome and the caveats go into an assessment."""
+    required = dict(_AFTER_EDITS)
     optional = dict(_IF_NEEDED)
     if not may_ask:
         del optional[Section.QUESTION]
+    if with_file:
+        del required[Section.CAVEATS]
+    form = (
+        "Your final message is your report to the user. It replaces any earlier one, so cover all of your "
+        "work on the task. If you have changed files, write it under these Markdown headings:\n"
+        f"{_listed(required)}\nUse these only if they apply:\n{_listed(optional)}"
+    )
+    return f"{_describe_assessment(may_ask)}\n\n{form}" if with_file else form
+
+
+def _describe_assessment(may_ask: bool) -> str:
+    waiting = '"blocked" or "question"' if may_ask else '"blocked"'
     return (
-        "Your final message is your report to the user. If you have changed files, write it under these "
-        f"Markdown headings:\n{_listed(_AFTER_EDITS)}\nUse these only if they apply:\n{_listed(optional)}"
+        f"Before each final message, unless you only answer a question, write {ASSESSMENT_PATH} with a shell "
+        'command: {"outcome": "done", "caveats": []}\n'
+        f'* outcome: "done"; "incomplete" if a part of the task is missing; {waiting} as described below.\n'
+        "* caveats: a short sentence for each thing that you guessed, left undone or could not verify in the "
+        "whole task, the most important first. The user may read nothing else. Don't repeat them in your "
+        "message."
     )
 
 
-def open_points_message(points: Sequence[str]) -> str:
+def open_points_message(points: Sequence[str], *, with_file: bool) -> str:
     """Remind an agent of the caveats that the user is shown; empty if there are none."""
     if not points:
         return ""
     numbered = "\n".join(f"({number}) {' '.join(point.split())}" for number, point in enumerate(points, 1))
-    return (
-        "Your earlier report is kept, and your next one is added to it. If you change files, describe only "
-        f"the new work, under '{Section.SUMMARY}', '{Section.TESTED}' and '{Section.CAVEATS}' ('None' if "
-        "there is no new one). The user is still shown the points below. "
-        f"If some no longer hold when you end, write only their numbers under '{Section.RESOLVED}'. If a "
-        f"part of such a point still holds, add that as a new caveat.\n{numbered}"
-    )
+    if with_file:
+        advice = f"A new {ASSESSMENT_PATH} replaces them all, so repeat in it each caveat that still holds."
+    else:
+        advice = (
+            f"If some no longer hold when you end, write only their numbers under '{Section.RESOLVED}'. "
+            f"Under '{Section.CAVEATS}', write only new ones, or 'None'."
+        )
+    return f"The user is still shown these points of your earlier report. {advice}\n{numbered}"
 
 
 def _listed(sections: dict[Section, str]) -> str:

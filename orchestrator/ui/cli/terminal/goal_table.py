@@ -24,6 +24,7 @@ MARKS = {
     GoalState.WAITING: ("○", "dim"),
 }
 """The sign and the style of each state. The signs tell the states apart without colours."""
+_INCOMPLETE_MARK = ("!", "yellow")
 ID_CHARS = 6
 # A goal whose state was overtaken has the sign and the urgency of the nearest one.
 _NEAREST = {
@@ -96,7 +97,7 @@ def _table(goals: Sequence[GoalView], width: int, chosen: str, is_live: bool) ->
     for goal, title, role, phrase, cost in zip(
         goals, fitted_distinctly(titles, title_width), roles, phrases, costs, strict=True
     ):
-        mark, style = MARKS[_shown_state(goal)]
+        mark, style = _INCOMPLETE_MARK if goal.is_incomplete else MARKS[_shown_state(goal)]
         if goal.result is ResultState.APPLIED:
             style = "dim"
         cells = (

@@ -9,6 +9,7 @@ from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, UserMessage
 from codeconvoy.workers.agents.comment_answers import split_answers
 from codeconvoy.workers.agents.last_message import read_last_message
 from codeconvoy.workers.coding.rounds.reporting import report_after
+from codeconvoy.workers.coding.rounds.turn_ending import TurnEnding
 from codeconvoy.workers.coding.wording.messages import continuation_message, user_messages
 
 NUMBERS = {"line-1": 1, "line-2": 2, "check-a": 0, "check-b": 0}
@@ -43,7 +44,7 @@ def test_answers_are_recorded_and_outlast_a_repair(label):
     )
     report = None
     for text in texts:
-        report = report_after(report, [read_last_message(text)], has_edits=True)
+        report = report_after(report, TurnEnding([read_last_message(text)], has_edits=True))
     answers = report.for_record(lambda text: text.replace("key", "***")).answers
     assert [(answer.number, answer.text) for answer in answers] == [(1, "***"), (2, second)]
 

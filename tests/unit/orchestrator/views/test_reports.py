@@ -39,9 +39,9 @@ class ThreeGoals(JobWorld):
         self.plain, self.half, self.blocked = self.waiting()
         self.answer(self.blocked, result=BLOCKED)
 
-    def finish(self):
+    def finish(self, report=HALF):
         self.answer(self.plain, result=Worked(report=PLAIN), changed=["a"])
-        self.answer(self.half, result=Worked(report=HALF), changed=["b"])
+        self.answer(self.half, result=Worked(report=report), changed=["b"])
         self.ends(JobStatus.PARTIAL, "its agent is blocked: I lack prices.csv.")
         return JobView(self.state)
 
@@ -105,6 +105,28 @@ def test_a_pull_request_has_the_caveats_that_a_follow_up_has_left():
     assert "- No migration." in before
     assert "No migration." not in after
     assert "- *Slow*" in after
+
+
+@pytest.mark.parametrize("is_incomplete", [True, False])
+def test_an_incomplete_goal_looks_different(is_incomplete):
+    world = ThreeGoals()
+    view = world.finish(AgentReport(caveats=HALF.caveats, is_incomplete=is_incomplete, earlier=("Old.",)))
+    goal = goals_of(view)[1]
+    screen = "\n".join(line.plain for line in brief_summary(view, None, world.now, Console(width=80)))
+    pull = WorkspaceReport([view.job], view.job.published, {world.half.task_id}).sections()
+    for text in (screen, goal.result_label, pull["caveats"], pull["goals"]):
+        assert ("incomplete" in text.lower()) == is_incomplete
+        assert "Old." not in text
+    assert ("✓ Coupons" in screen) != is_incomplete
+    assert "earlier Old." in task_lines(goal.authors[0], ())
+
+
+def test_a_goal_is_ready_with_its_caveats_after_a_mere_question():
+    world = ThreeGoals()
+    later = JobWorld(plan_follow_up([world.finish().job], {world.half.task_id: "Why?"}, "ann"))
+    later.imports()
+    later.answer(later.waiting()[0], result=Worked(delivered=1, summary="ANSWER: For speed."))
+    assert goals_of(JobView(later.state))[0].as_ready("1 file").phrase == "ready with 1 caveat, 1 file"
 
 
 def test_the_reports_of_hundreds_of_goals_fit_into_a_retry():

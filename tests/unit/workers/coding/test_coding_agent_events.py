@@ -167,7 +167,7 @@ def test_events_are_read_as_their_program_means_them(
         *(json.dumps(one).encode() for one in events),
     ):
         progress = progress_after(progress, line, presets()[name].events)
-    assert replace(progress, printed=(), is_asleep=False) == expected
+    assert replace(progress, printed=(), said="", is_asleep=False) == expected
 
 
 @pytest.mark.parametrize("forged", ["../../etc/host*", "*", "--dangerously-skip-permissions", ["s"] * 2])

@@ -12,6 +12,7 @@ from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.workers.agents.last_message import read_last_message
 from codeconvoy.workers.coding.programs.printed_events import Progress, progress_after
 from codeconvoy.workers.coding.rounds.reporting import report_after
+from codeconvoy.workers.coding.rounds.turn_ending import TurnEnding
 from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording.pull_request_form import find_templates
@@ -26,7 +27,7 @@ REPORT = AgentReport(did="Added it.", tested="By hand.", caveats=("No migration"
 def after(*texts):
     report = None
     for text in texts:
-        report = report_after(report, [read_last_message(text)], has_edits=True)
+        report = report_after(report, TurnEnding([read_last_message(text)], has_edits=True))
     return report
 
 
@@ -46,22 +47,16 @@ def after(*texts):
 def test_a_caveat_stays_until_it_is_resolved(later, caveats):
     report = after(HALF, later)
     assert report.caveats == caveats
-    assert report.did.startswith(REPORT.did)
 
 
-@pytest.mark.parametrize("text", ["None - it is small", "None, since it is small"])
+@pytest.mark.parametrize("text", ["None - it is small", "None. It is untested.", "None, but it is slow"])
 def test_a_denial_of_caveats_is_shown_and_not_counted(text):
     assert after(f"## Caveats\n{text}") == AgentReport(notes=(f"Caveats: {text}",))
 
 
-def test_a_denial_that_ends_its_sentence_is_only_in_the_whole_report():
-    report = after("## Summary\nAdded it.\n## Caveats\n**None.** It is small, and tested.")
-    assert report == AgentReport(did="Added it.\n\nCaveats: None. It is small, and tested.")
-
-
-@pytest.mark.parametrize("text", ["None, but it is slow", "None; it is slow", "None. However, it is slow"])
-def test_a_denial_with_a_reservation_is_a_caveat(text):
-    assert after(f"## Caveats\n{text}") == AgentReport(caveats=(text,))
+@pytest.mark.parametrize("before", ["", "## Summary\nA table.", "## Caveats\nNone", "## Commit\nAdd it"])
+def test_an_unknown_heading_is_a_note(before):
+    assert after(f"{before}\n## Blockers\nNo file.\n## Caveats\nNone").notes == ("Blockers: No file.",)
 
 
 def test_the_caveats_of_a_blocked_agents_edits_stay():
@@ -72,7 +67,7 @@ def test_plain_messages_are_kept_whole_and_can_be_resolved():
     plain = ("No migration yet.\n\nCOMMIT: Add it", "Fixed the import.")
     assert after(*plain) == AgentReport(notes=("No migration yet.", "Fixed the import."))
     assert after(*plain, "Wrote it.\n## Resolved\n1") == AgentReport(
-        did="Reported earlier: No migration yet.\n\nWrote it.", notes=("Fixed the import.",)
+        did="Wrote it.", earlier=("Report: No migration yet.\n\nResolved: 1",), notes=("Fixed the import.",)
     )
 
 
@@ -81,7 +76,7 @@ def test_a_report_outlasts_the_reply_to_news_in_the_same_turn():
     for text in (HALF, "That changes nothing."):
         event = json.dumps({"type": "result", "result": text}).encode()
         progress = progress_after(progress, event, presets()["claude-code"].events)
-    assert report_after(None, progress.last_messages, has_edits=True).caveats == REPORT.caveats
+    assert report_after(None, TurnEnding(progress.last_messages, has_edits=True)).caveats == REPORT.caveats
 
 
 @pytest.mark.parametrize(
@@ -91,31 +86,33 @@ def test_a_program_without_events_reports_by_its_output(output, report):
     progress = Progress()
     for line in output.encode().splitlines():
         progress = progress_after(progress, line, None)
-    assert report_after(None, progress.last_messages, has_edits=True) == report
+    assert report_after(None, TurnEnding(progress.last_messages, has_edits=True)) == report
 
 
 @pytest.mark.parametrize("result", [Worked(), Asked(question="Why?")])
 def test_a_report_is_redacted_and_bounded(result):
     text = "hunter2 " * 5_000 + "the end"
-    report = AgentReport(did=text, tested=text, caveats=(text,) * 50, notes=(text,))
+    report = AgentReport(did=text, tested=text, caveats=(text,) * 50, notes=(text,), earlier=(text,))
     proposed = Proposed(snapshot=0, result=replace(result, report=report))
     stored = redact_payload(proposed, lambda words: words.replace("hunter2", "***")).result.report
     assert len(stored.caveats) == MAX_CAVEATS
-    for _, kept in stored.rows:
+    for kept in (*(text for _, text in stored.rows), stored.earlier[0]):
         assert "hunt" not in kept
         assert len(kept) <= MAX_TEXT_CHARS
         assert kept.endswith("the end")
 
 
 def play(root, turns, report=None):
-    """Run a round of exactly these turns, each a content of a.py and a message. Also return the prompts."""
+    """Run a round of these turns, each a.py, a message and any assessment. Also return the prompts."""
     agent = Agent(root)
     agent.task = replace(agent.task, path="", work=replace(agent.task.work, report=report))
     work = agent.begin(lambda _: None)
     told = []
 
     async def run_turn(description, message, news):
-        content, text = turns[len(told)]
+        content, text, *assessments = turns[len(told)]
+        for assessment in assessments:
+            work.run.write_to_home("convoy-outcome.json", json.dumps(assessment))
         told.append(message)
         work.run.has_started = True
         if content:
@@ -138,7 +135,7 @@ def test_a_repair_turn_keeps_the_report_and_the_commit_message(tmp_path):
 def test_a_follow_up_continues_the_report_after_the_draft_has_expired(tmp_path):
     proposed, told = play(tmp_path, [("x = 2\n", "## Resolved\n1")], REPORT)
     assert "(1) No migration" in told[0]
-    assert proposed.result.report == replace(REPORT, caveats=("Slow",))
+    assert replace(proposed.result.report, earlier=()) == replace(REPORT, caveats=("Slow",))
 
 
 @pytest.mark.parametrize(
@@ -152,6 +149,63 @@ def test_a_follow_up_continues_the_report_after_the_draft_has_expired(tmp_path):
 def test_a_blocked_agent_ends_its_round_and_proposes_nothing(tmp_path, turns, words):
     proposed, _ = play(tmp_path, turns)
     assert (proposed.result, proposed.edits) == (Asked(question=words, is_blocker=True), ())
+
+
+def test_an_assessment_and_a_summary_replace_the_report(tmp_path):
+    turn = ("x = 2\n", "## Summary\nAll of it.", {"outcome": "incomplete", "caveats": ["Slow", "No docs"]})
+    proposed, _ = play(tmp_path, [turn], replace(REPORT, notes=("Odd.",)))
+    assert proposed.result.report == AgentReport(
+        did="All of it.",
+        caveats=("Slow", "No docs"),
+        is_incomplete=True,
+        earlier=("Caveat: No migration\n\nReport: Odd.\n\nDid: Added it.\n\nTested: By hand.",),
+    )
+
+
+def test_a_mere_answer_leaves_the_report():
+    report = replace(REPORT, is_incomplete=True)
+    assert report_after(report, TurnEnding([read_last_message("## Answer\nYes.")], False)) == report
+
+
+@pytest.mark.parametrize("outcome", ["blocked", "question"])
+def test_an_assessment_stops_the_work_without_a_heading(tmp_path, outcome):
+    proposed, _ = play(tmp_path, [("x = 2\n", "I need a key.", {"outcome": outcome, "caveats": []})])
+    assert proposed.result == Asked(question="I need a key.", is_blocker=outcome == "blocked")
+
+
+@pytest.mark.parametrize(
+    "ending",
+    [
+        ("## Blocked\nAll is clear.", {"outcome": "done", "caveats": []}),
+        ("## Caveats\nNone\n## Question\nAll is clear.\n## Commit\nAdd it",),
+        (HALF, {"outcome": "All is clear."}),
+    ],
+)
+def test_words_beside_finished_work_are_shown_and_cost_no_turn(tmp_path, ending):
+    proposed, _ = play(tmp_path, [("x = 2\n", *ending)])
+    assert proposed.edits
+    assert "All is clear." in proposed.result.report.notes[0]
+
+
+def claude(text, kind="assistant", **more):
+    return {"type": kind, "message": {"content": [{"type": "text", "text": text}]}, **more}
+
+
+@pytest.mark.parametrize(
+    ("events", "kept"),
+    [
+        ([claude("Let me look."), claude(HALF)], [HALF]),
+        ([claude("It is slow."), claude("Stop hook feedback:\nFormat it", "user")], ["It is slow."]),
+        ([claude("## Answer\nYes.")], ["## Answer\nYes."]),
+        ([claude(HALF, parent_tool_use_id="subagent")], []),
+    ],
+)
+def test_later_words_erase_no_report(events, kept):
+    progress = Progress()
+    for event in (*events, claude("Formatted."), {"type": "result", "result": "Formatted."}):
+        progress = progress_after(progress, json.dumps(event).encode(), presets()["claude-code"].events)
+    assert progress.last_texts == (*kept, "Formatted.")
+    assert ("Yes." in progress.answer) == ("Yes." in str(kept))
 
 
 def test_an_agent_that_has_only_stopped_early_is_not_blocked(tmp_path):
@@ -169,7 +223,7 @@ def test_a_description_keeps_the_headings_of_its_template_until_it_is_replaced(w
     assert after(first) == described
     assert after(first, "## PR title\n(unchanged)\n## PR description\nNo change needed.") == described
     revised = after(first, "## Pull request description\nCursors.\n## Resolved\n1")
-    assert revised == replace(described, pr_description="Cursors.", caveats=("Slow",))
+    assert replace(revised, earlier=()) == replace(described, pr_description="Cursors.", caveats=("Slow",))
 
 
 @pytest.mark.parametrize(

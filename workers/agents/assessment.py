@@ -1,0 +1,36 @@
+"""An agent's own assessment of its goal. It is written as JSON, so that no prose has to be interpreted."""
+
+from enum import StrEnum
+
+import msgspec
+
+from codeconvoy.schemas.decoding import from_json
+
+ASSESSMENT_NOUN = "outcome"
+ASSESSMENT_PATH = f"~/convoy-{ASSESSMENT_NOUN}.json"
+
+
+class Completion(StrEnum):
+    """How far an agent has got."""
+
+    DONE = "done"
+    INCOMPLETE = "incomplete"
+    """Its edits can be merged, but a part of the goal is missing."""
+    BLOCKED = "blocked"
+    QUESTION = "question"
+
+
+class Assessment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The state of the whole goal, which replaces that of earlier turns."""
+
+    outcome: Completion
+    caveats: tuple[str, ...]
+
+
+def parse_assessment(content: bytes) -> Assessment | str:
+    """Return the assessment. If it is invalid, return a note that quotes it, which costs no further turn."""
+    text = content.decode(errors="replace").strip()
+    try:
+        return from_json(text, type=Assessment)
+    except msgspec.DecodeError as error:
+        return f"{ASSESSMENT_PATH} is not valid ({error}): {text}"

@@ -1,0 +1,67 @@
+"""Decides from an agent's last words whether it waits for the user. Pure.
+
+1. An assessment decides, if the agent has written one.
+2. Otherwise the sections for a blocker and a question do, in the last message.
+3. A model's question does not hold back edits that come with a commit message and "Caveats: none".
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from codeconvoy.schemas.reports import Section
+from codeconvoy.workers.agents.assessment import Assessment, Completion
+from codeconvoy.workers.agents.last_message import LastMessage
+
+REQUESTS = (Section.BLOCKED, Section.QUESTION)
+_REQUESTED = {Completion.BLOCKED: Section.BLOCKED, Completion.QUESTION: Section.QUESTION}
+
+
+@dataclass(frozen=True, slots=True)
+class TurnEnding:
+    """What an agent has left at the end of a turn."""
+
+    messages: Sequence[LastMessage]
+    """The oldest first. There are several if a hook, news or the user made the agent go on."""
+    has_edits: bool
+    assessment: Assessment | None = None
+
+    @property
+    def request(self) -> Section | None:
+        """The kind of its request to the user; None if it does not wait."""
+        last = self.messages[-1]
+        if self.assessment is not None:
+            assessed = _REQUESTED.get(self.assessment.outcome)
+            if assessed or len(self.messages) == 1:  # else the file may be older than the last message
+                return assessed
+        if last.request(Section.BLOCKED):
+            return Section.BLOCKED
+        if last.request(Section.QUESTION) and not (self.has_edits and _is_finished(last)):
+            return Section.QUESTION
+        return None
+
+    @property
+    def requesting(self) -> LastMessage | None:
+        """The message that explains the request, if there is one."""
+        if self.request is None:
+            return None
+        return next((one for one in reversed(self.messages) if one.text(*REQUESTS)), self.messages[-1])
+
+    def describe_request(self) -> tuple[str, str]:
+        """Return the words of the request, and the rest of its message that the report does not get."""
+        message = self.requesting
+        assert message is not None, "the agent has a request"
+        words = [message.text(*REQUESTS)]
+        rest = [message.text(None, Section.SUMMARY, Section.ANSWER)]
+        if not any(words):
+            words, rest = rest, []
+        if not self.has_edits:
+            assessed = self.assessment.caveats if self.assessment else ()
+            caveats = dict.fromkeys((*message.items(Section.CAVEATS), *assessed))
+            (words if self.request is Section.BLOCKED else rest).extend(caveats)
+            rest.append(message.text(Section.TESTED, Section.JUSTIFICATION, Section.COMMIT))
+        return "\n\n".join(filter(None, words)) or "It gave no reason.", "\n\n".join(filter(None, rest))
+
+
+def _is_finished(message: LastMessage) -> bool:
+    denies_caveats = message.has(Section.CAVEATS) and not message.text(Section.CAVEATS)
+    return denies_caveats and bool(message.text(Section.COMMIT)) and not message.is_output

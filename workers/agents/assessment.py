@@ -10,7 +10,7 @@ ASSESSMENT_NOUN = "outcome"
 ASSESSMENT_PATH = f"~/convoy-{ASSESSMENT_NOUN}.json"
 
 
-class Completion(StrEnum):
+class AssessedOutcome(StrEnum):
     """How far an agent has got."""
 
     DONE = "done"
@@ -23,7 +23,7 @@ class Completion(StrEnum):
 class Assessment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The state of the whole goal, which replaces that of earlier turns."""
 
-    outcome: Completion
+    outcome: AssessedOutcome
     caveats: tuple[str, ...]
 
 

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from codeconvoy.schemas.reports import AgentReport, CommentAnswer, Section
-from codeconvoy.workers.agents.assessment import Completion
+from codeconvoy.workers.agents.assessment import AssessedOutcome
 from codeconvoy.workers.agents.comment_answers import split_answers
 from codeconvoy.workers.agents.last_message import LastMessage, is_denial
 from codeconvoy.workers.coding.rounds.turn_ending import REQUESTS, TurnEnding
@@ -49,7 +49,7 @@ def report_after(earlier: AgentReport | None, ending: TurnEnding) -> AgentReport
     # Without edits, the caveats are a part of a request, and end with it.
     if (assessment := ending.assessment) and (ending.has_edits or not ending.request):
         caveats = tuple(filter(None, map(str.strip, assessment.caveats)))
-        is_incomplete = assessment.outcome is Completion.INCOMPLETE
+        is_incomplete = assessment.outcome is AssessedOutcome.INCOMPLETE
         report = replace(report, caveats=caveats, notes=(), is_incomplete=is_incomplete)
         points = ()
     for message in ending.messages:

@@ -9,11 +9,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from codeconvoy.schemas.reports import Section
-from codeconvoy.workers.agents.assessment import Assessment, Completion
+from codeconvoy.workers.agents.assessment import AssessedOutcome, Assessment
 from codeconvoy.workers.agents.last_message import LastMessage
 
 REQUESTS = (Section.BLOCKED, Section.QUESTION)
-_REQUESTED = {Completion.BLOCKED: Section.BLOCKED, Completion.QUESTION: Section.QUESTION}
+_REQUESTED = {AssessedOutcome.BLOCKED: Section.BLOCKED, AssessedOutcome.QUESTION: Section.QUESTION}
 
 
 @dataclass(frozen=True, slots=True)

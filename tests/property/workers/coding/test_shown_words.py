@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from codeconvoy.schemas.reports import AgentReport, Section
-from codeconvoy.workers.agents.assessment import Assessment, Completion
+from codeconvoy.workers.agents.assessment import AssessedOutcome, Assessment
 from codeconvoy.workers.agents.last_message import read_last_message
 from codeconvoy.workers.coding.rounds.reporting import report_after
 from codeconvoy.workers.coding.rounds.turn_ending import TurnEnding
@@ -23,7 +23,7 @@ MESSAGES = st.lists(st.lists(PASSAGES, max_size=6).map("\n".join), min_size=1, m
 EARLIER = AgentReport(did="w0w", tested="w1w", caveats=("w2w",), notes=("w3w",))
 
 
-@given(MESSAGES, st.none() | st.sampled_from(Completion))
+@given(MESSAGES, st.none() | st.sampled_from(AssessedOutcome))
 def test_each_word_is_shown_somewhere(templates, completion):
     numbers = count(5)
     texts = [re.sub("@", lambda _: f"w{next(numbers)}w", template) for template in templates]

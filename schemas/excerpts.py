@@ -37,6 +37,15 @@ def last_lines(text: AnyStr, limit: int) -> AnyStr:
     return text[len(text) - limit :]
 
 
+def first_lines(text: str, limit: int) -> str:
+    """Return the whole lines at the start of a text that fit into `limit` characters, and mark a cut."""
+    if len(text) <= limit:
+        return text
+    start = text[: limit - len(_GAP)]
+    lines = start.rpartition("\n")[0] or start
+    return f"{lines}\n{_GAP.strip()}"
+
+
 def both_ends(text: str, limit: int) -> str:
     """Cut the middle out of a text that is too long. The end gets most room: conclusions are there."""
     if len(text) <= limit:

@@ -1,11 +1,13 @@
 """`convoy shell` and `convoy init`, which use the sandbox without a fleet."""
 
 import os
+import re
 import select
 import subprocess
 import sys
 import termios
 import tomllib
+from pathlib import Path
 
 import pytest
 
@@ -206,3 +208,34 @@ def test_the_users_own_red_check_is_not_tried_for_each_project(convoy, web):
     commit(web, {"api/package.json": PACKAGE})
     done = convoy("init", "--check", "seq 40000; false")
     assert done.stderr.count("Trying ") == 1
+
+
+def init_with_cases(convoy, web, script):
+    """Run `init` with a check whose report has one passed test, and the cases that a script prints."""
+    commit(web, {"cases": script})
+    check = """seq 3000; echo "<testsuite><testcase name='a'/>$(sh cases)</testsuite>" > r.xml"""
+    return convoy("init", "--prepare", "", "--check", check, "--check-report", "r.xml")
+
+
+def test_init_shows_the_error_of_a_failed_test_and_saves_the_whole_output(convoy, web):
+    case = b"""echo '<testcase name="b"><failure>OSError: no resolver</failure></testcase>'"""
+    shown = init_with_cases(convoy, web, case).stderr
+    assert shown.index("OSError: no resolver") < shown.index("b failed")
+    assert "\n1\n2\n" in Path(re.search(r"/\S+\.log", shown)[0]).read_text()
+
+
+@pytest.mark.journey
+@pytest.mark.parametrize(
+    ("condition", "is_kept"),
+    [
+        (b"true", False),
+        (b"bash -c ': < /dev/tcp/127.0.0.1/6379'", True),
+        (b"test -z $REDIS_URL || bash -c ': < /dev/tcp/127.0.0.1/6379'", True),
+        (b'test -n "$REDIS_URL"', True),
+    ],
+    ids=["unused", "skipped without it", "used if named", "needs its variable"],
+)
+def test_init_keeps_a_detected_service_only_if_it_makes_a_difference(convoy, web, condition, is_kept):
+    commit(web, {"compose.yaml": b"services: {cache: {image: redis}}"})
+    done = init_with_cases(convoy, web, condition + b""" && echo '<testcase name="b"/>'""")
+    assert ("services" in tomllib.loads((web / "convoy.toml").read_text())) == is_kept, done.stderr

@@ -12,6 +12,7 @@ from codeconvoy.workers.checks.diagnosis import diagnose_check
 from codeconvoy.workers.checks.regressions import regressions_of
 from codeconvoy.workers.checks.runs.causes import describe_failed
 from codeconvoy.workers.checks.runs.cores import count_cores
+from codeconvoy.workers.checks.runs.failures import MAX_DETAIL_CHARS, ShownFailure, explain_output
 from codeconvoy.workers.checks.runs.junit import JunitReport, ReportedTest, combine
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, end_of
 from codeconvoy.workers.checks.runs.passes import Reuse
@@ -146,8 +147,11 @@ def _combine_directories(ended: Mapping[str, CommandOutcome]) -> CommandOutcome:
 def _named_after(folder: str, outcome: CommandOutcome) -> CommandOutcome:
     """Put a directory before the names of its commands and tests, which another one may have too."""
 
+    def move(test: ReportedTest) -> ReportedTest:
+        return replace(test, project=test.project or folder)
+
     def moved(tests: frozenset[ReportedTest]) -> frozenset[ReportedTest]:
-        return frozenset(replace(test, project=test.project or folder) for test in tests)
+        return frozenset(map(move, tests))
 
     failed = outcome.failed_commands
     passed = outcome.passed_commands
@@ -162,6 +166,7 @@ def _named_after(folder: str, outcome: CommandOutcome) -> CommandOutcome:
     return replace(
         outcome,
         junit=junit,
+        failures=tuple(replace(one, test=one.test and move(one.test)) for one in outcome.failures),
         failed_commands=frozenset(f"{folder}/{name}" for name in failed),
         passed_commands=frozenset(f"{folder}/{name}" for name in passed),
         durations={f"{folder}/{name}": seconds for name, seconds in outcome.durations.items()},
@@ -205,6 +210,7 @@ def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome
         provenance=last.provenance.of_whole_check([outcome.provenance for outcome in outcomes]),
         earlier_failure=earlier_failure,
         junit=None,
+        failures=_join_failures(failed),
     )
     if not whole.timed_out and any(outcome.name_failed_tests() for outcome in failed.values()):
         tests = (
@@ -222,6 +228,19 @@ def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome
         return replace(whole, junit=junit)
     missing = JunitReport(problem=f"none of its commands wrote a report {report!r}")
     return replace(whole if failed else overrule(whole, missing.problem), junit=missing)
+
+
+def _join_failures(failed: Mapping[str, CommandOutcome]) -> tuple[ShownFailure, ...]:
+    """Keep a linter's output beside the errors of the tests. Without tests, the joined output is shown."""
+    if not any(outcome.failures for outcome in failed.values()):
+        return ()
+    tests = (failure for outcome in failed.values() for failure in outcome.failures)
+    others = (
+        explain_output(outcome.digest, ReportedTest.of_command(name), MAX_DETAIL_CHARS)
+        for name, outcome in failed.items()
+        if not outcome.failures
+    )
+    return (*others, *tests)
 
 
 def _failures_without_tests(failed: Mapping[str, CommandOutcome]) -> JunitReport:

@@ -239,6 +239,12 @@ class Ecosystem:
     """Yield the test runners that a command starts in watch mode, each with its option to run once."""
     failed_tests: tuple[str, ...] = ()
     """Patterns for a line of output that reports a failed test. The group is its name."""
+    failure_headings: tuple[str, ...] = ()
+    """Patterns for the line above the text of one failure. The group is the test's name, or its end."""
+    failure_ends: tuple[str, ...] = ()
+    """Patterns for a line that no longer belongs to such a text."""
+    library_frames: tuple[str, ...] = ()
+    """Patterns for the lines of a stack trace that are outside the project."""
     line_prefixes: tuple[str, ...] = ()
     """Patterns for the label that a tool puts before each line of a workspace's member."""
     last_lines: tuple[str, ...] = ()

@@ -117,6 +117,8 @@ GO = Ecosystem(
     home_programs=("go/bin",),
     installations={"pkg/tool": ("VERSION", "go.env", "api", "misc", "pkg", "src")},
     test_selections={r"(?:go test|gotestsum .*--)(?!.* -args)(?: .*)?": "-run TEST_NAME"},
+    failure_headings=(r" *--- FAIL: (\S+) \(",),
+    failure_ends=(r"FAIL(?:\t|$)| *--- (?:PASS|SKIP): ",),
     failed_tests=(
         r"(?:--- FAIL: |=== FAIL: \S+ )(\S+) \(",  # Go, gotestsum
     ),

@@ -210,6 +210,9 @@ JVM = Ecosystem(
     test_selections={
         r"(?:\S*/)?mvnw? (?:.* )?test(?: .*)?": "-Dsurefire.failIfNoSpecifiedTests=false -Dtest=TEST_CLASS"
     },
+    failure_headings=(r"\[ERROR\] (\S+) +(?:-- )?Time elapsed: .*<<< (?:FAILURE|ERROR)!",),
+    failure_ends=(r"\[INFO\](?:$| Running | Results:)",),
+    library_frames=(r"\s+at (?:java\.base/|org\.(?:junit|gradle|apache\.maven)\.)",),
     failed_tests=(
         r"\[ERROR\] (\S+) +(?:-- )?Time elapsed: .*<<< (?:FAILURE|ERROR)!",  # Surefire
         r"(\S+ > .+) FAILED$",  # Gradle

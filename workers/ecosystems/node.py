@@ -90,6 +90,9 @@ NODE = Ecosystem(
     },
     script_of=script_of,
     find_watchers=find_watchers,
+    failure_headings=(r"  ● (?!Console$|.*(?:Warning|Error):?$)(.+?)(?: failed to run)?$",),  # Jest
+    failure_ends=(r" ?(?:PASS|FAIL) |Test Suites: |Summary of all failing tests|  ● Console$",),
+    library_frames=(r"\s+at .*(?:node_modules/|node:internal/|\(<anonymous>\))",),
     failed_tests=(
         r"not ok \d+ (?:- )?(?!.*# (?i:todo|skip))(.+)",  # TAP
         r"✖ (.+) \([\d.]+ms\)$",  # Node

@@ -274,6 +274,11 @@ PYTHON = Ecosystem(
             "-k TEST_NAME"
         ),
     },
+    failure_headings=(
+        r"_+ (?:ERROR (?:collecting|at \w+ of) )?(?!_ |coverage: )(\S.*) _+$",  # pytest
+        r"(?:FAIL|ERROR): (\w+ \([\w.]+\))",  # unittest
+    ),
+    failure_ends=(r"={3,}(?: |$)|-+ generated xml file|Ran \d+ tests? in |_+ coverage: ",),
     failed_tests=(
         r"(?:FAILED|ERROR|SUBFAIL.*?(?= \S+::)) ([^\s:]+\.py(?:::[^\[]+?(?:\[.*?\])?)?)(?: - .*)?$",  # pytest
         r"(?:FAIL|ERROR): (\w+ \([\w.]+\))",  # unittest

@@ -143,6 +143,9 @@ RUST = Ecosystem(
     ),
     secrets=("config.toml",),
     test_selections={rf"cargo (?:test|nextest run){OPTIONS}": "TEST_NAME"},
+    failure_headings=(r"---- (.+) stdout ----$",),
+    failure_ends=(r"failures:$",),
+    library_frames=(r"\s+at /rustc/|\s+\d+: (?:__rustc|core|std|<.* as core)::|note: .*`RUST_BACKTRACE=",),
     failed_tests=(
         r"test (.+) \.\.\. FAILED$",  # Cargo
         r"FAIL \[ *[\d.]+s\] (.+)",  # nextest

@@ -99,6 +99,8 @@ class Evidence:
     """The first proposal has a merge that must never land unchecked."""
     deleted: Mapping[int, Collection[str]] = field(default_factory=dict)
     """The paths that each prefix deletes."""
+    added: Mapping[int, Collection[str]] = field(default_factory=dict)
+    """The paths that the last proposal of each prefix creates."""
 
     @property
     def prefixes(self) -> range:
@@ -134,6 +136,14 @@ class Evidence:
 
     def verdicts(self, prefix: int) -> list[CheckRun]:
         return [run for run in self.runs_on(prefix) if run.is_verdict]
+
+    def first_prefix_with(self, argument: str) -> int:
+        """Return the prefix that creates the file in an argument of `recheck`; 0 if none does."""
+        file = f"/{argument.partition('::')[0]}"  # the check may start in any folder
+        creators = (
+            prefix for prefix, paths in self.added.items() if any(f"/{path}".endswith(file) for path in paths)
+        )
+        return min(creators, default=0)
 
     def is_due(self, prefix: int) -> bool:
         """Return whether a prefix has no verdict since the first proposal was queued, or postponed."""

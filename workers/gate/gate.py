@@ -389,7 +389,7 @@ class Gate:
         is_fresh = run.provenance.is_fresh and run.has_passed
         is_known = gate.is_green_at(head.changes) if run.has_passed else gate.red == head.changes
         if not is_known or is_excused or (is_fresh and gate.fresh != head.changes):
-            output = "" if run.has_passed else run.output
+            output = self._checks.quote_failure(run)
             checked = HeadChecked(
                 head=head.changes,
                 passed=run.has_passed,
@@ -556,6 +556,10 @@ class Gate:
             can_recheck=bool(_settings(head).recheck) and not _settings(head).other_checks,
             prefers_warm=may_be_warm and is_much_cheaper(memory.warm, memory.latest),
             needs_check=first.proposed.needs_check,
+            added={
+                prefix: [path for path, before, _ in item.changed if before is None]
+                for prefix, item in enumerate(stack.items, 1)
+            },
             deleted={
                 prefix: [path for path, entry in stack.edited(prefix).items() if entry is None]
                 for prefix in range(1, len(stack.items) + 1)

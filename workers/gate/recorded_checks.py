@@ -7,7 +7,13 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, MAX_REASON_CHARS, last_lines, without_colours
+from codeconvoy.schemas.excerpts import (
+    MAX_CAUSE_CHARS,
+    MAX_REASON_CHARS,
+    first_lines,
+    last_lines,
+    without_colours,
+)
 from codeconvoy.schemas.gate_records import CheckBegun, CheckEnded, CheckOutcome, CheckProgress, GateRecord
 from codeconvoy.workers.checks.blame import latest_failures
 from codeconvoy.workers.gate.checker import Checker, CheckRequest
@@ -64,6 +70,14 @@ class RecordedChecks:
         finally:
             await self._try_to_write(head.name, self._ended(begun, run, earlier, clock() - started))
 
+    def quote_failure(self, run: CheckRun) -> str:
+        """Fit a run's failure into a record. The fold would keep the end of a longer text."""
+        if run.has_passed:
+            return ""
+        if run.failures and run.status is CheckOutcome.FAILED:
+            return first_lines(self.clean(run.explain()), MAX_REASON_CHARS)
+        return last_lines(run.output, MAX_REASON_CHARS)
+
     async def _report(self, workspace: str, run_id: str, commands: tuple[str, ...]) -> None:
         await self._try_to_write(workspace, CheckProgress(run_id=run_id, commands=self.test_names(commands)))
 
@@ -92,7 +106,7 @@ class RecordedChecks:
             failures = [CheckRun(CheckOutcome.FAILED, self.clean(run.earlier_failure))]
         is_flaky = run.has_passed and run.is_verdict and bool(failures)
         shown = failures[-1] if is_flaky else run
-        failure_output = "" if shown.has_passed else last_lines(shown.output, MAX_REASON_CHARS)
+        failure_output = self.quote_failure(shown)
         return CheckEnded(
             run_id=begun.run_id,
             head=begun.head,

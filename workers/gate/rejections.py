@@ -35,7 +35,8 @@ def rejection_of(
 ) -> CheckFailed:
     """Return the record for a move. `clean` removes secrets."""
     run = move.run
-    output = run.output
+    known = run.failed_tests - move.regressions.failed if move.regressions.names else frozenset()
+    output = clean(run.explain(known))
     cause = run.cause
     named = run.name_failed_tests()
     if lost := sorted(move.regressions.lost):
@@ -43,7 +44,10 @@ def rejection_of(
         cause = shorten(f"{first_names(lost, NAMED_TESTS)} did not run")
         named = []
     if failed := sorted(move.regressions.failed):
-        output += f"\n\nTests that fail only with it: {_listed(failed, clean)}"
+        if not {str(failure.test) for failure in run.list_failures(known)}.issuperset(failed):
+            output += f"\n\nTests that fail only with it: {_listed(failed, clean)}"
+        elif known:
+            output += f"\n\nOther failed tests, which are not held against this change: {len(known)}"
         cause = describe_failed(failed)
         named = failed
     if move.is_unproven:
@@ -76,4 +80,4 @@ def rejection_of(
 
 
 def _listed(tests: list[str], clean: Callable[[str], str]) -> str:
-    return ", ".join(shorten(clean(test)) for test in tests[:MAX_NAMED_TESTS])
+    return first_names([shorten(clean(test)) for test in tests], MAX_NAMED_TESTS)

@@ -188,7 +188,11 @@ def _find_culprit(evidence: Evidence, failing: int) -> Move:
 def _choose_guide(evidence: Evidence, failing: int) -> RunChecks | None:
     """Return a kind of run that is much cheaper than a verdict; None if there is none."""
     verdict = evidence.verdicts(failing)[-1]
-    tests = tuple(sorted(evidence.regressions(failing, verdict).failed))[:MAX_RECHECKED]
+    failed = sorted(evidence.regressions(failing, verdict).failed)[:MAX_RECHECKED]
+    # pytest runs no test at all if one file is missing, so the tests of later proposals are left out.
+    since = {test: evidence.first_prefix_with(verdict.arguments.get(test, "")) for test in failed}
+    earliest = max(1, min(since.values(), default=0))
+    tests = tuple(test for test in failed if since[test] <= earliest)
     arguments = tuple(sorted({verdict.arguments.get(test, "") for test in tests}))
     if evidence.can_recheck and tests and all(arguments):
         return RunChecks((), tests, arguments)
@@ -198,7 +202,7 @@ def _choose_guide(evidence: Evidence, failing: int) -> RunChecks | None:
 
 
 def _read_guide(evidence: Evidence, guide: RunChecks, failing: int) -> dict[int, bool]:
-    """Return whether the guide has failed, for each prefix on which it has run."""
+    """Return whether the guide has failed, for each prefix on which it has run or can't run."""
 
     def has_failed(run: CheckRun) -> bool:
         # `recheck` also fails on a prefix that doesn't have such a test yet, and a warm run on a red head.
@@ -206,12 +210,17 @@ def _read_guide(evidence: Evidence, guide: RunChecks, failing: int) -> dict[int,
             return not run.failed_tests.isdisjoint(run.tests)
         return _is_worse(evidence, 1, run)
 
-    return {
+    without_tests = range(min(failing, _first_prefix_with_any(evidence, guide.arguments)))
+    return dict.fromkeys(without_tests, False) | {
         prefix: has_failed(run)
         for prefix in range(failing + 1)
         for run in evidence.runs_on(prefix)
         if (run.tests, run.is_warm) == (guide.tests, guide.is_warm)
     }
+
+
+def _first_prefix_with_any(evidence: Evidence, arguments: tuple[str, ...]) -> int:
+    return min(map(evidence.first_prefix_with, arguments), default=0)
 
 
 def _spread(low: int, high: int, count: int) -> tuple[int, ...]:
@@ -288,6 +297,8 @@ def _confirm_recheck(evidence: Evidence, run: CheckRun) -> RunChecks | None:
     controls = [control for control in evidence.runs_on(0) if control.tests == run.tests]
     if not controls:  # a test that relies on others fails on any tree
         arguments = tuple(sorted({run.arguments.get(test, "") for test in run.tests}))
+        if _first_prefix_with_any(evidence, arguments):  # the head has none of these tests
+            return None
         return RunChecks((0,), run.tests, arguments) if all(arguments) else _RUN_ALONE
     return _RUN_ALONE if controls[-1].failed_tests else None
 

@@ -7,11 +7,11 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, MAX_QUOTE_CHARS, last_lines
 from codeconvoy.schemas.results import Effect
 from codeconvoy.workers.checks.blame import Blame, Observation, assign_blame, is_worse, judge_head
 from codeconvoy.workers.checks.regressions import Regressions, regressions_of
-from codeconvoy.workers.checks.runs.causes import describe_failed
+from codeconvoy.workers.checks.runs.causes import describe_failed, shorten
 from codeconvoy.workers.checks.runs.junit import ReportedTest
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 
@@ -32,6 +32,8 @@ class ResultVerdict:
     """One line on what the result breaks, or else on what fails without it."""
     control: CommandOutcome | None = None
     """The latest run of the branch alone; None if the check passes with the result."""
+    output_file: str = ""
+    """The saved output of the run that `cause` describes, if any."""
 
 
 def judge_result(
@@ -69,12 +71,17 @@ def judge_result(
     if is_suspected and control.failed_prerequisite is None:
         if (blame := assign_blame([observe(run) for run in runs])) is not Blame.CHANGE:
             return blame
-        return ResultVerdict(Effect.WORSE, _name_broken(own[-1], control, regressions(own[-1])), control)
+        broken = _name_broken(own[-1], control, regressions(own[-1]))
+        cause = with_error(broken, own[-1], set(control.name_failed_tests()))
+        return ResultVerdict(Effect.WORSE, cause, control, own[-1].output_file)
     if judge_head(controls, is_flaky=False) is None:  # one flaky run of the branch excuses nothing
         return Blame.RUN_WITHOUT
     shows_something = control.passed_commands or (has_report and control.junit and control.junit.passed)
     effect = Effect.NO_WORSE if shows_something else Effect.HIDDEN
-    return ResultVerdict(effect, _name_failure(control), control)
+    cause = _name_failure(control)
+    if effect is Effect.HIDDEN:  # this refuses a merge
+        cause = with_error(cause, control)
+    return ResultVerdict(effect, cause, control, control.output_file)
 
 
 def _name_failure(outcome: CommandOutcome) -> str:
@@ -91,6 +98,15 @@ def _name_broken(outcome: CommandOutcome, control: CommandOutcome, regressions: 
     if broken and not control.has_passed:
         return describe_failed(sorted(broken))
     return cause_of(outcome)
+
+
+def with_error(cause: str, outcome: CommandOutcome, known: Collection[str] = ()) -> str:
+    """Put the first error before a cause that only names tests. Those that are `known` don't count."""
+    errors = (one.error for one in outcome.failures if one.error and str(one.test) not in known)
+    error = next(errors, "")
+    if error.rstrip(".") in cause:
+        return cause
+    return f"{shorten(error, MAX_CAUSE_CHARS // 2)} ({cause})"
 
 
 def cause_of(outcome: CommandOutcome) -> str:

@@ -298,4 +298,4 @@ async def _compare(
         raise AgentError(outcome.output)
     else:
         verdict = "regressed" if blame is Blame.CHANGE else "failed"
-    return Tested(outcome=verdict, detail=outcome.digest, cause=outcome.cause)
+    return Tested(outcome=verdict, detail=outcome.explain(), cause=outcome.cause)

@@ -2,13 +2,14 @@
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pygit2
 
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget
+from codeconvoy.orchestrator.actions.project.saved_output import naming_output, save_output
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.results.job_result import JobChanges
@@ -115,10 +116,14 @@ def check_here(
     from codeconvoy.workers.checks.runs.outcome import Prerequisite
     from codeconvoy.workers.result.verdict import cause_of
 
-    outcome = check_commit(settings, log, spec, root, commit)
+    own_log = CommandLog(log.write)
+    outcome = check_commit(settings, own_log, spec, root, commit)
     if outcome.failed_prerequisite not in (None, Prerequisite.PREPARE):  # the files may break only that one
         raise Unavailable("check", cause_of(outcome), outcome.remedy or "Try it in `convoy shell`")
-    return outcome
+    if outcome.has_passed:
+        return outcome
+    output = own_log.content().decode(errors="replace")
+    return replace(outcome, output_file=save_output(settings.cache, output))
 
 
 def _check_quietly(spec: JobSpec, root: Path, commit: str) -> "CommandOutcome":
@@ -172,12 +177,13 @@ class ApplyCheck:
         return tuple(notes)
 
     def _judge_written(self, check: MergeCheck, merge: _Merge) -> Sequence[str]:
-        from codeconvoy.workers.result.verdict import cause_of  # This is slow to import.
+        from codeconvoy.workers.result.verdict import cause_of, with_error  # This is slow to import.
 
         self.on_note(_note(check, f"Running the check that {merge.what} would write to {FILE_NAME}…"))
         outcome = self._run(check, merge.target, merge.commit)
         if not outcome.has_passed:
-            raise _Broken(_reason(check, f"{merge.what} would bring a check that fails: {cause_of(outcome)}"))
+            cause = naming_output(with_error(cause_of(outcome), outcome), outcome.output_file)
+            raise _Broken(_reason(check, f"{merge.what} would bring a check that fails: {cause}"))
         return (_note(check, "The new check has passed on exactly these files"),)
 
     def _judge_by(self, check: MergeCheck, work: JobChanges | None, merge: _Merge) -> Sequence[str]:
@@ -194,20 +200,19 @@ class ApplyCheck:
         if (control := verdict.control) is None:
             return (_note(check, "The check has passed on exactly these files"),)
         branch = target.branch or "HEAD"
+        cause = naming_output(verdict.cause, verdict.output_file)
         if verdict.effect is Effect.WORSE:
             how_much = "the check" if control.has_passed else "more of the check"
-            raise _Broken(_reason(check, f"{what} would make {branch} fail {how_much}: {verdict.cause}"))
+            raise _Broken(_reason(check, f"{what} would make {branch} fail {how_much}: {cause}"))
         has_run = not (control.failed_prerequisite or control.timed_out or control.exit_code in _NOT_STARTED)
         # A job whose check has never passed may be meant to make it run, step by step.
         is_excused = not has_passed and (has_run or work is not None)
         if verdict.effect is Effect.NO_WORSE or is_excused:
             return (_note(check, f"{branch} failed the check by itself, and still does: {verdict.cause}"),)
         if not has_run:
-            reason = _reason(check, f"it can't run on {branch}, even without {what}: {verdict.cause}")
+            reason = _reason(check, f"it can't run on {branch}, even without {what}: {cause}")
             raise Unavailable("check", reason, f"Nothing was changed. Try it in `convoy shell`. {_SKIP}")
-        reason = _reason(
-            check, f"{branch} fails it by itself, which hides what {what} would break: {verdict.cause}"
-        )
+        reason = _reason(check, f"{branch} fails it by itself, which hides what {what} would break: {cause}")
         hint = "" if spec.check_report else f", or set check_report in {FILE_NAME} to compare single tests"
         remedy = f"Nothing was changed. Make {branch} pass first{hint}. {_SKIP}"
         raise ResultRefused("check", reason, remedy, RefusalCause.NO_VERDICT)

@@ -10,6 +10,7 @@ from redis import RedisError
 
 from codeconvoy.orchestrator.actions.applying.apply import PendingApply
 from codeconvoy.orchestrator.actions.applying.merge_check import ResultRefused
+from codeconvoy.orchestrator.actions.project.saved_output import without_output_name
 from codeconvoy.orchestrator.fleet.client_records import write_fact
 from codeconvoy.orchestrator.fleet.connection import find_redactor
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -42,7 +43,7 @@ async def after_refusal(fleet: Fleet, parts: Sequence[PendingApply], error: BadI
         workspace=workspace.name,
         change=workspace.changes,
         cause=cause,
-        reason=find_redactor(os.environ)(error.reason)[:MAX_REASON_CHARS],
+        reason=find_redactor(os.environ)(without_output_name(error.reason))[:MAX_REASON_CHARS],
     )
     try:
         async with asyncio.timeout(RECORD_SECONDS):

@@ -14,12 +14,12 @@ from codeconvoy.orchestrator.job_file.pull_request_checks import presentation_pr
 from codeconvoy.orchestrator.views.titles import describe_link
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import PullLinked
 from codeconvoy.schemas.job_spec import TASK_SECONDS, PullRequestSpec
 from codeconvoy.schemas.pull_request.presentation import without_published
 from codeconvoy.schemas.tasks import CheckWork, PublishWork
+from codeconvoy.workers.checks.runs.failures import quote_failure
 from codeconvoy.workers.result.ledger import ResultLedger
 
 
@@ -103,7 +103,7 @@ async def publish(
     if view is not None and view.published and view.published.awaits_update:
         return PublishOutcome.failure(f"the update of {view.base.branch} is unfinished: convoy update")
     if view is not None and view.base.gate is not None and view.published and view.published.change < change:
-        output = last_lines(view.gate.red_output, MAX_QUOTE_CHARS)
+        output = quote_failure(view.gate.red_output)
         return PublishOutcome.failure(f"the latest changes have not passed the check\n{output}".strip())
     link = view.published.pull_request if pull_request and view and view.published else None
     if link is not None and link.problem:

@@ -7,17 +7,21 @@
    when the user takes it back.
 """
 
+import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
 
 from codeconvoy.orchestrator.actions.applying.record_applied import record_applied
+from codeconvoy.orchestrator.actions.project.saved_output import naming_output, save_output
 from codeconvoy.orchestrator.actions.publishing.choices import GoalNeeded, record_choice
 from codeconvoy.orchestrator.actions.publishing.own_rounds import run_task
 from codeconvoy.orchestrator.actions.publishing.publish import PublishOutcome, known_pull_request, publish
 from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
+from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.jobs.job_view import read_job_views
 from codeconvoy.orchestrator.views.lookup import current_job, latest_task
@@ -29,7 +33,6 @@ from codeconvoy.orchestrator.views.titles import goal_title, quoted_titles
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.choices import GoalChoice
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job_facts import TaskDropped
 from codeconvoy.schemas.paths import normalise
@@ -37,14 +40,17 @@ from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork
 from codeconvoy.schemas.topics import partition_of
+from codeconvoy.workers.checks.runs.failures import quote_failure
 from codeconvoy.workers.result.goals import authors_of_changes
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.resets import taken_out
 from codeconvoy.workers.runtime.projection.job_search import jobs_around, jobs_for_task
 from codeconvoy.workers.runtime.projection.protocol import Change
+from codeconvoy.workers.tasks.command_outputs import read_log
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 DROP_SECONDS = 30.0
+_OUTPUT_SECONDS = 10.0
 _TRIES = 5
 """The most attempts to land a revert, while other changes land in its files."""
 
@@ -230,7 +236,8 @@ async def _revert(
     pending = [one for one in own if view and not paths and one.number not in view.applied]
     await record_choice(fleet, workspace, GoalChoice.DROP, pending)
     task_id, answer = await _land_revert(fleet, job, work, titles)
-    refusal = _find_refusal(answer, "goal" if tasks else "job", goal_id if pending == own else "")
+    failure = await _describe_failed_check(fleet, task_id, answer)
+    refusal = _find_refusal(answer, failure, "goal" if tasks else "job", goal_id if pending == own else "")
     if refusal is None:  # no revert reaches what a reset has taken out, so its drop stays recorded
         last_out = taken_out(changes)
         pending = [change for change in pending if change.number > last_out]
@@ -265,16 +272,28 @@ async def _land_revert(fleet: Fleet, job: JobState, work: RevertWork, titles: st
     return task_id, answer
 
 
-def _find_refusal(answer: Answer, subject: str, pending_goal: str) -> BadInput | None:
+async def _describe_failed_check(fleet: Fleet, task_id: str, answer: Answer) -> str:
+    """Quote the failure for which the gate has refused a revert, and save its whole output."""
+    if not answer.check_output:
+        return ""
+    path = ""
+    with suppress(Unavailable, TimeoutError):  # the refusal itself matters more
+        async with asyncio.timeout(_OUTPUT_SECONDS):
+            if stored := await read_log(fleet.records(), task_id, 1, is_gate=True):
+                path = await asyncio.to_thread(save_output, load_settings().cache, stored.output)
+    return naming_output(quote_failure(answer.check_output), path, "\n")
+
+
+def _find_refusal(answer: Answer, failure: str, subject: str, pending_goal: str) -> BadInput | None:
     """Return the error for a revert that has not landed."""
     if (refusal := answer.refusal) is not None:
         if pending_goal and refusal.field == "TASK":
             return GoalNeeded(refusal.reason, pending_goal)
         return BadInput(subject, f"its changes stay: {refusal.reason}", refusal.remedy)
-    if output := last_lines(answer.check_output, MAX_QUOTE_CHARS):
+    if failure:
         if pending_goal:
-            return GoalNeeded(f"the check fails without them:\n{output}", pending_goal)
-        reason = f"its changes stay, because the check fails without them:\n{output}"
+            return GoalNeeded(f"the check fails without them:\n{failure}", pending_goal)
+        reason = f"its changes stay, because the check fails without them:\n{failure}"
         remedy = "Undo the work that needs them first, or use `git revert` on the branch"
         return BadInput(subject, reason, remedy)
     if answer.kind is not AnswerKind.LANDED:

@@ -2,14 +2,17 @@
 
 import asyncio
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
+from operator import setitem
 from typing import NamedTuple
 
 import msgspec
 
 from codeconvoy.orchestrator.actions.project.local_commands import check_setup_of, local_commands
+from codeconvoy.orchestrator.actions.project.saved_output import save_output
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.command_text import readable, status_log
@@ -17,18 +20,22 @@ from codeconvoy.orchestrator.ui.cli.common import stderr
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup
 from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.checks.diagnosis import declared_packages
 from codeconvoy.workers.checks.hooks.managers import manager_of
 from codeconvoy.workers.checks.hooks.runner import HookRunner, with_hook_trial
 from codeconvoy.workers.checks.preflight.preflight import CHECK_SECONDS, run_preflight
 from codeconvoy.workers.checks.preflight.settings_trial import as_measured, shortfall_of
-from codeconvoy.workers.checks.runs.outcome import OUTPUT_CHARS
+from codeconvoy.workers.checks.runs.failures import quote_failure
+from codeconvoy.workers.checks.runs.outcome import OUTPUT_CHARS, CommandOutcome
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.repository import JoinedCommands, Project, join_commands
 from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults, render_defaults
 from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.services.ready_made import resolve
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 _MISSING_PACKAGES = gather(lambda ecosystem: ecosystem.missing_packages)
@@ -59,6 +66,20 @@ class DetectedSetup(NamedTuple):
         is_unstarted = not result.executed and result.exit_code in (-1, *NOT_STARTED_STATUSES)
         return is_unstarted, len(self.warnings), len(_missing_packages(result))
 
+    @property
+    def _has_only_failed_tests(self) -> bool:
+        """Whether most tests pass and nothing is missing, so that the fault is hardly in the settings."""
+        counts = self.result.counts
+        if counts is None or not self.result.executed or any(self.install_faults):
+            return False
+        return counts.failed > 0 and counts.passed > counts.failed + counts.skipped
+
+    def why_agent_may_help(self, gap: str, *, is_asked: bool) -> str:
+        """Return the reason to offer an agent, if any. It writes only settings, and can't mend a test."""
+        if self._has_only_failed_tests and not is_asked:
+            return gap
+        return self.shortfall or gap
+
     def note_for_agent(self, gap: str) -> str:
         """Return what an agent is told. If that is nothing, its job first gives these commands more time."""
         result = self.result
@@ -86,8 +107,16 @@ class SetupTrial:
     defaults_for: Callable[[JoinedCommands], JobDefaults]
     """Applies the user's options to the detected commands."""
     _results: dict[str, Checked] = field(default_factory=dict)
+    _outcomes: dict[str, CommandOutcome] = field(default_factory=dict)
+    _logs: dict[str, CommandLog] = field(default_factory=dict)
 
-    def run(self, projects: Sequence[Project]) -> DetectedSetup:
+    def run(self, projects: Sequence[Project], detected_services: Iterable[str]) -> DetectedSetup:
+        """Return the best settings, and show their failure before the user is asked anything."""
+        detected = self._without_unused(self._try_installers(projects), detected_services)
+        self._show_failure(detected)
+        return detected
+
+    def _try_installers(self, projects: Sequence[Project]) -> DetectedSetup:
         """Return the settings with the fastest installer, unless the usual one gets further."""
         _print("Trying the commands in the sandbox…")
         accelerated = [project.accelerated() for project in projects]
@@ -113,6 +142,45 @@ class SetupTrial:
             if any(project.kind.check for project in working):
                 attempt = self._try(working)
         return DetectedSetup(attempt.defaults, attempt.result, warnings)
+
+    def _without_unused(self, detected: DetectedSetup, services: Iterable[str]) -> DetectedSetup:
+        """Leave out each of these services if the tests end alike without it.
+
+        That takes a report, since tests may skip themselves. The first run keeps the service's variables:
+        without DATABASE_URL, tests that do use PostgreSQL may fall back to SQLite, and pass.
+        """
+        if not (detected.result.executed and detected.result.counts and detected.result.counts.passed):
+            return detected
+        for name in services:
+            _print(f"Trying the check without {name}…")
+            chosen = detected.defaults
+            variables = resolve(name, chosen.services[name]).variables
+            idle = ServiceSpec(start="sleep 86400", ready="true", variables=variables)
+            others = {other: service for other, service in chosen.services.items() if other != name}
+            stopped = msgspec.structs.replace(chosen, services={**chosen.services, name: idle})
+            removed = msgspec.structs.replace(chosen, services=others)
+            if all(self._summarise(trial) == self._summarise(chosen) for trial in (stopped, removed)):
+                _print(f"The tests don't use {name}, so it is left out. To have it, add [services.{name}]")
+                detected = detected._replace(defaults=removed, result=self._preflight(removed))
+        return detected
+
+    def _summarise(self, chosen: JobDefaults) -> object:
+        """Try settings, and return what two runs that end alike have in common."""
+        result = self._preflight(chosen)
+        outcome = self._outcomes[render_defaults(chosen)]
+        errors = {(failure.test, failure.error) for failure in outcome.failures}
+        return result.executed, result.exit_code, outcome.junit, errors
+
+    def _show_failure(self, detected: DetectedSetup) -> None:
+        """Print the errors of a failed trial, and save its whole output."""
+        key = render_defaults(detected.defaults)
+        outcome = self._outcomes.get(key)
+        if outcome is None or outcome.has_passed or outcome.timed_out:
+            return
+        if detected.result.is_red and (errors := quote_failure(outcome.explain())):
+            stderr().print(readable(f"\n{errors}\n"), soft_wrap=True)
+        if path := save_output(self.settings.cache, self._logs[key].content().decode(errors="replace")):
+            stderr().print(plain(f"The whole output is in {path}"), soft_wrap=True)
 
     def report(self, detected: DetectedSetup) -> None:
         """Try the hooks too, and print the result."""
@@ -183,7 +251,9 @@ class SetupTrial:
         key = render_defaults(chosen)
         if key not in self._results:
             with self._commands(chosen) as commands:
-                result = asyncio.run(run_preflight(commands, self.tree, reuse=Reuse.NONE))
+                keep = partial(setitem, self._outcomes, key)
+                result = asyncio.run(run_preflight(commands, self.tree, reuse=Reuse.NONE, on_outcome=keep))
+            self._logs[key] = commands.log
             self._results[key] = self._requiring_packages(result)
         return self._results[key]
 

@@ -121,7 +121,11 @@ class Agent:
                 )
             )
         program: Any = SimpleNamespace(preset=presets()["claude-code"], starts_over=False)
-        sandbox = SimpleNamespace(home=session.parents[3])
+        sandbox = SimpleNamespace(
+            home=session.parents[3],
+            add_to_library=lambda name, content: f"/library/{name}",
+            in_thread=asyncio.to_thread,
+        )
         calls = SimpleNamespace(spent=None)
         run = Scripted(
             program=program,
@@ -134,8 +138,11 @@ class Agent:
         )
         run.conversation.session_id = "s"
         run.script = script
+        records = SimpleNamespace(draft=AsyncMock(return_value=None))
         return EditRound(
-            SimpleNamespace(instructions="", workspaces=log, checkouts=checkouts, agent_id="a"),
+            SimpleNamespace(
+                instructions="", workspaces=log, checkouts=checkouts, agent_id="a", records=records
+            ),
             run,
             self.task.work,
             AgentCheck(SnapshotCommands(none), 1),

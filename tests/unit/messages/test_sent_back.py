@@ -25,6 +25,7 @@ from codeconvoy.workers.agents.contract import EarlierWork, Intent
 from codeconvoy.workers.agents.model.prompts import build
 from codeconvoy.workers.checks.hooks.runner import HookResult
 from codeconvoy.workers.checks.runs.causes import find_cause
+from codeconvoy.workers.checks.runs.failures import find_failures
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Prerequisite, end_of
 from codeconvoy.workers.checks.time_limits import describe_overdue
 from codeconvoy.workers.coding.programs.printed_events import Progress
@@ -147,7 +148,13 @@ def failure(tmp_path_factory):
     ).stdout
     output = output.replace(f"{root}/", "").rpartition(" in ")[0] + " in 0.1s"
     assert "AssertionError: assert" not in end_of(output).partition("short test summary")[0]
-    return CommandOutcome(CheckOutcome.FAILED, end_of(output), cause=find_cause(output), excerpt=output)
+    return CommandOutcome(
+        CheckOutcome.FAILED,
+        end_of(output),
+        cause=find_cause(output),
+        excerpt=output,
+        failures=find_failures(output),
+    )
 
 
 @pytest.mark.extended
@@ -245,6 +252,12 @@ def test_the_new_files_of_others_are_named_first(drafted, known):
     assert "- Add a timeout (new: src/0002_timeout.py, assets/" in told
 
 
+def test_a_list_of_only_some_files_counts_the_others(drafted):
+    drafted.agent.world.edit({"a.py": b"", "b.py": b""}, summary="Add two")
+    drafted.agent.world.edit({"a.py": b"1", "b.py": b"1", "src/core.py": b""}, summary="Change three")
+    assert "(src/core.py; 2 of its 3 files" in drafted.resume()[0]
+
+
 def test_not_installed_at_the_gate(drafted, message):
     output = "ERROR: No matching distribution found for reqests"
     run = CheckRun.without(Prerequisite.PREPARE, output, f"prepare failed: {output}")
@@ -278,7 +291,7 @@ def test_overdue_at_the_gate(drafted, message):
 def test_failed_gate(drafted, failure, message):
     drafted.agent.world.edit({"old.py": None}, summary="Remove the old names")
     drafted.agent.task = replace(drafted.agent.task, terms=Terms(is_gated=True))
-    feedback = as_feedback(FailsAtGate(failure.cause, None, failure.digest))
+    feedback = as_feedback(FailsAtGate(failure.cause, None, failure.explain()))
     message("sent_back/failed_gate", drafted.resume(feedback=(feedback,))[0])
 
 
@@ -368,7 +381,7 @@ def test_conflict_of_a_model(message):
 
 
 def test_failed_gate_of_a_model(failure, message):
-    feedback = (as_feedback(REJECTED), as_feedback(FailsAtGate(failure.cause, None, failure.digest)))
+    feedback = (as_feedback(REJECTED), as_feedback(FailsAtGate(failure.cause, None, failure.explain())))
     message("sent_back/model_failed_gate", model_rework(termui(), feedback=feedback))
 
 

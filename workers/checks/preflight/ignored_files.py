@@ -12,7 +12,7 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.named_checks import shell_line
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.results import Checked
-from codeconvoy.workers.checks.runs.causes import has_source_error
+from codeconvoy.workers.checks.runs.causes import find_source_errors
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.ecosystems.failures import error_lines
@@ -79,7 +79,7 @@ def _explain(
     nearby = [path for path in _nearby_paths(tree, setup.directory) if is_lacking(path)]
     dotenv = next(filter(_DOTENV.fullmatch, nearby), "")
     has_passing_tests = outcome.tests_passed or (report is not None and report.tests > len(report.failed))
-    is_unexplained = not (needed or has_passing_tests or has_source_error(outcome.excerpt))
+    is_unexplained = not (needed or has_passing_tests or find_source_errors(outcome.excerpt))
     if is_unexplained and dotenv and _loads_dotenv(tree, shell_line(setup.check)):
         needed = dotenv
     if needed and checked.executed:  # otherwise the cause is known, such as a program in an ignored .venv

@@ -1,6 +1,7 @@
 """Tries a job's `prepare` and check on the files that the job begins with."""
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
@@ -54,6 +55,7 @@ async def run_preflight(
     tree: SnapshotTree,
     seconds: float = CHECK_SECONDS,
     reuse: Reuse = Reuse.SAME_FILES,
+    on_outcome: Callable[[CommandOutcome], None] = lambda outcome: None,
 ) -> Checked:
     """Run `prepare`, then the check. Either may be empty. If the result is not `executed`, no job can pass.
 
@@ -65,6 +67,7 @@ async def run_preflight(
     if refusal := await asyncio.to_thread(refuse_watcher, commands.setup, tree):
         return refusal
     outcome = await run_check(commands, tree, seconds, reuse)
+    on_outcome(outcome)
     checked = await explain_preflight(outcome, commands, tree, seconds)
     return await with_durations(checked, outcome, commands, tree)
 

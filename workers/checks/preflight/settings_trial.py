@@ -135,4 +135,4 @@ async def try_settings(
     with suppress(AgentError):
         await commands.prepare(tree)
     with_bug = await run_check(commands, broken, TRIAL_SECONDS, Reuse.NONE)
-    return TrialVerdict(checked, why_unnoticed(sound, with_bug), with_bug.digest)
+    return TrialVerdict(checked, why_unnoticed(sound, with_bug), with_bug.explain())

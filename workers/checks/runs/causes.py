@@ -5,12 +5,13 @@ The last line of an output seldom does. It is a duration, the path of a log, or 
 
 import re
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, first_names, without_colours
 from codeconvoy.workers.ecosystems.catalog import gather
 
 NAMED_TESTS = 3
-_MAX_LINE_CHARS = 1_000
+MAX_LINE_CHARS = 1_000
 """Only this many characters of a line are searched, so that no pattern takes long."""
 
 _FAILED_TESTS = gather(lambda ecosystem: ecosystem.failed_tests)
@@ -22,9 +23,10 @@ _SOURCE_ERRORS = (
     r"error\[E\d+\]: |(?:Syntax|Indentation)Error: (?!.*JSON)",  # rustc, interpreters
 )
 """Errors that a tool finds in the source without running it."""
+_RAISED = r"[\w.$]*(?:Error|Exception)(?: \[\w+\])?(?::|$)|\[\w+Error\]: |panic: |thread '.*' .*panicked at "
 _ERRORS = (
     *_SOURCE_ERRORS,
-    r"[\w.$]*(?:Error|Exception)(?: \[\w+\])?(?::|$)|\[\w+Error\]: |panic: |thread '.*' .*panicked at ",
+    _RAISED,
     r"The virtual environment was not created ",  # Debian's Python
     r"(?:error|fatal|ERROR|FATAL)(?:\[\w+\])?: ",
 )
@@ -34,26 +36,35 @@ _TOTALS = re.compile(
     r"(?i).*\b\d+ (?:passed|failed|passing|failing|failures?|errors?|problems?|tests? (?:failed|completed))\b"
     r"|\W*(?:Ran \d+ tests?|FAILED \(|(?:tests|pass|fail) \d+$|(?:\w+\] )?Tests run: |FAIL\s+\S+\s+[\d.]+s$)"
 )
-_DETAIL = re.compile(r"E {2,}|> {2,}|_{3,} .+ _{3,}$|\[\S+ failed\]$|\s*\S+\.\w+:\d+: ")
-"""pytest's headings and marked lines, the heading of a named check, and a message with its place."""
+_MARKED = (*_SOURCE_ERRORS, _RAISED, r"E {2,}|> {2,}|Caused by: ")
+"""Lines that belong to an error for certain, unlike those of a log."""
+_DETAIL = r"_{3,} .+ _{3,}$|\[\S+ failed\]$|\s*\S+\.\w+:\d+:(?: |$)"
+"""pytest's headings, the heading of a named check, and a message with its place."""
+_PYTEST_ERROR = re.compile(r"E {2,}(?:assert |[\w.]+(?:: |$)|fixture )")
+_RUST_PANIC = re.compile(r"thread '.*' .*panicked at .*:$")
+_BARE_COMPARISON = re.compile(r"(?:Error: )?expect\(|assertion `left ")
+"""Jest and Rust begin all failed comparisons alike, and print the values below."""
+_VALUE = re.compile(r"(?:left|right|Expected[\w ]*|Received[\w ]*): |[-+] (?!Expected|Received)")
+_GO_MESSAGE = re.compile(r"\S+\.go:\d+: ")
 _WRAPPED = re.compile(r"(?<= is not)\r?\n(\w+\.) ")
 """Matches the end of a sentence that was wrapped before the word that explains it."""
 MAX_DIGEST_CHARS = 3_200
 _MAX_QUOTED_CHARS = 240
+_QUOTED_ERRORS = 8
 _QUOTED_TESTS = 10
 _QUOTED_TOTALS = 6
 _LINES_BEFORE = 3
 _LINES_AFTER = 8
 
 
-def digest_of(output: str) -> str:
-    """Shorten a failed command's output to its totals, its failing tests, and the first errors."""
-    if len(output) <= MAX_DIGEST_CHARS:
+def digest_of(output: str, limit: int = MAX_DIGEST_CHARS, error: str = "") -> str:
+    """Shorten an output to its errors, totals and failing tests, in their order. The line `error` stays."""
+    if len(output) <= limit:
         return output
-    lines = [line.rstrip()[:_MAX_LINE_CHARS] for line in without_colours(output).splitlines() if line.strip()]
+    lines = [line.rstrip()[:MAX_LINE_CHARS] for line in without_colours(output).splitlines() if line.strip()]
     quoted = dict[int, str]()
-    room = MAX_DIGEST_CHARS
-    for index in _by_importance(lines):
+    room = limit
+    for index in _by_importance(lines, error or find_error(output)):
         if index in quoted or not 0 <= index < len(lines):
             continue
         if len(lines[index]) <= _MAX_QUOTED_CHARS:
@@ -71,21 +82,52 @@ def digest_of(output: str) -> str:
     return "\n".join(excerpt)
 
 
-def _by_importance(lines: Sequence[str]) -> Iterator[int]:
+def _by_importance(lines: Sequence[str], error: str) -> Iterator[int]:
     def find(patterns: Sequence[str]) -> list[int]:
         compiled = [re.compile(pattern) for pattern in patterns]
         return [index for index, line in enumerate(lines) if any(p.match(line.lstrip()) for p in compiled)]
 
+    def distinct(indexes: Sequence[int]) -> list[int]:
+        """Keep the first of the lines that differ only in numbers, as those of a log do."""
+        return sorted({re.sub(r"\d+", "", lines[index]): index for index in reversed(indexes)}.values())
+
+    main = [index for index, line in enumerate(lines) if error and shorten(_unmarked(line)) == error][:1]
     tests = find(_FAILED_TESTS)
-    errors = find((*_ERRORS, _DETAIL.pattern))
-    errors = [index for index in errors if "Warning: " not in lines[index]]
+    marked = sorted({lines[index]: index for index in reversed(find(_MARKED))}.values())
+    others = distinct([index for index in find((*_ERRORS, _DETAIL)) if "Warning: " not in lines[index]])
+    yield from main
+    yield from marked[:_QUOTED_ERRORS]
     yield from find((_TOTALS.pattern,))[-_QUOTED_TOTALS:]
     yield len(lines) - 1
     yield from tests[:_QUOTED_TESTS]
-    for index in sorted({*errors, *tests}):
-        yield from (index, *range(index - _LINES_BEFORE, index + _LINES_AFTER))
-    if not (tests or errors):
+    yield from others[:_QUOTED_ERRORS]
+    # Context comes last: a long traceback must not take the room of the error at its end.
+    for index in (*main, *marked, *tests, *others):
+        yield from (*range(index, index + _LINES_AFTER), *range(index - _LINES_BEFORE, index))
+    if not (tests or marked or others):
         yield from reversed(range(len(lines)))
+
+
+def find_error(output: str) -> str:
+    """Return the first error that a tool has marked as one; empty if there is none. Logs don't count."""
+    lines = plain_lines(output)
+    if marked := next((line for line in lines if _PYTEST_ERROR.match(line)), ""):
+        return shorten(_unmarked(marked))
+    for line, following in pairwise((*lines, "")):
+        if _RUST_PANIC.match(line):
+            return shorten(following or line)
+    errors = _matches((*_SOURCE_ERRORS, _RAISED), _unmarked_lines(output))
+    return shorten(next((match.string for match in errors), ""))
+
+
+def find_test_error(text: str) -> str:
+    """Return the error in the text of one failed test."""
+    lines = [line for line in plain_lines(text) if not line.startswith(("=== ", "---"))]
+    # Go prints a test's log and its errors alike, and the log usually comes first.
+    messages = (line for line in reversed(lines) if _GO_MESSAGE.match(line))
+    error = find_error(text) or next(messages, "") or next(iter(lines), "")
+    values = filter(_VALUE.match, lines) if _BARE_COMPARISON.match(error) else ()
+    return shorten("; ".join((error, *values)))
 
 
 def find_cause(output: str) -> str:
@@ -102,9 +144,9 @@ def find_failed_tests(output: str) -> list[str]:
     return list(dict.fromkeys(match[1] for match in _matches(_FAILED_TESTS, _unmarked_lines(output))))
 
 
-def has_source_error(output: str) -> bool:
-    """Return whether a compiler or a linter has found fault with the source."""
-    return any(_matches(_SOURCE_ERRORS, _unmarked_lines(output)))
+def find_source_errors(output: str) -> list[str]:
+    """Return the lines in which a compiler or a linter finds fault with the source."""
+    return [match.string for match in _matches(_SOURCE_ERRORS, _unmarked_lines(output))]
 
 
 def describe_failed(tests: Sequence[str]) -> str:
@@ -114,7 +156,7 @@ def describe_failed(tests: Sequence[str]) -> str:
 
 
 def plain_lines(output: str) -> list[str]:
-    lines = (line.strip()[:_MAX_LINE_CHARS] for line in without_colours(output).splitlines())
+    lines = (line.strip()[:MAX_LINE_CHARS] for line in without_colours(output).splitlines())
     return [line for line in lines if line]
 
 
@@ -127,8 +169,11 @@ def shorten(text: str, limit: int = MAX_CAUSE_CHARS) -> str:
 
 
 def _unmarked_lines(output: str) -> list[str]:
-    lines = (_PREFIX.sub("", line) for line in plain_lines(output))
-    return [line.removeprefix("E ").lstrip() for line in lines]  # pytest marks errors so
+    return [_unmarked(line) for line in plain_lines(output)]
+
+
+def _unmarked(line: str) -> str:
+    return _PREFIX.sub("", line.strip()).removeprefix("E ").lstrip()  # pytest marks errors so
 
 
 def _matches(patterns: Sequence[str], lines: Sequence[str]) -> Iterator[re.Match[str]]:

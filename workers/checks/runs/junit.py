@@ -93,6 +93,8 @@ class JunitReport:
     """Why there is no usable report; empty if there is one."""
     is_absent: bool = False
     """The problem is that no file was written."""
+    cases: Sequence[FailedCase] = field(default=(), compare=False)
+    """The texts of the failures. An outcome keeps only their shortened form."""
 
     @property
     def tests(self) -> int:
@@ -111,9 +113,9 @@ def combine(reports: Sequence[JunitReport]) -> JunitReport:
     failed = frozenset(test for report in reports for test in report.failed)
     passed = frozenset(test for report in reports for test in report.passed) - failed
     skipped = frozenset(test for report in reports for test in report.skipped) - failed - passed
-    return JunitReport(
-        passed, failed, skipped, failed - {t for report in reports for t in report.failed - report.retried}
-    )
+    retried = failed - {test for report in reports for test in report.failed - report.retried}
+    cases = [case for report in reports for case in report.cases]
+    return JunitReport(passed, failed, skipped, retried, cases=cases)
 
 
 def parse_report(content: bytes, path: str = "", project: str = "") -> JunitReport:
@@ -210,7 +212,9 @@ class _Cases:
         failed = frozenset(test for test, result in self._ended if result == "failed")
         passed = frozenset(test for test, result in self._ended if result == "passed") - failed
         retried = (test for test in failed if last[test] == "passed" and test.tool not in _ONE_CASE_A_TEST)
-        return JunitReport(passed, failed, frozenset(last) - failed - passed, frozenset(retried))
+        return JunitReport(
+            passed, failed, frozenset(last) - failed - passed, frozenset(retried), cases=self.failures
+        )
 
     def _identify(self, attributes: dict[str, str]) -> ReportedTest:
         name, group, file = (_shorten(attributes.get(key, "")) for key in ("name", "classname", "file"))

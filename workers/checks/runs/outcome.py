@@ -1,6 +1,6 @@
 """The result of a command, and of a check that consists of several."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Self
@@ -9,6 +9,7 @@ from codeconvoy.schemas.errors import ServiceFailed, Unavailable
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.workers.checks.runs.causes import digest_of, find_failed_tests
+from codeconvoy.workers.checks.runs.failures import ShownFailure, describe_failures, explain_output
 from codeconvoy.workers.checks.runs.junit import JunitReport
 from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
 
@@ -106,6 +107,10 @@ class CommandOutcome:
     """The time from the command's start to its last output."""
     isolation: Isolation = field(default_factory=Isolation)
     provenance: Provenance = field(default_factory=Provenance)
+    failures: tuple[ShownFailure, ...] = ()
+    """The errors of the failed tests; empty if only the output shows what has failed."""
+    output_file: str = ""
+    """The file on this machine in which the whole output was saved for the user, if any."""
 
     @classmethod
     def without(cls, prerequisite: Prerequisite, output: str, cause: str, remedy: str = "") -> Self:
@@ -150,10 +155,25 @@ class CommandOutcome:
 
     @property
     def digest(self) -> str:
-        """The output for an agent that is to mend a failure. After a timeout, its end shows what hangs."""
+        """The shortened output, in its own order. After a timeout, its end shows what hangs."""
         if self.status is not CheckOutcome.FAILED:
             return self.output
         return digest_of(self.excerpt if len(self.excerpt) > OUTPUT_CHARS else self.output)
+
+    def list_failures(self, known: Collection[str] = ()) -> Sequence[ShownFailure]:
+        """Return the failures except those of the `known` tests, or else the output as one failure."""
+        new = [failure for failure in self.failures if str(failure.test) not in known]
+        if any(failure.error or failure.detail for failure in new):
+            return new
+        if known:  # the output's first error may be that of a known test
+            return [ShownFailure(None, detail=self.digest)]
+        return [explain_output(self.digest)]
+
+    def explain(self, known: Collection[str] = ()) -> str:
+        """Describe a failure to the agent or user who is to mend it, with its error first."""
+        if self.status is not CheckOutcome.FAILED:
+            return self.output
+        return describe_failures(self.list_failures(known))
 
     @property
     def has_verdict(self) -> bool:

@@ -1,5 +1,6 @@
 """Runs a command that may run tests. Their reports can overrule an exit status of 0."""
 
+import asyncio
 import fcntl
 import os
 import re
@@ -15,6 +16,7 @@ from codeconvoy.schemas.errors import InvalidReport
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.globs import is_literal, matches
 from codeconvoy.workers.checks.runs.causes import describe_failed, shorten
+from codeconvoy.workers.checks.runs.failures import find_failures
 from codeconvoy.workers.checks.runs.junit import JunitReport, combine, parse_report
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, end_of
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox
@@ -127,11 +129,15 @@ async def run_tests(
     # The name of a test may hold the path of the checkout.
     report = await sandbox.in_thread(files.read, sandbox.with_usual_paths) if files else None
     if report is not None and (needs_junit or not report.is_absent):
-        final_report = report.accepting_retries() if outcome.has_passed else report
+        final_report = report.accepting_retries() if outcome.has_passed else replace(report, cases=())
         outcome = replace(outcome, junit=final_report)
     if outcome.has_passed and (reason := _contradiction(counts, outcome.junit, needs_tests)):
         await project.services.verify()
         outcome = overrule(outcome, reason)
+    if outcome.status is CheckOutcome.FAILED:
+        cases = report.cases if report else ()
+        failures = await asyncio.to_thread(find_failures, outcome.excerpt or outcome.output, cases)
+        outcome = replace(outcome, failures=failures)
     if outcome.junit is not None and outcome.junit.failed:
         return replace(outcome, cause=describe_failed(sorted(map(str, outcome.junit.failed))))
     return outcome

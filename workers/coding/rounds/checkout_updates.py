@@ -113,4 +113,4 @@ def describe_change(change: Change, paths: Sequence[str], own: Iterable[str]) ->
     folders = set(map(dirname, own))
     added = [path for path, before, _ in change.files if before is None]
     added.sort(key=lambda path: dirname(path) not in folders)
-    return OtherChange(change_title(change), paths, added=added)
+    return OtherChange(change_title(change), paths, added=added, files=len(change.files))

@@ -312,7 +312,7 @@ class EditRound:
         await self.run.reporter.show(Activity(step="checking the script's edits"))
         if (failure := await self._state.check.any_failure(self.checkout.tree, collected.edits)) is None:
             return ""
-        return still_red_message(failure.command, failure.outcome.digest, failure.outcome.cause)
+        return still_red_message(failure.command, failure.outcome)
 
     async def _continue_hand_edits(self, description: str, message: str) -> Reconciled | Asked:
         """Accept a draft that a person has edited. The agent runs only if something is left to do."""

@@ -156,7 +156,7 @@ def failed_check(failure: CheckFailure) -> Objection:
     command, outcome, overdue, is_warm = failure
     if overdue:
         return Objection(overdue, messages.overdue_message(command, outcome.digest, overdue), is_fault=False)
-    message = messages.check_message(command, outcome.digest, outcome.cause)
+    message = messages.check_message(command, outcome)
     if is_warm:
         message += f"\n\n{CACHE_ADVICE}"
     reason = f"the check fails with its edits: {outcome.cause}"

@@ -1,7 +1,9 @@
 """Opens a round of edits: restores what its draft has stored, and writes the agent's first message."""
 
+import asyncio
 from collections.abc import Collection
 
+from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Consistency
 from codeconvoy.schemas.proposals import Edit, Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
@@ -9,6 +11,7 @@ from codeconvoy.workers.campaigns.examples import read_example
 from codeconvoy.workers.checkouts.checkouts import has_landed
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
 from codeconvoy.workers.coding.rounds.checkout_updates import changed_since, describe_change
+from codeconvoy.workers.coding.rounds.output_file import attach_output
 from codeconvoy.workers.coding.rounds.round_state import RoundState
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.example_message import example_message
@@ -24,6 +27,9 @@ from codeconvoy.workers.coding.wording.pull_request_form import SMALL_EDITS, rev
 from codeconvoy.workers.coding.wording.script_message import script_message
 from codeconvoy.workers.git.commit_text import default_message
 from codeconvoy.workers.runtime.projection.task_records import task_ids
+from codeconvoy.workers.tasks.command_outputs import read_log
+
+_OUTPUT_SECONDS = 10.0
 
 
 class RoundOpening:
@@ -78,7 +84,7 @@ class RoundOpening:
         elif self._state.work.was_overtaken:
             request = "" if resolve else messages.OVERTAKEN
         else:
-            request = messages.again_message(self._task)
+            request = paragraphs(messages.again_message(self._task), await self._attach_gate_output())
             if self._task.terms.is_gated and isinstance(draft, Proposed):
                 # Changes that arrived during its turn were named only if it had read their files.
                 landed = await self._landed_since(draft.start, [edit.path for edit in drafted])
@@ -94,6 +100,18 @@ class RoundOpening:
         return paragraphs(
             request, resolve, stored.objection, lost, followed, messages.changes_message(changed)
         )
+
+    async def _attach_gate_output(self) -> str:
+        """Give the agent the output of the gate's runs for its previous round, after a failed check."""
+        task = self._task
+        if not (task.terms.is_gated and task.terms.has_failed_check):
+            return ""
+        try:
+            async with asyncio.timeout(_OUTPUT_SECONDS):
+                stored = await read_log(self._tools.records, task.task_id, task.round - 1, is_gate=True)
+        except (Unavailable, TimeoutError):  # the feedback has the errors, so the agent can go on
+            return ""
+        return await attach_output(self._run.sandbox, stored.output) if stored else ""
 
     def ask_for_revision(self) -> str:
         """Return the reminders for a follow-up or an update of a pull request; empty for other tasks."""
@@ -174,5 +192,6 @@ class RoundOpening:
             joined[number] = change._replace(
                 paths=[path for path in paths if path not in edited],
                 added=[path for path in added if path not in edited],
+                files=changed.get(number, change).files,
             )
         return joined

@@ -23,6 +23,7 @@ from codeconvoy.workers.coding.rounds.judgement import (
     undoes_others,
 )
 from codeconvoy.workers.coding.rounds.others_work import Reconciled
+from codeconvoy.workers.coding.rounds.output_file import attach_output
 from codeconvoy.workers.coding.rounds.reporting import caveats_in, report_after
 from codeconvoy.workers.coding.rounds.round_state import READ_SECONDS, RoundState
 from codeconvoy.workers.coding.turns.failures import Objection
@@ -82,14 +83,16 @@ class TurnJudge:
         objection = await self._add_unseen_files(objection, reconciled.collected)
         if objection is None and self._hooks is not None:
             reconciled, objection = await self._apply_hooks(self._hooks, reconciled)
+        attached = ""
         if objection is None:
-            objection = await self._run_check(tree, reconciled.collected)
+            objection, attached = await self._run_check(tree, reconciled.collected)
         if objection is None:
             self._state.objection = ""
             return reconciled
         await self._state.others.hand_back(reconciled)
         self._state.objection = paragraphs(objection.message, reconciled.notice)
-        return replace(objection, message=self._state.objection)
+        # The stored objection does not name the file, which a later round's sandbox lacks.
+        return replace(objection, message=paragraphs(objection.message, attached, reconciled.notice))
 
     def _find_request(self, message: LastMessage, *, has_edits: bool) -> Asked | Objection | None:
         question = message.request(Section.QUESTION)
@@ -178,11 +181,13 @@ class TurnJudge:
             return reconciled, undoes_others(reconciled.questions)
         return reconciled, refusal
 
-    async def _run_check(self, tree: SnapshotTree, collected: Collected) -> Objection | None:
+    async def _run_check(self, tree: SnapshotTree, collected: Collected) -> tuple[Objection | None, str]:
+        """Return the check's objection, and a sentence that names the file with its whole output."""
         check = self._state.check
+        log_start = len(check.commands.log.content())
         failure = await check.failure(tree, collected.edits)
         if not failure:
-            return None
+            return None, ""
         current_relocation().check_cache()
         # The finished turn moves as a draft.
         suspect_tools(
@@ -192,4 +197,9 @@ class TurnJudge:
         await self._state.weakening.note_failed_check(collected.edits, check.commands.setup)
         if not failure.overdue:
             self._state.failed_turns += 1
-        return objection
+        printed = failure.outcome.excerpt.strip() or failure.outcome.output
+        if printed in objection.message:
+            return objection, ""
+        # The log has nothing new if the same edits have failed before.
+        logged = check.commands.log.content()[log_start:].decode(errors="replace")
+        return objection, await attach_output(self._run.sandbox, max(logged, printed, key=len))

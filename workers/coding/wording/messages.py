@@ -8,10 +8,12 @@ from codeconvoy.schemas.excerpts import first_names, last_lines
 from codeconvoy.schemas.gate_records import OVERDUE_ADVICE
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import LeftOut
+from codeconvoy.schemas.reasons import FailsAtGate
 from codeconvoy.schemas.reports import Section
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.prompt_parts import INTENDED
-from codeconvoy.workers.checks.runs.causes import digest_of, find_cause
+from codeconvoy.workers.checks.runs.causes import describe_failed, digest_of, find_cause
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.coding.wording.other_changes import OtherChanges, list_changes
 from codeconvoy.workers.merge.lock_files import REGENERATE, is_lock_file
 from codeconvoy.workers.merge.markers import aside_of
@@ -38,6 +40,8 @@ FOLLOW_UP = "Go on with the task, and follow the user's message below."
 _AFTER_REVIEW = "Go on with the task, and address the comments below."
 NO_MORE_QUESTIONS = "You can't ask the user any more. Decide yourself, and finish the task."
 CONTINUED = "You have worked on this task before, and your copy of the project holds your edits."
+_AT_GATE = str(FailsAtGate("", None, "")).strip()
+_FAILED_AT_GATE = re.compile(rf"{re.escape(_AT_GATE)} (?P<first>.+?)(?:, .+| and \d+ more)? failed")
 
 
 def scope_of(task: Task, work: EditWork) -> str:
@@ -98,8 +102,10 @@ def again_message(task: Task) -> str:
 
 
 def _without_repeated_cause(feedback: str) -> str:
-    """Cut the end of the first line if it only quotes a line below. The job keeps it for its views."""
+    """Cut the end of the first line if it only repeats the text below. The job keeps it for its views."""
     first, _, rest = feedback.partition("\n")
+    if (tests := _FAILED_AT_GATE.fullmatch(first)) and tests["first"] in rest:
+        return f"{_AT_GATE}\n{rest}"
     quoted = [line for line in map(str.strip, rest.splitlines()) if first.endswith(f": {line}")]
     if not quoted:
         return feedback
@@ -236,10 +242,10 @@ def _without_numbers(output: str) -> str:
     return re.sub(r"[\d\s]+", "", output)
 
 
-def still_red_message(command: str, output: str, cause: str) -> str:
+def still_red_message(command: str, outcome: CommandOutcome) -> str:
     return (
         "Fix those failures of the project's check that belong to your task. It fails after the script: "
-        f"{command}\n\n{_failure(output, cause)}"
+        f"{command}\n\n{_explain(outcome)}"
     )
 
 
@@ -343,8 +349,8 @@ def no_change_message() -> str:
     )
 
 
-def check_message(command: str, output: str, cause: str) -> str:
-    failure = _failure(output, cause)
+def check_message(command: str, outcome: CommandOutcome) -> str:
+    failure = _explain(outcome)
     verdict = f"With your changes this check fails, and without them it passes: {command}"
     return f"Fix the failure below. {verdict}\n\n{failure}"
 
@@ -352,6 +358,13 @@ def check_message(command: str, output: str, cause: str) -> str:
 def overdue_message(command: str, output: str, comparison: str) -> str:
     question = f"Your change delays the project's check: {command}\n{comparison.capitalize()}."
     return f"{question}\n{OVERDUE_ADVICE}\n\n{last_lines(output, MAX_OUTPUT_CHARS)}"
+
+
+def _explain(outcome: CommandOutcome) -> str:
+    tests = outcome.name_failed_tests()
+    if outcome.failures and tests and outcome.cause == describe_failed(tests):
+        return outcome.explain()  # it names these tests already
+    return _failure(outcome.explain(), outcome.cause)
 
 
 def _failure(output: str, cause: str) -> str:

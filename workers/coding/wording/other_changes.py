@@ -22,6 +22,8 @@ class OtherChange(NamedTuple):
     """The change's diff of each file that the agent has edited too."""
     added: Sequence[str] = ()
     """The files that it has created. The agent can't have read them, and its own may clash with them."""
+    files: int = 0
+    """The number of all its files, so that a list of some does not look complete; 0 if unknown."""
 
 
 OtherChanges = Mapping[int, OtherChange]
@@ -52,5 +54,7 @@ def _heading(change: OtherChange) -> str:
     if others:
         label = "changed: " if added else ""
         lists.append(label + first_names(others, MAX_FILES_OF_CHANGE))
+    if (unnamed := change.files - len(added) - len(others) - len(change.diffs)) > 0:
+        lists.append(f"{unnamed} of its {change.files} files not listed" if change.files > 1 else "1 file")
     files = f" ({'; '.join(lists)})" if lists else ""
     return f"- {change.title}{files}"

@@ -153,9 +153,9 @@ def init(
         write_tried(old_file, common, offer.run(chosen, _UNTRIED))
         return
     setup_trial = SetupTrial(settings, tree, start.directory, defaults_for)
-    detected = setup_trial.run(projects)
+    detected = setup_trial.run(projects, [name for name in common.services if name not in replaced.services])
     gap = detection_gap(layout, files_of(tree), start.directory, common.services)
-    if (shortfall := detected.shortfall or gap) and offer.is_taken(shortfall):
+    if (shortfall := detected.why_agent_may_help(gap, is_asked=agent_setup)) and offer.is_taken(shortfall):
         write_tried(old_file, detected.defaults, offer.run(detected.defaults, detected.note_for_agent(gap)))
     else:
         write_detected(old_file, setup_trial, detected, advises_agent=COMMAND_FLAGS.isdisjoint(flags))

@@ -108,6 +108,15 @@ def test_each_of_several_new_failing_tests_costs_four_whole_runs(culprits: tuple
     assert sum(not request.tests for request in world.requests) <= 4 * len(culprits) + rest
 
 
+@pytest.mark.parametrize("culprits", [(0,), (5,), (2, 7)])
+def test_no_recheck_names_a_file_that_its_tree_lacks(culprits: tuple[int, ...]) -> None:
+    world = fill(GateWorld({"a": b""}, has_report=True), 8, *culprits)
+    world.drain(disputes=False)
+    assert world.blamed() == {f"t{number}" for number in culprits}
+    for request in world.requests:
+        assert set(request.tests) <= request.stack.edited(request.prefix).keys()
+
+
 def test_an_agent_hears_of_all_its_failing_tests_and_of_no_others() -> None:
     world = fill(GateWorld({"a": b""}, has_report=True), 2)
     world.queue("early", {"x1": b"broken", "x2": b"broken"})

@@ -105,6 +105,15 @@ def test_work_that_is_undone_after_a_notice_is_reported(place: Place) -> None:
     assert fleet.audit().clean
 
 
+def test_the_whole_output_is_a_file_that_the_agent_can_read(place: Place) -> None:
+    """Each goal passes alone. The later one mends their clash with a line that only the file has."""
+    check = "seq 5000; if [ -e x -a -e y -a ! -s mend ]; then echo KeyError: 1; false; fi"
+    read = "grep -x 2500 $(grep -o '/[^ ]*output.log' ~/told) /dev/null > mend || rm mend"
+    spec = place.job(sed("touch x", read), sed("touch y", read), check=check)
+    ended = place.fleet.run_job(spec)
+    assert b"2500" in place.files(ended["branch"])["mend"]
+
+
 def test_a_file_that_a_step_writes_among_build_output_is_in_the_draft(place: Place) -> None:
     script = "echo dist > .gitignore; mkdir dist; echo own > dist/shim.js; echo built > dist/bundle.js"
     step = """printf '{"type": "item.started", "item": {"changes": [{"path": "%s/dist/shim.js"}]}}' $PWD"""

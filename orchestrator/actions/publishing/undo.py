@@ -21,7 +21,6 @@ from codeconvoy.orchestrator.actions.publishing.publish import PublishOutcome, k
 from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
-from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.jobs.job_view import read_job_views
 from codeconvoy.orchestrator.views.lookup import current_job, latest_task
@@ -280,7 +279,7 @@ async def _describe_failed_check(fleet: Fleet, task_id: str, answer: Answer) -> 
     with suppress(Unavailable, TimeoutError):  # the refusal itself matters more
         async with asyncio.timeout(_OUTPUT_SECONDS):
             if stored := await read_log(fleet.records(), task_id, 1, is_gate=True):
-                path = await asyncio.to_thread(save_output, load_settings().cache, stored.output)
+                path = await asyncio.to_thread(save_output, fleet.cache, stored.output)
     return naming_output(quote_failure(answer.check_output), path, "\n")
 
 

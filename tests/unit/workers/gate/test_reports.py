@@ -67,7 +67,8 @@ def test_on_a_red_head_the_new_failure_alone_finds_its_cause(tmp_path):
     proposals = {name: {name: b"x"} for name in ("bug", "other", "fix")}
     world = serve(tmp_path, {"tests/test_it.py": TESTS}, proposals, recheck=PYTEST)
     answer = world.log.workspace.round("bug").answer
-    assert answer.check_output.endswith("only with it: tests.test_it::test_new")
+    assert answer.check_output.startswith("AssertionError")
+    assert answer.check_output.count("tests.test_it::") == 1
     assert answer.check_cause == "tests.test_it::test_new failed"
     assert answer.failed_tests.names == ("tests.test_it::test_new",)
     world.publish()

@@ -249,8 +249,12 @@ def test_two_goals_are_dropped_at_once(jobs):
 @pytest.mark.parametrize("verb", ["migrate", "sign"])
 def test_without_consent_a_needed_goal_stays_and_nothing_is_paid(jobs, verb):
     first, second = run_in_turn(jobs, f"{verb} a", f"{verb} b")
-    with pytest.raises(GoalNeeded):
+    with pytest.raises(GoalNeeded) as refused:
         jobs.undo(first)
+    if verb == "migrate":  # the check refuses this one
+        (saved,) = jobs.fleet.cache.glob("failures/*")
+        assert str(saved) in refused.value.reason
+        assert "a.sql" in saved.read_text()
     with pytest.raises(BadInput, match="Nothing was changed"):
         jobs.apply(second)
     assert states(jobs) == ["ready", "ready"]

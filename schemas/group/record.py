@@ -142,6 +142,10 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         return self.status is JobStatus.SUCCEEDED or self.is_published_later
 
     @property
+    def shown_usd(self) -> float:
+        return self.ledger.shown_usd(has_ended=self.status.ended)
+
+    @property
     def has_work(self) -> bool:
         """Whether it has spent money or made changes."""
         return self.has_changes or self.ledger.total.usd > 0
@@ -554,6 +558,10 @@ class GroupTarget:
         return sum(job.ledger.total.usd for job in self.jobs)
 
     @property
+    def shown_usd(self) -> float:
+        return sum(job.shown_usd for job in self.jobs)
+
+    @property
     def budget_usd(self) -> float:
         """The amount for a ticket's whole life; 0: none. Only a job with a higher budget raises it."""
         budgets = [job.budget_usd for job in self.jobs if job.budget_usd is not None]
@@ -631,6 +639,11 @@ class JobGroup:
     def ledger(self) -> Ledger:
         uncounted = (member.ledger for member in self.members if self.mark_of(member) is None)
         return combined([Ledger(spent=self.history.spent), *uncounted])
+
+    @property
+    def shown_usd(self) -> float:
+        uncounted = (member.shown_usd for member in self.members if self.mark_of(member) is None)
+        return round(self.history.spent.usd + sum(uncounted), 9)  # a ledger counts whole billionths
 
     def mark_of(self, member: GroupMember) -> FinishMark | None:
         """Return the mark of a job that the history includes, also if the job's own log still lacks it."""

@@ -27,6 +27,13 @@ def job_cost(job: JobState, reported_usd: float) -> float:
     return max(reported_usd, job.ledger.spent.usd)
 
 
+def shown_cost(job: JobState, reported_usd: float) -> float:
+    """Return `job_cost` without the estimates for calls in flight, which would make it rise and fall."""
+    if has_ledger(job):
+        return job.ledger.shown_usd(has_ended=job.ended)
+    return job_cost(job, reported_usd)
+
+
 def account_of(job: JobState) -> str:
     """Return the first of the jobs that share a job's ceiling."""
     if job.spec is not None and job.spec.retry.account:

@@ -150,7 +150,7 @@ def status_of_ticket(seen: SeenIssue, record: TicketRecord) -> TicketStatus:
         detail=details.get(phase, ""),
         blockers=tuple(f"{name} {state}" for name, state in seen.blockers.items()),
         pull_url=target.present_pull.url if target.present_pull else "",
-        usd=sum(job.ledger.spent.usd for job in target.jobs),  # without what open calls have reserved
+        usd=target.shown_usd,
         budget_usd=target.budget_usd,
         is_edited=seen.digest != target.reading.digest,
         left_out=target.reading.left_out,

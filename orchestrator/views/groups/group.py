@@ -137,7 +137,7 @@ def view_group(
             job_id=target.current.job_id,
             problems=_problems_on_base(target, step),
             branch_problems=target.branch_problems,
-            spent_usd=target.usd,
+            spent_usd=target.shown_usd,
             branch=next((job.branch for job in reversed(target.jobs) if job.branch), ""),
             pull_request=pull_url,
             pull_status=statuses.get(pull_url),
@@ -159,7 +159,7 @@ def view_group(
     return GroupView(
         group=group.spec.name,
         owner=group.owner,
-        spent_usd=group.ledger.total.usd,
+        spent_usd=group.shown_usd,
         budget_usd=group.spec.usd,
         is_working=is_working,
         next=advice.command,

@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.views.results.undone import UndoneFiles
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.job.branch.publication import last_check
-from codeconvoy.schemas.job.cost import has_ledger
+from codeconvoy.schemas.job.cost import has_ledger, job_cost
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.next_step import continuing_commands
 from codeconvoy.schemas.workspace.state import GateState
@@ -158,7 +158,7 @@ def _campaign_json(campaign: CampaignView | None) -> dict[str, Any] | None:
 def _spent_json(view: JobView) -> dict[str, float] | None:
     """Return the ledger in the units of a budget. A call whose cost is unknown counts with its worst case."""
     job = view.job
-    usd = view.usd
+    usd = job_cost(job, view.usd)
     if not (has_ledger(job) or usd):
         return None
     total = job.ledger.total

@@ -9,7 +9,7 @@ from codeconvoy.schemas.job.campaign.accepted import accepting_line
 from codeconvoy.schemas.job.campaign.memory import why_resisted
 from codeconvoy.schemas.job.campaign.task_goal import describe_left
 from codeconvoy.schemas.job.campaign_finder import campaign_warnings
-from codeconvoy.schemas.job.cost import job_cost
+from codeconvoy.schemas.job.cost import shown_cost
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.campaign_progress import CountPoint, Miscount, Pilot, agents_of
 from codeconvoy.schemas.problems import Problem
@@ -120,7 +120,7 @@ def campaign_of(job: JobState) -> CampaignView | None:
         max((campaign.start + campaign.trend.risen, *(point.left for point in campaign.curve)))
         - campaign.left
     )
-    price = job_cost(job, job.usd) / fixed if fixed else None
+    price = shown_cost(job, job.usd) / fixed if fixed else None
     forecast = None
     if price is not None and campaign.left and campaign.seen_ended:
         tasks = ceil(campaign.left * campaign.seen_ended / fixed)

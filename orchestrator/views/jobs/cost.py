@@ -9,7 +9,7 @@ from codeconvoy.schemas.job.state import JobState
 
 
 def budget_parts(job: JobState) -> list[CapUse | str]:
-    """Describe the spent part of a job's budget, and what calls in flight may cost; empty if it has none."""
+    """Describe the spent part of a job's budget, and the calls that it has left open; empty if it has none."""
     if job.spec is None or not has_ledger(job):
         return []
     ledger = job.ledger
@@ -18,7 +18,7 @@ def budget_parts(job: JobState) -> list[CapUse | str]:
         parts.append(dollars(ledger.spent.usd))
     if assumed := sum(ledger.assumed.values()):
         parts.append(f"{dollars(assumed / NANO)} of it assumed")
-    if ledger.open:
+    if ledger.open and job.ended:
         open_usd = (ledger.total.nano_usd - ledger.spent.nano_usd) / NANO
         amount = dollars(open_usd) if open_usd else "more"
         parts.append(f"{amount} assumed for {counted(len(ledger.open), 'unfinished call')}")

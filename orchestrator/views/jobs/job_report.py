@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
 from codeconvoy.orchestrator.views.titles import describe_overlap, job_title, short_goal, subject_of
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.findings import describe_findings
-from codeconvoy.schemas.job.cost import job_cost
+from codeconvoy.schemas.job.cost import shown_cost
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_facts import JobStatus
@@ -143,7 +143,7 @@ def report_of(view: JobView, now: int, next_step: NextStep | None = None) -> Job
         has_ended=job.ended,
         reason=job.reason or job.pause_reason(now),
         branch=view.branch,
-        usd=job_cost(job, job.usd),
+        usd=shown_cost(job, job.usd),
         files=tuple(sorted(set().union(*view.files_changed.values()))),
         goals=tuple(map(_goal_report, goals_of(view))),
         questions=tuple(

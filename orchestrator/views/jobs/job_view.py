@@ -34,7 +34,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.job.branch.reverts import files_taken_back
-from codeconvoy.schemas.job.cost import job_cost
+from codeconvoy.schemas.job.cost import shown_cost
 from codeconvoy.schemas.job.reviews.written_tests import KeptTests, kept_tests
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -91,7 +91,7 @@ class JobView:
     @property
     def usd(self) -> float:
         """The dollars that the job has cost. Without a budget, only its timeline has those of past rounds."""
-        return job_cost(self.job, sum(task.usd for task in self.tasks))
+        return shown_cost(self.job, sum(task.usd for task in self.tasks))
 
     @property
     def branch(self) -> str:

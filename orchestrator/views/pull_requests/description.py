@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.views.titles import first_line
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.findings import describe_findings
-from codeconvoy.schemas.job.cost import has_ledger, job_cost
+from codeconvoy.schemas.job.cost import has_ledger, shown_cost
 from codeconvoy.schemas.job.reviews.voting import ballots_of
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -262,7 +262,7 @@ class WorkspaceReport:
 
     def _cost(self) -> str:
         exact = [job for job in self.jobs if has_ledger(job)]
-        usd = sum(job_cost(job, job.usd) for job in self.jobs)
+        usd = sum(shown_cost(job, job.usd) for job in self.jobs)
         jobs = f"{len(self.jobs)} job{'s' if len(self.jobs) > 1 else ''}"
         if not usd:
             return f"No cost was reported in {jobs}."

@@ -18,11 +18,13 @@ class ConvoyError(Exception):
 class BadInput(ConvoyError):
     """A user's input can't be used. Names the field, the reason and the remedy."""
 
-    def __init__(self, field: str, reason: str, remedy: str) -> None:
+    def __init__(self, field: str, reason: str, remedy: str, *, on_board: str = "") -> None:
         super().__init__(f"{field}: {reason}. {remedy}")
         self.field = field
         self.reason = reason
         self.remedy = remedy
+        self.on_board = on_board
+        """Replaces `remedy` on the board, which has buttons instead of flags."""
 
 
 class NeedsField(BadInput):

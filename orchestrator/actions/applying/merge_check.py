@@ -58,6 +58,7 @@ class MergeRefused(ResultRefused):
         update = f"convoy update {job_id[:SHORT_ID]}"
         remedy = f"Nothing was changed. Run `{update}`, and apply it again. {bypass}"
         super().__init__("result", reason, remedy, RefusalCause.OUTDATED)
+        self.on_board = "Nothing was changed. Choose Update, and then apply it again"
         self.job_id = job_id
         self.bypass = bypass
         """A sentence on how to merge the result despite the refusal."""
@@ -74,7 +75,12 @@ class GoalRefused(BadInput):
         if not can_adapt:
             adapt = "The goals of a pull request or a named branch keep their order. For all: convoy apply"
         remedy = f"Nothing was changed. {order}{adapt}"
-        super().__init__("result", reason, remedy)
+        button = (
+            "To have the agents adapt it, choose Put first"
+            if can_adapt
+            else "You can also apply all goals together"
+        )
+        super().__init__("result", reason, remedy, on_board=f"Nothing was changed. {order}{button}")
 
 
 class _Broken(Exception):

@@ -64,12 +64,22 @@ def choose(opened: LoadedConflict, choice: Choice, *, force: bool = False) -> Pr
     contents: dict[str, bytes] = {}
     for clash in opened.merged.clashes:
         if clash.sides is None:
-            raise BadInput(clash.path, clash.reason, "Take one side: --take ours or --take theirs")
+            raise BadInput(
+                clash.path,
+                clash.reason,
+                "Take one side: --take ours or --take theirs",
+                on_board="Take one side",
+            )
         content = choice(clash)
         held = [side for side in (clash.sides.ours, clash.sides.theirs) if side is not None]
         against = () if force else unreadable(clash.path, content, held)
         if against:
-            raise BadInput(clash.path, "; ".join(against), "Correct it, or take it as it is with --force")
+            raise BadInput(
+                clash.path,
+                "; ".join(against),
+                "Correct it, or take it as it is with --force",
+                on_board="Correct it, or choose “Accept it even if it does not parse”",
+            )
         entry = Entry(blob=blob_id(content), mode=clash.mode)
         chosen[clash.path] = entry
         contents[entry.blob] = content

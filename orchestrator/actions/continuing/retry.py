@@ -65,7 +65,12 @@ async def retry(fleet: Fleet, job_id: str, usd: float | None = None) -> Continua
         raise BadInput("job", f"{job.job_id} was never accepted", "Submit it again")
     if not job.ended and job.ends_as is None and usd not in (None, job.spec.budget.usd):
         remedy = f"Leave out --budget, or first run: convoy cancel {job.job_id}"
-        raise BadInput("--budget", f"job {job.job_id} has not ended, and keeps its budget", remedy)
+        raise BadInput(
+            "--budget",
+            f"job {job.job_id} has not ended, and keeps its budget",
+            remedy,
+            on_board="Leave the budget as it is, or cancel the job first",
+        )
     await forget_usage_limits(fleet.redis, fleet.redis_prefix)  # the user may have raised one
     if not job.ended or job.status is JobStatus.SUCCEEDED:
         return Continuation(job, is_ending=not job.ended and job.ends_as is not None)

@@ -44,6 +44,7 @@ from codeconvoy.workers.runtime.projection.job_search import jobs_around, jobs_f
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
+_ASK_AGENT = "To remove only a part, ask the agent in a comment"
 DROP_SECONDS = 30.0
 _TRIES = 5
 """The most attempts to land a revert, while other changes land in its files."""
@@ -270,7 +271,8 @@ def _find_refusal(answer: Answer, subject: str, pending_goal: str) -> BadInput |
     if (refusal := answer.refusal) is not None:
         if pending_goal and refusal.field == "TASK":
             return GoalNeeded(refusal.reason, pending_goal)
-        return BadInput(subject, f"its changes stay: {refusal.reason}", refusal.remedy)
+        on_board = f"Drop the later work first. {_ASK_AGENT}" if refusal.field == "TASK" else ""
+        return BadInput(subject, f"its changes stay: {refusal.reason}", refusal.remedy, on_board=on_board)
     if output := last_lines(answer.check_output, MAX_QUOTE_CHARS):
         if pending_goal:
             return GoalNeeded(f"the check fails without them:\n{output}", pending_goal)
@@ -278,7 +280,12 @@ def _find_refusal(answer: Answer, subject: str, pending_goal: str) -> BadInput |
         remedy = "Undo the work that needs them first, or use `git revert` on the branch"
         return BadInput(subject, reason, remedy)
     if answer.kind is not AnswerKind.LANDED:
-        return BadInput(subject, f"its changes stay: {answer.reason}", "Undo single files: --file PATH")
+        return BadInput(
+            subject,
+            f"its changes stay: {answer.reason}",
+            "Drop single files: --file PATH",
+            on_board=_ASK_AGENT,
+        )
     return None
 
 

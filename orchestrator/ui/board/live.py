@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.ui.board.display_text import displayed
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetAccess, ProjectionOffsets
 from codeconvoy.orchestrator.ui.board.rendering import Renderer, digest_of
 from codeconvoy.orchestrator.ui.board.visit import QUIET_SECONDS, PageView
-from codeconvoy.schemas.errors import ConvoyError, Unavailable
+from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.workers.backoff import sleep_unless
 
 POLL_SECONDS = 0.25
@@ -28,6 +28,8 @@ QUIET_POLL_SECONDS = 1.0
 RETRY_SECONDS = 1.0
 KEEP_ALIVE_SECONDS = 15.0
 """The silence after which a keep-alive is sent. Proxies close idle connections."""
+_ID_ARGUMENTS = frozenset(("TASK", "JOB", "GROUP", "CONFLICT"))
+"""The arguments by which commands name their subject. On the board, the user has clicked on it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +43,11 @@ class Rendered:
 
 
 def describe(error: ConvoyError) -> str:
+    if isinstance(error, BadInput):
+        text = f"{error.reason}. {error.on_board or error.remedy}."
+        if error.field in _ID_ARGUMENTS:
+            return f"{text[:1].upper()}{text[1:]}"
+        return f"{error.field.removeprefix('--')}: {text}"
     text = str(error)
     if isinstance(error, Unavailable):
         return f"{text[:1].upper()}{text[1:].rstrip('.')}."

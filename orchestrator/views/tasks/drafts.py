@@ -9,7 +9,7 @@ from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
-from codeconvoy.schemas.proposals import GIT_HEAD, LeftOut, Proposed
+from codeconvoy.schemas.proposals import GIT_HEAD, Draft, LeftOut, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.schemas.workspace.protection import protected_paths
@@ -96,12 +96,7 @@ async def read_draft_diff(fleet: Fleet, state: TaskState, landed: Sequence[Chang
         await activities.wait_until_ended([task.task_id], STOP_SECONDS)
     is_current = await _refresh_draft(activities, state)
     stored = await latest_draft(fleet.records(), task)
-    patch = Patch(b"", {})
-    if stored is not None and isinstance(draft := (record := stored.proposal).payload, Proposed):
-        rounds = {(change.task_id, change.round) for change in landed}
-        has_landed = (record.task_id, record.round) in rounds or task.rescue_id in dict(rounds)
-        if record.workspace == task.workspace and not has_landed:
-            patch = await _draft_patch(fleet, task, draft, stored.left_out)
+    patch = await _unlanded_patch(fleet, task, stored, landed)
     subject = f"task {task.goal_id[:SHORT_ID]} (“{subject_of(task)}”)"
     if stored is None or not (patch.diff or patch.missing):
         note = f"The agent of {subject} is running, but its edits can't be read now"
@@ -114,6 +109,20 @@ async def read_draft_diff(fleet: Fleet, state: TaskState, landed: Sequence[Chang
     if patch.missing:
         note += f", without {first_names(sorted(patch.missing), 5)}"
     return DraftDiff(task.task_id, patch.diff, is_current, note)
+
+
+async def read_stored_edits(fleet: Fleet, task: Task, landed: Sequence[Change]) -> Patch:
+    """Return a task's last draft, without waiting for its agent; empty if that is among `landed`."""
+    return await _unlanded_patch(fleet, task, await latest_draft(fleet.records(), task), landed)
+
+
+async def _unlanded_patch(fleet: Fleet, task: Task, stored: Draft | None, landed: Sequence[Change]) -> Patch:
+    if stored is not None and isinstance(draft := (record := stored.proposal).payload, Proposed):
+        rounds = {(change.task_id, change.round) for change in landed}
+        has_landed = (record.task_id, record.round) in rounds or task.rescue_id in dict(rounds)
+        if record.workspace == task.workspace and not has_landed:
+            return await _draft_patch(fleet, task, draft, stored.left_out)
+    return Patch(b"", {})
 
 
 async def _draft_patch(fleet: Fleet, task: Task, draft: Proposed, left_out: Sequence[LeftOut]) -> Patch:

@@ -8,6 +8,7 @@ from typing import Literal
 
 from codeconvoy.orchestrator.actions.applying.apply import ApplyTarget, find_apply_target, read_tips
 from codeconvoy.orchestrator.ui.board.pages import job as job_page
+from codeconvoy.orchestrator.ui.board.pages.drafts import read_goal_draft
 from codeconvoy.orchestrator.ui.board.pages.inboxes import read_results
 from codeconvoy.orchestrator.ui.board.pages.result_diff import read_shown_diff
 from codeconvoy.orchestrator.ui.board.pages.verdict import ShownVerdict, verdict_of
@@ -133,6 +134,7 @@ async def show(visit: Visit) -> PageView:
         "paged": paged,
         "chosen": chosen,
         "diff": diff,
+        "draft": await read_goal_draft(visit, chosen.view, parts[0].changes) if chosen else None,
         "review": review.placed_in([diff.section]),
         "since": since,
         "notes": list(dict.fromkeys(notes)),

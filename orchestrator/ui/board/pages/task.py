@@ -4,10 +4,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
-from codeconvoy.orchestrator.ui.board.diffs import FileDiff, file_diff, split_diff
+from codeconvoy.orchestrator.ui.board.diffs import FileDiff
 from codeconvoy.orchestrator.ui.board.display_text import terminal_text
 from codeconvoy.orchestrator.ui.board.pages.change import read_diff
 from codeconvoy.orchestrator.ui.board.pages.diff import diff_section, recipient_of
+from codeconvoy.orchestrator.ui.board.pages.drafts import draft_version, split_patch
 from codeconvoy.orchestrator.ui.board.pages.job_lanes import read_lane, read_view
 from codeconvoy.orchestrator.ui.board.review.shown import read_author_review
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
@@ -26,7 +27,6 @@ from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.schemas.topics import partition_of
 from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.result.goals import GoalTask
@@ -53,12 +53,7 @@ async def show(visit: Visit) -> PageView:
     entries = conversation_of(task, transcript, fleet.redact)
     paged = Paged.of(len(entries), ENTRIES_PER_PAGE, visit.number("entries", 1))  # counted from the end
     continued = continuations(family) if job.ended else {}
-    # Drafts and outputs are on `results`, and nothing but that log shows that there are new ones.
-    version = (
-        task.round,
-        state.status,
-        visit.offsets.results[partition_of(task.task_id, fleet.topics.partitions)],
-    )
+    version = draft_version(visit, state)
     lane = await read_lane(visit, view, state)
     decision = next((candidate for candidate in view.decisions if _is_about(job, candidate, state)), None)
     unread = ""
@@ -185,8 +180,7 @@ async def _read_draft(visit: Visit, state: TaskState) -> Sequence[FileDiff]:
         patch = await patch_of(visit.fleet, state)
     except BadInput:  # it has none
         return ()
-    lacking = (file_diff(path, "", f"not kept: {reason}") for path, reason in patch.missing.items())
-    return [*split_diff(patch.diff.decode(errors="replace")), *lacking]
+    return split_patch(patch)
 
 
 async def _read_outputs(visit: Visit, task: Task) -> list[tuple[int, LoggedRun, bool]]:

@@ -1,0 +1,78 @@
+"""Reads the edits of an unfinished goal for a page.
+
+A page never waits for a worker. It asks for a new draft and shows the stored one, and a live update brings
+the new one.
+"""
+
+from collections.abc import Hashable, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.ui.board.diffs import FileDiff, file_diff, split_diff
+from codeconvoy.orchestrator.ui.board.pages.diff import DiffSection, diff_section
+from codeconvoy.orchestrator.ui.board.visit import Visit
+from codeconvoy.orchestrator.views.jobs.goals import GoalView
+from codeconvoy.orchestrator.views.tasks.drafts import REFRESH_SECONDS, Patch, read_stored_edits
+from codeconvoy.schemas.errors import ConvoyError
+from codeconvoy.schemas.job.state import TaskState, TaskStatus
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.topics import partition_of
+from codeconvoy.workers.coding.turns.activities import Activity
+from codeconvoy.workers.runtime.projection.protocol import Change
+
+REQUEST_MS = 30_000
+"""How often a draft is requested while an agent edits the same files. Each one is written to the log."""
+
+
+@dataclass(frozen=True, slots=True)
+class ShownDraft:
+    """The edits of a goal that are not in the result."""
+
+    section: DiffSection
+    unread: str = ""
+    """Why they can't be read now; empty if they can."""
+
+
+async def read_goal_draft(visit: Visit, goal: GoalView, landed: Sequence[Change]) -> ShownDraft | None:
+    """Return the edits of a goal that have not landed; None if it has none."""
+    if not goal.result.is_pending:
+        return None
+    authors = [author for author in goal.authors if author.state.status is not TaskStatus.DONE]
+    files = list[FileDiff]()
+    try:
+        for author in authors:
+            task = author.state.task
+            if author.activity is not None:
+                await _request_draft(visit, task, author.activity)
+            version = draft_version(visit, author.state), len(landed)
+            read = partial(_read_files, visit.fleet, task, landed)
+            files += await visit.from_log(("unlanded", task.task_id), version, read)
+    except ConvoyError as error:  # the rest of the page needs only Redis
+        return ShownDraft(diff_section(visit, "draft", ()), str(error))
+    if files or any(author.activity and author.activity.files for author in authors):
+        return ShownDraft(diff_section(visit, "draft", files))
+    return None
+
+
+def draft_version(visit: Visit, state: TaskState) -> Hashable:
+    """Return a value that changes with a task's draft. Only the log `results` shows that there is a new one."""
+    partition = partition_of(state.task.task_id, visit.fleet.topics.partitions)
+    return state.task.round, state.status, visit.offsets.results[partition]
+
+
+def split_patch(patch: Patch) -> list[FileDiff]:
+    lacking = (file_diff(path, "", f"not kept: {reason}") for path, reason in patch.missing.items())
+    return [*split_diff(patch.diff.decode(errors="replace")), *lacking]
+
+
+async def _read_files(fleet: Fleet, task: Task, landed: Sequence[Change]) -> list[FileDiff]:
+    return split_patch(await read_stored_edits(fleet, task, landed))
+
+
+async def _request_draft(visit: Visit, task: Task, activity: Activity) -> None:
+    async def request(fleet: Fleet) -> bool:
+        return await fleet.activities().request_draft(task.task_id, REFRESH_SECONDS)
+
+    version = activity.files, visit.fleet.now() // REQUEST_MS
+    await visit.session.cached_slowly(("draft request", task.task_id), version, request, 0)

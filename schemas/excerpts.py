@@ -37,6 +37,16 @@ def last_lines(text: AnyStr, limit: int) -> AnyStr:
     return text[len(text) - limit :]
 
 
+def last_words(text: str, limit: int) -> str:
+    """Return `last_lines` for a message to a user: a cut is marked, and splits no ordinary word."""
+    if len(text) <= limit:
+        return text
+    end = last_lines(text, limit - 1)
+    if not text[-len(end) - 1].isspace():
+        end = end[end.find(" ", 0, _WORD_CHARS) + 1 :]
+    return f"…{end}"
+
+
 def both_ends(text: str, limit: int) -> str:
     """Cut the middle out of a text that is too long. The end gets most room: conclusions are there."""
     if len(text) <= limit:

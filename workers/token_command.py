@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.excerpts import last_words
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor, add_secret
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
 
@@ -122,7 +123,7 @@ def run_token_command(
     token = result.stdout.decode(errors="replace").strip()
     if result.status != 0:
         errors = Redactor(frozenset(token.split()))(result.errors)
-        words = "".join(filter(str.isprintable, " ".join(errors.split())))[-_MAX_ERROR_CHARS:]
+        words = last_words("".join(filter(str.isprintable, " ".join(errors.split()))), _MAX_ERROR_CHARS)
         raise TokenCommandFailed(setting, result.status, words, remedy)
     if not _TOKEN.fullmatch(token):
         printed = "something other than one token" if token else "nothing"

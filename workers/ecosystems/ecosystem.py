@@ -160,6 +160,8 @@ class Ecosystem:
     """Patterns for the steps of the `prepare` that `detectors` write, each with the globs of its inputs."""
     generated: tuple[str, ...] = ()
     """Rules of a .gitignore for what the tools leave behind."""
+    run_caches: tuple[str, ...] = ()
+    """The names of the caches that any run leaves in a project. They are ignored, and not worth a notice."""
     build_output: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Rules of a .gitignore for a build tool's output, by the name of the manifest beside it.
 

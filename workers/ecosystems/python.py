@@ -214,10 +214,8 @@ PYTHON = Ecosystem(
             "poetry.toml",
         ),
     },
-    generated=(
-        *("__pycache__/", ".venv/", "/venv/", "*.egg-info/", ".tox/", ".pdm-python", ".pdm-build/"),
-        *(".pytest_cache/", ".mypy_cache/", ".ruff_cache/"),
-    ),
+    generated=(".venv/", "/venv/", "*.egg-info/", ".tox/", ".pdm-python", ".pdm-build/"),
+    run_caches=("__pycache__/", ".pytest_cache/", ".mypy_cache/", ".ruff_cache/"),
     build_output=dict.fromkeys(
         ("setup.py", "pyproject.toml"),
         ("build/lib/*/", "build/lib/*.py", "build/lib.*/", "build/temp.*/", "build/bdist.*/"),

@@ -17,6 +17,7 @@ from tempfile import TemporaryDirectory, TemporaryFile
 from typing import NamedTuple
 
 from codeconvoy.schemas.errors import BadInput, DoubtfulRefusal, GitUnavailable, NoAccess, NoAnswer
+from codeconvoy.schemas.excerpts import last_words
 from codeconvoy.workers.disk_space import raise_if_full
 from codeconvoy.workers.git.host_reply import HostReply, TracedRun, find_reply, trace_variables
 from codeconvoy.workers.git.silence import SilenceWatch
@@ -307,7 +308,7 @@ def _failure(run: TracedRun) -> GitFailed:
     half = _MAX_ERROR_CHARS // 2
     if len(output) > _MAX_ERROR_CHARS:
         output = f"{output[:half]}\n[{len(output) - 2 * half:,} characters left out]\n{output[-half:]}"
-    failed = GitFailed("; ".join(kept[-4:])[-1000:] or "git gave no reason", output)
+    failed = GitFailed(last_words("; ".join(kept[-4:]), 1000) or "git gave no reason", output)
     failed.http_status = run.http_status
     failed.rejection = run.rejection
     return failed

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from codeconvoy.schemas.errors import NotStarted
+from codeconvoy.schemas.excerpts import last_words
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
 from codeconvoy.workers.sandbox.launcher.child import counts_processes_by_namespace
 from codeconvoy.workers.sandbox.launcher.places import NOBODY, SOCKETS, write_setting
@@ -97,7 +98,7 @@ async def open_namespaces(disk_bytes: int, files: int) -> Namespaces:
             ours.close()  # it ends, whatever it waits for
             _, complaint = await process.communicate()
     if opened is None:
-        reason = complaint.decode(errors="replace").strip()[-500:] or "its process has ended"
+        reason = last_words(complaint.decode(errors="replace").strip(), 500) or "its process has ended"
         raise NotStarted("Sandbox", reason, _REMEDY)
     return opened
 

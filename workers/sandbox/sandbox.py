@@ -24,6 +24,7 @@ from pathlib import Path
 from typing import Any, TypeVar, TypeVarTuple
 
 from codeconvoy.schemas.errors import NoSandbox, NotStarted, Unavailable, Unlimited
+from codeconvoy.schemas.excerpts import last_words
 from codeconvoy.workers.operating_system import LIBRARY_INSIDE, require_linux
 from codeconvoy.workers.sandbox import cgroups, seccomp
 from codeconvoy.workers.sandbox.bubblewrap import (
@@ -385,7 +386,7 @@ class Sandbox:
             await session.kill()
             printed = session.errors() + b"".join([chunk async for chunk in session.chunks()])
             raise NotStarted(
-                "Sandbox", printed.decode(errors="replace")[-500:], "See docs/design/security.md"
+                "Sandbox", last_words(printed.decode(errors="replace"), 500), "See docs/design/security.md"
             )
         session.unset_limits = tuple(report.decode().split())
         if session.unset_limits and not self._lenient:

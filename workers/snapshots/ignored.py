@@ -20,7 +20,8 @@ from codeconvoy.workers.snapshots.file_table import FileTable
 
 MAX_RULES_BYTES = 1024**2
 """Bytes that are read of a `.gitignore` or `.gitattributes`."""
-_OF_TOOLS = "\n".join(gather(lambda ecosystem: ecosystem.generated))
+_RUN_CACHES = tuple(gather(lambda ecosystem: ecosystem.run_caches))
+_OF_TOOLS = "\n".join((*gather(lambda ecosystem: ecosystem.generated), *_RUN_CACHES))
 _OF_AGENTS = "\n".join(of_all_presets(lambda preset: preset.generated))
 _GENERATED = f"""{_OF_TOOLS}
 {_OF_AGENTS}
@@ -128,3 +129,8 @@ class IgnoreRules:
         generated = os.fsencode(generated_rules(self._tracked))
         (repository / "info" / "exclude").write_bytes(_with_wildcards(generated))
         return pygit2.Repository(name)
+
+
+def is_run_cache(path: str) -> bool:
+    """Return whether a path is in a cache such as `__pycache__/`. A folder's path ends with `/`."""
+    return any(f"/{name}" in f"/{path}" for name in _RUN_CACHES)

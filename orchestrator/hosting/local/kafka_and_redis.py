@@ -32,6 +32,7 @@ from codeconvoy.orchestrator.hosting.local.server_programs import (
     output_of,
 )
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.excerpts import last_words
 from codeconvoy.workers.llm.prompt_store import is_prompt_key
 from codeconvoy.workers.llm.proxy.conversation import is_count_key
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
@@ -323,7 +324,7 @@ class LocalKafka:
             reason = f"formatting {self.data} took more than {JAVA_SECONDS:.0f} s"
             raise Unavailable("Local Kafka", reason, "Try again when the machine is less busy") from late
         if done.status:
-            reason = done.printed[-1_000:]
+            reason = last_words(done.printed, 1_000)
             raise Unavailable("Local Kafka", f"formatting {self.data} failed", reason)
 
 
@@ -486,7 +487,7 @@ class _ComposeService:
         except OSError as error:
             raise Unavailable(f"Docker ({self._service})", str(error), "Run it by hand to see why") from error
         if done.status:
-            reason = done.errors[-1_000:]
+            reason = last_words(done.errors, 1_000)
             raise Unavailable(f"Docker ({self._service})", reason, f"Try {' '.join(argv)}")
         published = output_of([*self._compose, "port", self._service, str(self._port)], _DOCKER_INFO_SECONDS)
         if not published:

@@ -28,6 +28,7 @@ from codeconvoy.orchestrator.views.results.inbox import (
     inbox_json,
     main_inbox,
     read_inboxes,
+    select_results,
 )
 from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view, meant_clone
 
@@ -73,7 +74,7 @@ def _print_results(views: Sequence[JobView], inboxes: Sequence[BranchInbox]) -> 
         if not setups:
             print_row("jobs", no_jobs)
         return
-    others = list(other_lines(inboxes, main, now_ms(), console.width))
+    others = list(other_lines(select_results(inboxes, clone), main, now_ms(), console.width))
     height = console.height - len(others) - _OTHER_LINES if console.is_terminal else sys.maxsize
     if not main.is_current and main.is_local:
         console.print(f"You have no job for this branch. The latest result is in {plain(main.repository)}:")

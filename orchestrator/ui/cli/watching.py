@@ -125,6 +125,8 @@ async def show_to_end(
                     print_json(watched_json(view, None))
                 return
             if live is not None:
+                if before is not None and _has_changed(before, view):
+                    live.show_standstill("")
                 live.show(view)
             if before is None or _has_changed(before, view):
                 lines = _event_lines(
@@ -141,7 +143,14 @@ async def show_to_end(
             if output is Output.TEXT:
                 await _show_pilot(fleet, job, live)
 
-        following = follow(fleet, job_id, show, is_live=live is not None, on_pilot=show_pilot)
+        following = follow(
+            fleet,
+            job_id,
+            show,
+            is_live=live is not None,
+            on_pilot=show_pilot,
+            on_standstill=live.show_standstill if live else None,
+        )
         ended = await (following if live is None else live.until_detached(following))
     if ended is None:
         await _detach(job_id)
@@ -258,11 +267,13 @@ async def follow(
     *,
     is_live: bool = False,
     on_pilot: Callable[[JobState], Awaitable[None]] | None = None,
+    on_standstill: Callable[[str], None] | None = None,
 ) -> JobState:
     """Poll a job until it has ended, and show it when something has changed.
 
     A job that `is_live` is shown after every poll, and with the costs of its tasks. `on_pilot` is called
-    once, before a campaign is shown that waits after its pilot.
+    once, before a campaign is shown that waits after its pilot. The reason for a long wait is printed,
+    unless `on_standstill` takes it. That gets no ordinary waits, which a screen shows by itself.
 
     Raises:
         Unavailable: the job does not reach the projection.
@@ -286,14 +297,20 @@ async def follow(
         return await read_job_view(fleet, job, timeline)
 
     try:
-        return await _poll(fleet, job_id, read, show, every_poll=is_live)
+        return await _poll(fleet, job_id, read, show, on_standstill, every_poll=is_live)
     finally:
         if timelines is not None:
             timelines.cancel()
 
 
 async def _poll(
-    fleet: Fleet, job_id: str, read: Callable[[], Awaitable[JobView | None]], show: Show, *, every_poll: bool
+    fleet: Fleet,
+    job_id: str,
+    read: Callable[[], Awaitable[JobView | None]],
+    show: Show,
+    on_standstill: Callable[[str], None] | None,
+    *,
+    every_poll: bool,
 ) -> JobState:
     control = terminal_control()
     before: JobView | None = None
@@ -326,8 +343,11 @@ async def _poll(
         if not is_explained and clock() - max(changed_at, explained_at) > QUIET_SECONDS:
             line, is_explained = await _explain_quiet(fleet, view or before, clock() - changed_at)
             explained_at = clock()
-            with ignoring_full_disk():
-                stderr().print(line)
+            if on_standstill is None:
+                with ignoring_full_disk():
+                    stderr().print(line)
+            elif is_explained:
+                on_standstill(line)
         await asyncio.sleep(POLL_SECONDS)
 
 

@@ -13,6 +13,7 @@ import pygit2
 from pygit2.enums import FileMode
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.excerpts import last_words
 from codeconvoy.schemas.paths import normalise
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
 from codeconvoy.workers.sandbox.limits import Limits
@@ -50,7 +51,7 @@ def download(requirements: Path, directory: Path) -> Path:
         ) from late
     wheel = _wheel(directory, hashes[0])
     if done.status or wheel is None:
-        output = done.printed.strip()[-1_000:]
+        output = last_words(done.printed.strip(), 1_000)
         raise Unavailable(
             "package index", output or "pip got another file", "Check the network, and pip's index"
         )

@@ -436,11 +436,16 @@ def goals_now(view: JobView, inbox: BranchInbox | None) -> list[GoalView]:
     return known or goals_of(view)
 
 
+def select_results(inboxes: Sequence[BranchInbox], clone: UserRepository | None) -> Sequence[BranchInbox]:
+    """Return the results for the repository of a clone; without a clone, all of them."""
+    if clone is None:
+        return inboxes
+    return [inbox for inbox in inboxes if inbox.is_current or clone.select_jobs([inbox.job])]
+
+
 def main_inbox(inboxes: Sequence[BranchInbox], clone: UserRepository | None = None) -> BranchInbox | None:
     """Return the result that a command without an id means: the current branch's, or else the latest."""
-    own = [inbox for inbox in inboxes if inbox.is_own]
-    if clone is not None:
-        own = [inbox for inbox in own if inbox.is_current or clone.select_jobs([inbox.job])]
+    own = [inbox for inbox in select_results(inboxes, clone) if inbox.is_own]
     return next((inbox for inbox in own if inbox.is_current), next(iter(own), None))
 
 

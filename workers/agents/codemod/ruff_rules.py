@@ -8,6 +8,7 @@ import msgspec
 
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.excerpts import last_words
 from codeconvoy.workers.agents.codemod.parsed_source import Rewrite
 from codeconvoy.workers.run_program import ProgramTimeout
 from codeconvoy.workers.run_ruff import CHECK_INPUT, RUFF_SECONDS, run_ruff_async
@@ -46,7 +47,7 @@ async def _ruff(arguments: Sequence[str], content: bytes) -> bytes:
     except ProgramTimeout:
         raise AgentError(f"ruff took more than {RUFF_SECONDS:g} s", retryable=True) from None
     if done.status not in (0, 1):  # 1: findings
-        raise AgentError(f"ruff: {done.errors.strip()[-500:]}")
+        raise AgentError(f"ruff: {last_words(done.errors.strip(), 500)}")
     return done.stdout
 
 

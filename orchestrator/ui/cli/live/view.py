@@ -52,6 +52,7 @@ class LiveView(FullScreenView):
         self._version: object = None
         self._frame: object = None
         self._chosen = ""
+        self._standstill = ""
         self._following: asyncio.Task[None] | None = None
 
     # What is shown
@@ -70,6 +71,10 @@ class LiveView(FullScreenView):
         if frame != self._frame:
             self._frame = frame
             self._changed()
+
+    def show_standstill(self, reason: str) -> None:
+        """Show why nothing happens, in place of the last reason. It does not stay in the scrollback."""
+        self._standstill = reason
 
     @override
     def lines(self, width: int, height: int) -> list[Text]:
@@ -95,7 +100,11 @@ class LiveView(FullScreenView):
         return self.printable(screen(self._job, self.goals, now_ms(), width, max(1, height - 1)))
 
     def _all_notes(self) -> list[str]:
-        return [*self._notes, *plain(self.output.getvalue()).splitlines()]
+        return [
+            *self._notes,
+            *plain(self.output.getvalue()).splitlines(),
+            *plain(self._standstill).splitlines(),
+        ]
 
     def _latest_notes(self, width: int, height: int) -> list[Text]:
         """Return the latest notes that fit whole, or else the start of the last one."""
@@ -177,7 +186,7 @@ class LiveView(FullScreenView):
         try:
             async for news in follow_transcript(self.steering.fleet, task):
                 if isinstance(news, TranscriptEntry):
-                    page.texts.append(Text(plain(news.text), _ENTRY_STYLES.get(news.kind, "")))
+                    page.texts.append(_entry_text(news, task, is_first=not page.texts))
                 elif not news.status.is_open:
                     page.texts.append(Text(f"Its work has ended: {news.status}", "bold"))
                 self._changed()
@@ -245,6 +254,16 @@ class LiveView(FullScreenView):
         finally:
             watch.cancel()
             detach.cancel()
+
+
+def _entry_text(entry: TranscriptEntry, task: Task, *, is_first: bool) -> Text:
+    """Format an entry of a transcript. The first prompt is mostly instructions that every agent gets."""
+    style = _ENTRY_STYLES.get(entry.kind, "")
+    if is_first and entry.kind is EntryKind.PROMPT:
+        request = task.messages[-1].text if task.continues and task.messages else task.goal
+        hint = f"\nThe whole prompt: convoy task show {task.task_id[:SHORT_ID]} --transcript"
+        return Text.assemble((plain(request), style), (hint, "dim"))
+    return Text(plain(entry.text), style)
 
 
 def _pictures_in(text: str) -> tuple[tuple[Attachment, ...], list[str]]:

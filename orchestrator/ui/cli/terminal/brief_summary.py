@@ -1,4 +1,4 @@
-"""Formats the end of a job for a terminal: its goals, their caveats, and at most eight other lines."""
+"""Formats the end of a job for a terminal: its goals, caveats and warnings, and at most eight other lines."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -20,6 +20,8 @@ from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.job.state import JobState
 
 MAX_LINES = 8
+WHOLE_WARNINGS = 3
+"""The number of warnings that are never cut, since their subject and remedy often come last."""
 _ROUTINE = frozenset(
     (
         *("job", "status", "elapsed", "spent", "branch", "problems"),  # the headline has them
@@ -59,9 +61,13 @@ def brief_summary(
     if any(goal.authors for goal in goals):  # else `prepare` or the check may have failed before any agent
         whole = [row for row in whole if row[0] != "output"]
     rows = _notable_rows([("reason", _reason(view.job, goals)), *whole], console)
+    warnings = [row for row in rows if row[0] == "warning"][:WHOLE_WARNINGS]
+    rows = [row for row in rows if row not in warnings]
     if not is_kept:  # no command can show the rest later
         room = sum(len(lines) for _, lines in rows)
     notable = _fit(rows, room, width, f"convoy watch {view.job.job_id[:SHORT_ID]} -v")
+    for name, lines in warnings:
+        notable += (named_row(name, lines[0]), *(named_row("", line) for line in lines[1:]))
     table = goal_lines(_with_costs(goals, view), width, max(2, height - MAX_LINES - 1))
     return [headline(view, goals, now, width), *table, *report_lines(goals, width), *answers, *notable, *last]
 

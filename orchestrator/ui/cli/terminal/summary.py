@@ -192,10 +192,13 @@ def _edited_tests(view: JobView) -> Iterator[tuple[str, str]]:
 
 
 def _files(view: JobView) -> Iterator[tuple[str, str]]:
+    from codeconvoy.workers.snapshots.ignored import is_run_cache  # slow to import
+
     if new := view.new_files:
         yield "new", plain(first_names(new, FILES_SHOWN))
-    if dropped := group_paths(view.dropped_output, UNGROUPED_PATHS):
-        yield "not kept", plain(f"caches and other ignored files: {first_names(dropped, FILES_SHOWN)}")
+    notable = [path for path in view.dropped_output if not is_run_cache(path)]
+    if dropped := group_paths(notable, UNGROUPED_PATHS):
+        yield "not kept", plain(f"ignored files: {first_names(dropped, FILES_SHOWN)}")
     ignored = list(view.ignored_files.items())
     for task_id, paths in ignored[:TROUBLES_SHOWN]:
         yield "ignored", plain(first_names(paths, FILES_SHOWN))

@@ -657,8 +657,8 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     assert "not on the branch" in repeat(page, applied, branch="other")[1]["message"]
 
     page.goto(f"/jobs/{follow_up.job_id}")
-    click(page, "Undo")
-    expect(page.locator("#heading .badge")).to_have_text("undone")
+    click(page, "Drop this job")
+    expect(page.locator("#heading .badge")).to_have_text("dropped")
     assert place.files(job.published.branch)["calc.py"] == FILES["calc.py"].replace(b"a - b", b"a + b")
     inspect(page, "job-undone")
     page.get_by_role("link", name="Review the result").click()
@@ -666,7 +666,9 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     expect(page.locator("#result")).to_contain_text("Applied to main")
     assert (repo / "calc.py").read_bytes() == place.files(job.published.branch)["calc.py"]
     page.goto("/")
-    expect(page.locator(f"#job-{job.job_id} + .successor")).to_contain_text(re.compile(r"undone\s+Follow-up"))
+    expect(page.locator(f"#job-{job.job_id} + .successor")).to_contain_text(
+        re.compile(r"dropped\s+Follow-up")
+    )
     inspect(page, "overview-family")
 
 

@@ -101,7 +101,7 @@ class Rules:
         for path, (entry, change) in left.items():
             reason = "" if entry is None else self.why_unwritable(path, entry)
             if reason:
-                remedy = f"Undo it (convoy undo {change.job_id}), or commit the file with git"
+                remedy = f"Drop it (convoy undo {change.job_id}), or commit the file with git"
                 raise BadInput(path, reason, remedy)
 
 

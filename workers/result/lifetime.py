@@ -94,7 +94,7 @@ def why_surplus(ledger: ResultLedger, *, is_update: bool) -> str:
     if ledger.seen.has_copies:
         return f"a part of {base.branch} was applied to {base.ref}"
     if is_update and ledger.undone and ledger.pending:
-        return f"{base.branch} has commits that were undone"
+        return f"{base.branch} has commits that were dropped"
     return ""
 
 

@@ -251,7 +251,7 @@ class PendingApply:
         plan = self.plan
         self.target.check_idle()
         if self.is_undone and not plan.undoes and plan.own:
-            raise BadInput("job", f"{self._short} was undone", "Nothing is left to apply")
+            raise BadInput("job", f"{self._short} was dropped", "Nothing is left to apply")
         if plan.is_applied:
             summary = f"“{self._title}” was applied to {self.branch} before"
             return self._result(ApplyOutcome.ALREADY_APPLIED, summary, *self._ways_back)
@@ -289,7 +289,7 @@ class PendingApply:
     def take_out(self, options: ApplyOptions = _DEFAULTS) -> Applied:
         """Remove the undone work from the branch, and bring nothing else."""
         if not self.plan.undoes:
-            return self._result(ApplyOutcome.ALREADY_APPLIED, f"{self.branch} has no work that was undone")
+            return self._result(ApplyOutcome.ALREADY_APPLIED, f"{self.branch} has no work that was dropped")
         if len(self.plan.undoes) == len(self.plan.new):
             return self.apply(options)
         self.target.check_idle()
@@ -335,7 +335,7 @@ class PendingApply:
         undone = (
             change for change in self.changes.changes if any(takes_back(undo, change) for undo in undoes)
         )
-        return f"the undoing of {self._name_tasks(change.task_id for change in undone)}"
+        return f"the drop of {self._name_tasks(change.task_id for change in undone)}"
 
     def _name_goals(self, commits: Sequence[pygit2.Commit]) -> str:
         named = filter(None, (trailers.parse(trailers.text_of(commit)) for commit in commits))
@@ -579,8 +579,8 @@ async def prepare_changes(
     ledger = ResultLedger(view, changes.changes)
     check_settled(ledger, short)
     if any(is_undo(change) for change in ledger.changes[ledger.published :]) and ledger.view.published:
-        reason = f"the branch of {short} still has work that was undone"
-        raise BadInput("job", reason, f"Publish the undo first: convoy publish {short}")
+        reason = f"the branch of {short} still has work that was dropped"
+        raise BadInput("job", reason, f"Publish the drop first: convoy publish {short}")
     diff = await diff_of(fleet, changes, with_binary=False)
     related = [*changes.jobs, *related_jobs(changes.latest, await family_of(fleet.jobs(), changes.latest))]
     ids = {name for member in related for name in (member.job_id, *member.tasks)}

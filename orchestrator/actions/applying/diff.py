@@ -119,7 +119,7 @@ async def read_result_diff(
         advice = f": convoy update {changes.latest.job_id[:SHORT_ID]}" if plan.can_update else ""
         notes.append(f"The result conflicts with {branch} in {first_names(plan.conflicts, NAMED)}{advice}")
     if plan.undoes:
-        notes.append(f"{branch} still has work that was undone, and `convoy apply` takes it out")
+        notes.append(f"{branch} still has work that was dropped, and `convoy apply` takes it out")
     return replace(diff, notes=(*diff.notes, *notes), extras=plan.extras, other_jobs=plan.other_jobs)
 
 

@@ -237,7 +237,7 @@ def _describe(by_job: Mapping[str, Sequence[tuple[_Incoming, set[str]]]], unshow
         if not job_id:
             source = describe_commits([item.commit for item, _ in commits], "other commit")
         elif all(item.change and is_undo(item.change) for item, _ in commits):
-            source = f"the undoing of job {job_id[:SHORT_ID]}"
+            source = f"the drop of job {job_id[:SHORT_ID]}"
         else:
             subjects = [_subject_of(item.commit) for item, _ in commits]
             source = f"job {job_id[:SHORT_ID]} ({first_names(subjects, 1)})"

@@ -21,7 +21,7 @@ class GoalNeeded(BadInput):
         self.cause = cause
         self.goal_id = goal_id[:SHORT_ID]
         remedy = (
-            "Undo the work that needs it first, or have its agents adapt it, which calls their model: "
+            "Drop the work that needs it first, or have its agents adapt it, which calls their model: "
             f"convoy undo {self.goal_id} --adapt"
         )
         super().__init__("goal", f"its changes stay: {cause}", remedy)

@@ -24,7 +24,7 @@ from codeconvoy.orchestrator.views.lookup import current_job, latest_task
 from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import read_goal_changes, read_job_changes
 from codeconvoy.orchestrator.views.results.left_work import is_fruitless_follow_up
-from codeconvoy.orchestrator.views.results.undone import UNDONE
+from codeconvoy.orchestrator.views.results.undone import DROPPED
 from codeconvoy.orchestrator.views.titles import goal_title, quoted_titles
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.choices import GoalChoice
@@ -165,7 +165,7 @@ async def _undo_job(fleet: Fleet, job: JobState, paths: tuple[str, ...]) -> Undo
     if not (landed := [change.task_id for change in changes if change.task_id in names]):
         reason = f"the work of {job.job_id[:SHORT_ID]} is now a part of other jobs' goals"
         raise BadInput(
-            "job", reason, 'Undo one of those: convoy undo GOAL. Or ask its agent: convoy tell GOAL "…"'
+            "job", reason, 'Drop one of those: convoy undo GOAL. Or ask its agent: convoy tell GOAL "…"'
         )
     return await _revert(fleet, holder, paths, tuple(dict.fromkeys(landed)))
 
@@ -241,7 +241,7 @@ async def _revert(
         raise refusal
     proposed = await _proposed(log, workspace, task_id, begin)
     if not proposed.edits and isinstance(proposed.result, Worked) and proposed.result.stayed:
-        raise BadInput("job", proposed.summary, "Undo the later jobs first, or edit the files")
+        raise BadInput("job", proposed.summary, "Drop the later jobs first, or edit the files")
     if not job.ended and (await fleet.jobs().job(job.job_id) or job).ends_as is None:
         published = PublishOutcome("the job goes on, and publishes its branch without these changes")
     else:
@@ -277,7 +277,7 @@ def _find_refusal(answer: Answer, subject: str, pending_goal: str) -> BadInput |
         if pending_goal:
             return GoalNeeded(f"the check fails without them:\n{output}", pending_goal)
         reason = f"its changes stay, because the check fails without them:\n{output}"
-        remedy = "Undo the work that needs them first, or use `git revert` on the branch"
+        remedy = "Drop the work that needs them first, or use `git revert` on the branch"
         return BadInput(subject, reason, remedy)
     if answer.kind is not AnswerKind.LANDED:
         return BadInput(
@@ -292,7 +292,7 @@ def _find_refusal(answer: Answer, subject: str, pending_goal: str) -> BadInput |
 async def _relatives_with_changes(fleet: Fleet, job: JobState) -> list[str]:
     """Return the short ids of the other jobs that `diff` and `apply` count as one with this job."""
     views = await read_job_views(fleet, (await read_job_changes(fleet, job)).jobs)
-    kept = (view.job for view in views if view.job.tally.changes and view.status != UNDONE)
+    kept = (view.job for view in views if view.job.tally.changes and view.status != DROPPED)
     return [other.job_id[:SHORT_ID] for other in kept if other.job_id != job.job_id]
 
 

@@ -31,7 +31,7 @@ _RECEIPT = (
 _REPLY = "Answer in a comment on this issue."
 _RELABEL = "remove the label and add it again"
 _RESTART = f"To start afresh, {_RELABEL}."
-_GIVE_UP = "To give it up, close the issue."
+_HOW_TO_DROP = "To drop it, close the issue."
 _PHASES = {
     TicketPhase.UNAPPROVED: ("Waiting for approval", "Read the quoted text, and comment `/convoy go`."),
     TicketPhase.BLOCKED: ("Waiting for other work", "An agent starts from the new base after the merge."),
@@ -40,7 +40,7 @@ _PHASES = {
     TicketPhase.ASKING: ("Waiting for your answer", _REPLY),
     TicketPhase.PROPOSED: ("Pull request open", "Review it, or ask for a change with `/convoy TEXT`."),
     TicketPhase.FAILED: ("Failed", _RESTART),
-    TicketPhase.EXHAUSTED: ("Out of budget", _GIVE_UP),
+    TicketPhase.EXHAUSTED: ("Out of budget", _HOW_TO_DROP),
     TicketPhase.MERGED: ("Merged", ""),
     TicketPhase.ANSWERED: ("Answered without a change", "Close the issue, or reply with `/convoy TEXT`."),
     TicketPhase.REJECTED: ("Pull request closed", _RESTART),
@@ -74,7 +74,7 @@ _NOTICES = {
     NoticeKind.OBSTACLE: ("The agent can't go on", "Help it in a comment on this issue, or close the issue."),
     NoticeKind.ANSWER: ("The agent has answered, and changed no code", "To reply, comment `/convoy TEXT`."),
     NoticeKind.FAILURE: ("The work has failed", _RESTART),
-    NoticeKind.EXHAUSTED: ("The work has stopped", _GIVE_UP),
+    NoticeKind.EXHAUSTED: ("The work has stopped", _HOW_TO_DROP),
     NoticeKind.PULL: (
         "The pull request needs a person",
         "You can push to its branch, or comment `/convoy` followed by advice for the agent.",

@@ -24,7 +24,7 @@ _CAUSES = {
         "{subject} has a pending result", "Merge or delete {branch} in {repository}, or " + _FORGET
     ),
     PruneHold.STOPPED_GOAL: _Cause(
-        "{subject} has an unfinished goal", "Have it retried, or give it up with `convoy {drop}`"
+        "{subject} has an unfinished goal", "Have it retried, or drop it with `convoy {drop}`"
     ),
     PruneHold.UNREACHABLE_REMOTE: _Cause(
         "{subject} has a result at {repository}, which can't be fetched",

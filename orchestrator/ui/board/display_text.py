@@ -3,6 +3,7 @@
 import re
 
 from codeconvoy.orchestrator.fleet.wording import duration
+from codeconvoy.orchestrator.views.results.undone import DROP_LABELS
 from codeconvoy.schemas.excerpts import without_colours
 from codeconvoy.workers.redact import MARK, Redact
 
@@ -33,7 +34,7 @@ def redacted_lines(text: str, redact: Redact) -> list[str]:
 
 def spoken(state: str) -> str:
     """Return the word for a state on a page. To a user, "landed" would sound like "on my branch"."""
-    words = {"landed": "ready", "landing": "being checked", "green": "check passes"}
+    words = {"landed": "ready", "landing": "being checked", "green": "check passes", **DROP_LABELS}
     return words.get(state, state).replace("_", " ")
 
 

@@ -161,7 +161,7 @@ EVERYDAY: Mapping[str, str] = {
     "diff": "Show the result of a job",
     "update": "Bring the result up to date with your branch",
     "apply": "Bring the result into your branch",
-    "undo": "Drop a goal, or take back a whole job",
+    "undo": "Drop a goal, or a whole job",
     "why": "Show who wrote a line, and why",
     "doctor": "Check this machine and the fleet, which runs your jobs",
 }

@@ -125,8 +125,6 @@ async def show_to_end(
                     print_json(watched_json(view, None))
                 return
             if live is not None:
-                if before is not None and _has_changed(before, view):
-                    live.show_standstill("")
                 live.show(view)
             if before is None or _has_changed(before, view):
                 lines = _event_lines(
@@ -273,7 +271,8 @@ async def follow(
 
     A job that `is_live` is shown after every poll, and with the costs of its tasks. `on_pilot` is called
     once, before a campaign is shown that waits after its pilot. The reason for a long wait is printed,
-    unless `on_standstill` takes it. That gets no ordinary waits, which a screen shows by itself.
+    unless `on_standstill` takes it. That gets an empty text when the job goes on, and no ordinary waits,
+    which a screen shows by itself.
 
     Raises:
         Unavailable: the job does not reach the projection.
@@ -337,18 +336,24 @@ async def _poll(
                 before = view
                 changed_at = clock()
                 is_explained = False
+                if on_standstill is not None:
+                    on_standstill("")
             if job.ended:
                 return job
             is_explained = is_explained or bool(job.pause_reason(now_ms()))
         if not is_explained and clock() - max(changed_at, explained_at) > QUIET_SECONDS:
             line, is_explained = await _explain_quiet(fleet, view or before, clock() - changed_at)
             explained_at = clock()
-            if on_standstill is None:
-                with ignoring_full_disk():
-                    stderr().print(line)
-            elif is_explained:
-                on_standstill(line)
+            _report_wait(line, on_standstill, is_standstill=is_explained)
         await asyncio.sleep(POLL_SECONDS)
+
+
+def _report_wait(line: str, on_standstill: Callable[[str], None] | None, *, is_standstill: bool) -> None:
+    if on_standstill is None:
+        with ignoring_full_disk():
+            stderr().print(line)
+    elif is_standstill:
+        on_standstill(line)
 
 
 def watch_job(

@@ -361,7 +361,7 @@ def _next_steps(report: JobReport) -> Iterator[str]:
     if report.campaign is not None and report.campaign.pilot is Pilot.WAITING:
         yield f"Show the user diff, finder and forecast. Only they end the pilot: `convoy approve {short}`."
     if report.undone == UNDONE:
-        yield "The user has undone the job, so nothing of it is left on its branch."
+        yield "The user has dropped the job, so nothing of it is left on its branch."
     if report.has_succeeded and report.pull_status and report.pull_status.lacks_ci:
         yield "CI has not passed, so don't report a success."
     if (step := report.next_step) is None:

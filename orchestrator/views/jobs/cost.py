@@ -9,7 +9,7 @@ from codeconvoy.schemas.job.state import JobState
 
 
 def budget_parts(job: JobState) -> list[CapUse | str]:
-    """Describe the spent part of a job's budget, and the calls that it has left open; empty if it has none."""
+    """Describe the spent part of a job's budget, and the calls left open; empty if it has none."""
     if job.spec is None or not has_ledger(job):
         return []
     ledger = job.ledger

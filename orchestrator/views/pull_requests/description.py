@@ -7,7 +7,13 @@ from functools import cached_property
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.proposed_goals import TITLE_CHARS, ProposedGoal, choose_title
-from codeconvoy.orchestrator.views.results.undone import PARTLY_UNDONE, UNDONE, undone_files
+from codeconvoy.orchestrator.views.results.undone import (
+    DROP_LABELS,
+    DROPPED,
+    PARTLY_UNDONE,
+    UNDONE,
+    undone_files,
+)
 from codeconvoy.orchestrator.views.titles import first_line
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.excerpts import last_lines
@@ -90,7 +96,7 @@ class WorkspaceReport:
             lines.append("The check is not green: see the details below.")
         for goal in self._goals:
             if goal.is_partly_undone:
-                lines.append(f"Partly undone since it was described: {_subject_of(goal)}")
+                lines.append(f"Partly dropped since it was described: {_subject_of(goal)}")
             elif not goal.state.is_done and goal.state is not GoalState.UNDONE:
                 lines.append(f"Not done: {_subject_of(goal)}")
         for proposed in self._proposed:
@@ -178,11 +184,11 @@ class WorkspaceReport:
         for goal in self._goals:
             role = SCRIPT_AUTHOR if goal.task_id in by_script else inline(goal.role, _LINE_CHARS)
             if goal.state is GoalState.UNDONE:
-                outcome = f": {goal.reason}"
+                outcome = f": {DROPPED}"
             elif not goal.state.is_done:
                 outcome = f": not done, {inline(goal.reason, _LINE_CHARS)}"
             elif goal.is_partly_undone:
-                outcome = f": {PARTLY_UNDONE}"
+                outcome = f": {DROP_LABELS[PARTLY_UNDONE]}"
             else:
                 outcome = "" if self._has_landed(goal) else ": no change"
             yield f"- [{' ' if outcome else 'x'}] {_subject_of(goal)} ({role}){outcome}"
@@ -323,7 +329,7 @@ def _listed_goals(view: JobView) -> list[GoalView]:
     state = GoalState.STOPPED if campaign.left else GoalState.LANDED
     title = first_line(_spec_of(view.job).goal)
     reason = campaign.progress
-    if view.status == UNDONE:
+    if view.status == DROPPED:
         state = GoalState.UNDONE
         reason = UNDONE
     authors = [goal.authors[0] for goal in goals]

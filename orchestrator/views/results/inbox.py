@@ -29,7 +29,7 @@ from codeconvoy.orchestrator.views.results.left_work import has_work_left
 from codeconvoy.orchestrator.views.results.remote_results import divergence_of
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal, follow_goals
 from codeconvoy.orchestrator.views.results.situation import facts_of
-from codeconvoy.orchestrator.views.results.undone import UNDONE, undone_files
+from codeconvoy.orchestrator.views.results.undone import DROPPED, undone_files
 from codeconvoy.orchestrator.views.results.user_branch import (
     UserBranch,
     UserRepository,
@@ -220,7 +220,7 @@ class BranchInbox:
         """Why the latest job has not succeeded, if none of its goals shows that."""
         view = self.views[-1]
         job = view.job
-        if not job.ended or not has_work_left(job) or view.status == UNDONE:
+        if not job.ended or not has_work_left(job) or view.status == DROPPED:
             return ""
         goals = [goal for goal in self.goals if goal.jobs[-1] is job and goal.goal_id]
         is_campaign = job.spec is not None and bool(job.spec.until)

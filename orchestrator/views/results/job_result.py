@@ -285,12 +285,12 @@ async def diff_of(
             change.number in undone.get(file.path, ()) for change in own for file in change.files
         )
         undone_part = "A part of the goal" if changed else "The goal"
-        notes = [f"{undone_part} was undone"] if was_undone else []
+        notes = [f"{undone_part} was dropped"] if was_undone else []
     else:
         was_undone = not numbers.isdisjoint(job_changes.undoes)
         notes = list(job_changes.notes)
         if was_undone and with_undo_note:
-            notes.append("A part of the job was undone" if changed else "The job was undone")
+            notes.append("A part of the job was dropped" if changed else "The job was dropped")
     if mixed := [path for path, file in changed.items() if file.is_mixed]:
         notes.append(f"The work of others in the same lines is included: {first_names(mixed, NAMED)}")
     patch = await asyncio.to_thread(_patch, changed, with_binary, context)

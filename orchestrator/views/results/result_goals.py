@@ -16,7 +16,7 @@ from codeconvoy.orchestrator.views.jobs.goals import (
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import has_merged
 from codeconvoy.orchestrator.views.results.left_work import is_fruitless_follow_up
-from codeconvoy.orchestrator.views.results.undone import UNDONE
+from codeconvoy.orchestrator.views.results.undone import DROPPED, UNDONE
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import MAX_GOAL_CHARS
 from codeconvoy.schemas.excerpts import first_names
@@ -272,7 +272,7 @@ def _is_rescued(goal: GoalView, workspace: ResultLedger | None) -> bool:
 def _without_remedy(view: JobView, goal: GoalView, replaced: Collection[str]) -> GoalView:
     """Mark a stopped goal as dropped or as needing an answer, if a retry is not the next step."""
     job = view.job
-    if view.status == UNDONE:
+    if view.status == DROPPED:
         return goal.standing_as(ResultState.DROPPED)
     if job.job_id in replaced:
         return goal.standing_as(ResultState.DROPPED, "replaced by a later job of its group")

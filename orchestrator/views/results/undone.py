@@ -12,6 +12,9 @@ from codeconvoy.workers.runtime.projection.undoes import is_undo, reverted_paths
 
 UNDONE = "undone"
 PARTLY_UNDONE = "partly undone"
+DROPPED = "dropped"
+DROP_LABELS = {UNDONE: DROPPED, PARTLY_UNDONE: "partly dropped"}
+"""The words for people. Programs rely on the statuses."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +39,7 @@ class UndoneFiles:
 def shown_status(job: JobState, undone: UndoneFiles | None, pull: PullRecord | None = None) -> str:
     """Return the status that people are shown. An undo replaces that of a job that has ended."""
     if undone and job.ended:
-        return undone.status
+        return DROP_LABELS[undone.status]
     if job.is_queued:
         return "queued"
     return status_with_ci(job, pull)

@@ -9,7 +9,7 @@ from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
-from codeconvoy.schemas.proposals import GIT_HEAD, Draft, LeftOut, Proposed
+from codeconvoy.schemas.proposals import GIT_HEAD, LeftOut, Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.schemas.workspace.protection import protected_paths
@@ -116,7 +116,9 @@ async def read_stored_edits(fleet: Fleet, task: Task, landed: Sequence[Change]) 
     return await _unlanded_patch(fleet, task, await latest_draft(fleet.records(), task), landed)
 
 
-async def _unlanded_patch(fleet: Fleet, task: Task, stored: Draft | None, landed: Sequence[Change]) -> Patch:
+async def _unlanded_patch(
+    fleet: Fleet, task: Task, stored: StoredResult | None, landed: Sequence[Change]
+) -> Patch:
     if stored is not None and isinstance(draft := (record := stored.proposal).payload, Proposed):
         rounds = {(change.task_id, change.round) for change in landed}
         has_landed = (record.task_id, record.round) in rounds or task.rescue_id in dict(rounds)

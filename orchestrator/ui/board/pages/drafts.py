@@ -56,7 +56,7 @@ async def read_goal_draft(visit: Visit, goal: GoalView, landed: Sequence[Change]
 
 
 def draft_version(visit: Visit, state: TaskState) -> Hashable:
-    """Return a value that changes with a task's draft. Only the log `results` shows that there is a new one."""
+    """Return a value that changes with a task's draft. Only the log `results` shows a new one."""
     partition = partition_of(state.task.task_id, visit.fleet.topics.partitions)
     return state.task.round, state.status, visit.offsets.results[partition]
 

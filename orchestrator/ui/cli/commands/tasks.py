@@ -31,6 +31,7 @@ from codeconvoy.orchestrator.views.history.conversations import ModelCall, follo
 from codeconvoy.orchestrator.views.jobs.as_json import task_json
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, read_job_views
 from codeconvoy.orchestrator.views.lookup import UNFINISHED, find_job, find_task
+from codeconvoy.orchestrator.views.results.undone import DROP_LABELS
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.answers import AnswerKind
@@ -99,7 +100,7 @@ def _row(view: TaskView, id_length: int) -> tuple[str, ...]:
         task.role,
         plain(label_of(state)),
         str(task.round),
-        view.undone_status or str(state.status),
+        DROP_LABELS.get(view.undone_status, str(state.status)),
         why,
     )
 

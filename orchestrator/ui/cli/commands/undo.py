@@ -34,14 +34,14 @@ from codeconvoy.schemas.errors import BadInput
 def undo_job(
     job: JobOrTaskId = None,
     files: Annotated[
-        list[str] | None, typer.Option("--file", help="Undo only this file. May be repeated.")
+        list[str] | None, typer.Option("--file", help="Drop only this file. May be repeated.")
     ] = None,
     output: OutputOption = Output.TEXT,
     adapt: Annotated[
         bool, typer.Option("--adapt", help="If other goals need this one, have their agents adapt them.")
     ] = False,
 ) -> None:
-    """Take back the changes of a job, or drop one of its goals.
+    """Drop a goal, or all changes of a job.
 
     The changes of other jobs and goals stay. The result passes the gate, and is published to the result
     branch. If you have already applied the work, you are asked at a terminal whether to revert it there too.

@@ -261,7 +261,7 @@ def _entry_text(entry: TranscriptEntry, task: Task, *, is_first: bool) -> Text:
     style = _ENTRY_STYLES.get(entry.kind, "")
     if is_first and entry.kind is EntryKind.PROMPT:
         request = task.messages[-1].text if task.continues and task.messages else task.goal
-        hint = f"\nThe whole prompt: convoy task show {task.task_id[:SHORT_ID]} --transcript"
+        hint = f"\nThe whole prompt: convoy task show {task.task_id[:SHORT_ID]} --follow"
         return Text.assemble((plain(request), style), (hint, "dim"))
     return Text(plain(entry.text), style)
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain, short_line
 from codeconvoy.orchestrator.views.history.conversations import ModelCall
-from codeconvoy.orchestrator.views.results.undone import shown_status
+from codeconvoy.orchestrator.views.results.undone import DROP_LABELS, shown_status
 from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import reply_command
@@ -45,7 +45,7 @@ def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
     yield f"for     {task.role} {task.path}"
     if state.control.escalated_from:
         yield f"after   {state.control.escalated_from}, which has failed at it"
-    yield f"status  {view.undone_status or state.status}" + (f": {reason}" if reason else "")
+    yield f"status  {DROP_LABELS.get(view.undone_status, state.status)}" + (f": {reason}" if reason else "")
     if state.needs:
         yield f"needs   {', '.join(view.needs)}"
     yield f"job     {task.job_id}  {shown_status(job, view.undone)}"

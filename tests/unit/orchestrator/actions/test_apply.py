@@ -245,12 +245,12 @@ def test_undone_work_is_neither_shown_nor_applied(jobs):
     second = run(jobs, "c.txt", "3\n")
     jobs.wait(undo(jobs.fleet, first, ()))
     assert (diff(jobs, first).patch, diff(jobs, first).is_undone) == (b"", True)
-    with pytest.raises(BadInput, match="was undone"):
+    with pytest.raises(BadInput, match="was dropped"):
         applied(jobs, first)
     applied(jobs, second)
     assert texts_of(jobs.repo, "main") == {**FILES, "c.txt": "3\n"}
     jobs.wait(undo(jobs.fleet, second, ()))
-    assert "undoing" in applied(jobs, second).summary
+    assert "the drop of" in applied(jobs, second).summary
     assert texts_of(jobs.repo, "main") == FILES
 
 
@@ -541,10 +541,10 @@ def test_a_whole_job_is_undone_with_its_rescued_draft(jobs, monkeypatch):
     monkeypatch.setattr(rescue, "read_draft", read_draft)
     jobs.wait(rescue.rescue(jobs.fleet, failed))
     jobs.wait(undo(jobs.fleet, job, ("a.txt", "c.txt")))
-    assert status() == "partly undone"
+    assert status() == "partly dropped"
     assert "d.txt" in texts_of(jobs.repo, job.published.branch)
     jobs.wait(undo(jobs.fleet, job, ()))
-    assert status() == "undone"
+    assert status() == "dropped"
     assert texts_of(jobs.repo, job.published.branch) == FILES
 
 
@@ -578,19 +578,19 @@ def test_the_views_show_an_undone_goal_and_an_undone_job(jobs):
 
     assert shown() == ("succeeded", ["landed", "landed"], ("a.txt", "c.txt"))
     jobs.wait(undo(jobs.fleet, job, (), task_of(job, "a.txt")))
-    assert shown() == ("partly undone", ["undone", "landed"], ("c.txt",))
+    assert shown() == ("partly dropped", ["undone", "landed"], ("c.txt",))
     changes = jobs.wait(read_job_changes(jobs.fleet, job)).changes
     body = WorkspaceReport([job], job.published, job.tasks.keys(), changes).sections()["goals"]
-    assert [(line[:5], line.endswith("undone")) for line in body.split("\n")[2:]] == [
+    assert [(line[:5], line.endswith("dropped")) for line in body.split("\n")[2:]] == [
         ("- [ ]", True),
         ("- [x]", False),
     ]
     jobs.wait(undo(jobs.fleet, job, ()))
-    assert shown() == ("undone", ["undone", "undone"], ())
+    assert shown() == ("dropped", ["undone", "undone"], ())
     task = jobs.wait(read_job_views(jobs.fleet, [job]))[0].task(task_of(job, "a.txt"))
-    assert {"status  undone", f"job     {job.job_id}  undone"} <= set(task_lines(task, ()))
+    assert {"status  dropped", f"job     {job.job_id}  dropped"} <= set(task_lines(task, ()))
     causes = jobs.wait(causes_of(jobs.fleet, reader_of(jobs.fleet), "w", "c.txt", 1, job.change))
-    assert any(f"{job.job_id}  undone" in line for line in why_lines(causes))
+    assert any(f"{job.job_id}  dropped" in line for line in why_lines(causes))
 
 
 @pytest.mark.extended

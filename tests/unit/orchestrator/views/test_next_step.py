@@ -149,7 +149,7 @@ def test_a_goal_that_needs_the_user_does_not_hold_back_later_jobs(jobs, goal, ve
     assert step(jobs).command == reply
     jobs.run("a")
     assert step(jobs).command == "convoy apply"
-    assert last_screen(jobs)["drop"].startswith(f"convoy undo {short}, to give up the goal: “{goal}”")
+    assert last_screen(jobs)["drop"].startswith(f"convoy undo {short}, to drop the goal: “{goal}”")
     jobs.apply()
     assert (step(jobs).command, last_screen(jobs)["for"]) == (reply, f"“{goal}”")
     jobs.undo(short)

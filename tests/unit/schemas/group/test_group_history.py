@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.schemas.budget import Amounts, Ledger
+from codeconvoy.schemas.budget import Amounts, Ledger, began
 from codeconvoy.schemas.group.history import RECENT_TICKETS, is_finished, plan_handover, plan_history
 from codeconvoy.schemas.group.life import TargetStep, WhoseTurn
 from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup, MemberPull
@@ -82,3 +82,11 @@ def test_a_handover_outdates_all_earlier_statements():
 @pytest.mark.parametrize(("budgets", "usd"), [([None], 0), ([0, 5], 0), ([None, 5, 0, 8, 2], 8)])
 def test_the_budget_of_a_ticket_only_rises(budgets, usd):
     assert GroupTarget([member(0, budget_usd=budget) for budget in budgets]).budget_usd == usd
+
+
+@pytest.mark.parametrize(("status", "usd"), [(JobStatus.RUNNING, 1), (JobStatus.FAILED, 6)])
+def test_an_open_call_counts_for_the_budget_and_is_shown_only_after_its_job(status, usd):
+    ledger = began(Ledger(spent=Amounts(nano_usd=10**9)), "call", Amounts(nano_usd=5 * 10**9), 0)
+    jobs = [member(0, status=status, ledger=ledger)]
+    assert JobGroup(jobs).shown_usd == GroupTarget(jobs).shown_usd == usd
+    assert JobGroup(jobs).ledger.total.usd == GroupTarget(jobs).usd == 6

@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.excerpts import last_lines, last_words
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
 
@@ -27,3 +27,10 @@ def test_a_note_has_a_line_of_its_own():
     log.write(b"no end")
     log.note("note")
     assert log.content() == b"no end\nnote\n"
+
+
+@pytest.mark.parametrize(
+    ("limit", "end"), [(16, "cannot open file"), (13, "…open file"), (10, "…open file"), (3, "…le")]
+)
+def test_the_end_of_an_error_begins_with_a_word(limit, end):
+    assert last_words("cannot open file", limit) == end

@@ -90,7 +90,7 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
     )
     if stayed and work.tasks and not work.paths and not task.job_id:  # half a goal is of no use
         reason = f"others have built on {first_names(stayed, _NAMED)}{later}"
-        raise BadInput("TASK", reason, "Undo the later work first, or single files: --file PATH")
+        raise BadInput("TASK", reason, "Drop the later work first, or single files: --file PATH")
     whole = Proposed(
         snapshot=now.number,
         terms=task.terms,

@@ -1,21 +1,24 @@
 """The page of a result shows what Apply brings."""
 
 import re
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
+from codeconvoy.orchestrator.actions.applying.merge_check import GoalRefused, MergeRefused
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.ui.board.actions import apply_goal, apply_result
 from codeconvoy.orchestrator.ui.board.diffs import split_diff
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetSession
 from codeconvoy.orchestrator.ui.board.forms import Form
-from codeconvoy.orchestrator.ui.board.pages import result
+from codeconvoy.orchestrator.ui.board.live import describe
+from codeconvoy.orchestrator.ui.board.pages import drafts, result
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.ui.board.review.actions import save_comment
 from codeconvoy.orchestrator.ui.board.urls import Query
 from codeconvoy.orchestrator.ui.board.visit import Visit
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.orchestrator.views.tasks.drafts import Patch
+from codeconvoy.schemas.errors import BadInput, Unavailable
 from tests.support.fakes.host_sandbox import run_checks_on_host
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
@@ -37,7 +40,7 @@ def visit(jobs, job, handle, **query):
         session = FleetSession(jobs.fleet)
         given = {"job": job.job_id, **query}
         try:
-            return await handle(Visit(options, session, jobs.fleet, Mock(), given, Query(query), "ann"))
+            return await handle(Visit(options, session, jobs.fleet, MagicMock(), given, Query(query), "ann"))
         finally:
             await session.close()
 
@@ -141,3 +144,53 @@ def test_each_goal_can_be_applied_alone_and_a_dropped_one_restored(jobs):
     html, shown = read(jobs, job)
     assert list(shown) == ["b"]
     assert offered("apply") == []
+
+
+def test_the_diff_of_a_working_goal_has_its_edits(jobs, monkeypatch):
+    patch = Patch(b"diff --git a/a b/a\n--- a/a\n+++ b/a\n@@ -1 +1 @@\n-old\n+halfway\n", {})
+    stored = AsyncMock(return_value=patch)
+    monkeypatch.setattr(drafts, "read_stored_edits", stored)
+    jobs.wait(jobs.memory.pause.acquire())
+    job_id = jobs.submit(jobs.spec("a"))
+
+    async def begun():
+        job = await jobs.fleet.jobs().job(job_id)
+        return job if job and job.units else None
+
+    job = jobs.wait(jobs.memory.until(begun))
+    goal = goal_ids(job)["a"]
+    whole, _ = read(jobs, job)
+    assert "Diff of a" in whole
+    assert "halfway" not in whole, "Apply does not bring it"
+    own, _ = read(jobs, job, goal=goal)
+    assert "halfway" in own
+    assert "No file differs" not in whole + own
+    stored.side_effect = Unavailable("broker", "it is down", "Start it")
+    assert "it is down" in read(jobs, job, goal=goal)[0]
+    jobs.memory.pause.release()
+    jobs.wait(jobs.memory.end_of(job_id))
+    assert 'id="draft"' not in read(jobs, job, goal=goal)[0]
+
+
+def test_a_long_goal_gets_the_title_of_its_first_commit(jobs, monkeypatch):
+    title = AsyncMock(return_value="Align the header")
+    monkeypatch.setattr("tests.support.worlds.goal_jobs._Coder._request", title)
+    prompt = "The header looks wrong on a phone, as you can see in the attached screenshot"
+    job = jobs.run(prompt, "short")
+    title.return_value = "Correct a typo"
+    jobs.tell(goal_ids(job)[prompt], "One more thing")
+    assert re.findall(r'aria-label="Diff of (.*?)"', read(jobs, job)[0]) == ["Align the header", "short"]
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        BadInput("TASK", "it clashes", "Add --file", on_board="Ask its agent"),
+        BadInput("--budget", "it clashes", "Leave it out"),
+        MergeRefused("job", "it clashes", "Add --no-check"),
+        GoalRefused("goal", "it clashes", "", can_adapt=True),
+    ],
+)
+def test_a_refusal_names_no_flag_or_argument_of_a_command(error):
+    assert "it clashes" in describe(error).lower()
+    assert not re.search("--|TASK|convoy", describe(error))

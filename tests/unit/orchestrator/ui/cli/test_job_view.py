@@ -135,7 +135,7 @@ def test_new_files_and_ignored_ones_are_listed() -> None:
     rows = list(summary(JobView(world.state), 0))
     values = job_json(JobView(world.state), 0)
     at = rows.index(("new", "new.py"))
-    assert rows.pop(at + 1) == ("not kept", "caches and other ignored files: **/__pycache__/, dist/")
+    assert rows.pop(at + 1) == ("not kept", "ignored files: dist/")
     assert values["dropped_output"] == list(dropped)
     report = report_of(JobView(world.state), 0)
     assert report.dropped_output == dropped
@@ -275,7 +275,11 @@ def test_what_is_spent_is_shown_beside_the_budget() -> None:
     assert msgspec.to_builtins(told["budget"]) == {"usd": 5.0, "tokens": 1_000, "seconds": 0, "task_usd": 0.0}
     shown = "$0.10 of $5.00, 10 of 1,000 tokens, $1.00 assumed for 1 unfinished call"
     assert spending(JobView(world.state)) == "$0.10 of $5.00"
-    assert dict(summary(JobView(world.state), 0))["spent"] == f"{shown}, in 2 calls"
+    assert JobView(world.state).usd == 0.1
+    assert "$1.00" not in dict(summary(JobView(world.state), 0))["spent"]
+    ended = JobView(msgspec.structs.replace(world.state, status=JobStatus.CANCELLED))
+    assert ended.usd == 1.1
+    assert dict(summary(ended, 0))["spent"] == f"{shown}, in 2 calls"
 
 
 @pytest.mark.parametrize(

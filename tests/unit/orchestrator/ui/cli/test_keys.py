@@ -3,7 +3,7 @@
 import asyncio
 import io
 import re
-from unittest.mock import Mock, create_autospec
+from unittest.mock import AsyncMock, Mock, create_autospec
 
 import pytest
 from prompt_toolkit.input import create_pipe_input
@@ -14,12 +14,15 @@ from rich.text import Text
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
 from codeconvoy.orchestrator.client.steering import Steering, Stopped
 from codeconvoy.orchestrator.fleet.wording import Routine
+from codeconvoy.orchestrator.ui.cli import watching
 from codeconvoy.orchestrator.ui.cli.common import wrapped
 from codeconvoy.orchestrator.ui.cli.live.keys import application
 from codeconvoy.orchestrator.ui.cli.live.page import Page
 from codeconvoy.orchestrator.ui.cli.live.view import LiveView
 from codeconvoy.orchestrator.ui.cli.preamble import Preamble, one_row
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
+from tests.support.models.scripted_provider import virtually
 from tests.support.samples.screens import five_goals, hostile_text
 from tests.support.waits import WAIT_SECONDS
 
@@ -152,3 +155,39 @@ def test_a_routine_note_takes_no_line_of_a_brief_preamble(capsys, is_brief, line
         preamble.note(Routine("Starting a fleet"))
         preamble.note("Warning")
     assert capsys.readouterr().err.count("\n") == lines
+
+
+def test_a_transcript_begins_with_the_goal_and_keeps_later_prompts(view, monkeypatch):
+    async def follow(fleet, task):
+        for text in ("Our instructions", "test_tax fails"):
+            yield TranscriptEntry(at=0, round=1, kind=EntryKind.PROMPT, text=text)
+
+    monkeypatch.setattr(f"{LiveView.__module__}.follow_transcript", follow)
+    view.steering.fleet = Mock()
+    press(view, "t")
+    first, second = (text.plain for text in view.page.texts)
+    assert first.startswith(view.author.task.goal)
+    assert "Our instructions" not in first
+    assert second == "test_tax fails"
+
+
+def test_the_screen_shows_a_standstill_while_it_lasts_and_prints_no_wait(view, monkeypatch, capsys):
+    waits = [("The fleet is checking", False), ("No worker", True)]
+    running = five_goals()
+    screens = []
+
+    async def read():
+        if waits:
+            return running
+        return Mock(job=Mock(ended=True))
+
+    def on_standstill(reason):
+        view.show_standstill(reason)
+        screens.append(shown(view))
+
+    control = Mock(read_through_outage=lambda read: read(), is_disturbed=False)
+    monkeypatch.setattr(watching, "terminal_control", lambda: control)
+    monkeypatch.setattr(watching, "_explain_quiet", AsyncMock(side_effect=lambda *_: waits.pop(0)))
+    virtually(watching._poll(Mock(), "job", read, Mock(), on_standstill, every_poll=False))
+    assert ["No worker" in screen for screen in screens] == [False, True, False]
+    assert capsys.readouterr().err == ""

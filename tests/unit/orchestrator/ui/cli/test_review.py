@@ -14,7 +14,7 @@ from rich.console import Console
 from codeconvoy.orchestrator.ui.cli.common import print_table
 from codeconvoy.orchestrator.ui.cli.live.keys import application
 from codeconvoy.orchestrator.ui.cli.live.review import Review
-from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import brief_summary
+from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import WHOLE_WARNINGS, brief_summary
 from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
@@ -56,7 +56,7 @@ def partial_result(reason: str = "cancelled", warnings: tuple[str, ...] = ()) ->
 def test_the_summary_leaves_a_line_for_the_review_and_names_what_it_has_no_room_for():
     inbox = partial_result("a long story " * 100, tuple(f"request {number} refused" for number in range(9)))
     lines = [line.plain for line in brief_summary(inbox.views[0], inbox, 0, console())]
-    assert len(lines) - len(inbox.goals) == 7
+    assert len(lines) - len(inbox.goals) == 7 + WHOLE_WARNINGS
     assert max(map(cell_len, lines)) <= 80
     assert all(line.isprintable() for line in lines)
     assert "more      convoy watch job -v  (warning, problem)" in lines
@@ -188,3 +188,10 @@ def test_a_table_gives_way_in_one_column_and_keeps_its_notes_whole(monkeypatch, 
     assert max(map(cell_len, lines)) == 80
     assert lines[1].split()[::2] == ["5f0c81aa", "failed"]
     assert "".join(lines).count("why") == 40
+
+
+def test_a_warning_is_shown_whole_beside_a_long_reason():
+    warning = "the sandbox has refused this " * 8 + "host: example.org"
+    inbox = partial_result("a long story " * 100, (warning,))
+    lines = brief_summary(inbox.views[0], inbox, 0, console())
+    assert warning in " ".join(line.plain.strip() for line in lines)

@@ -140,3 +140,14 @@ def test_the_list_of_jobs_shows_why_one_is_paused(paused, monkeypatch, capsys):
     monkeypatch.setattr(jobs, "now_ms", lambda: job.updated_at)
     jobs._print_jobs([(paused, [])], {job.job_id: SimpleNamespace(owner="ann", labels={"team": "a"})})
     assert f"ann team=a paused: {CEILING}" in " ".join(capsys.readouterr().out.split())
+
+
+def test_a_clone_of_a_deployed_fleet_lists_only_its_own_repository(paused, monkeypatch, capsys):
+    clone = SimpleNamespace(select_jobs=lambda jobs: [job for job in jobs if job is paused.job])
+    monkeypatch.setattr(status_results, "meant_clone", lambda _: clone)
+    own = inbox_of(paused)
+    foreign = replace(inbox_of(JobView(started("Post")[0].state)), branch="posts", is_current=False)
+    status_results._print_results([], [own, replace(own, branch="topic", is_current=False), foreign])
+    printed = capsys.readouterr().out
+    assert "topic" in printed
+    assert "posts" not in printed

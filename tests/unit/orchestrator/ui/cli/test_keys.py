@@ -188,6 +188,6 @@ def test_the_screen_shows_a_standstill_while_it_lasts_and_prints_no_wait(view, m
     control = Mock(read_through_outage=lambda read: read(), is_disturbed=False)
     monkeypatch.setattr(watching, "terminal_control", lambda: control)
     monkeypatch.setattr(watching, "_explain_quiet", AsyncMock(side_effect=lambda *_: waits.pop(0)))
-    virtually(watching._poll(Mock(), "job", read, Mock(), on_standstill, every_poll=False))
+    virtually(lambda: watching._poll(Mock(), "job", read, Mock(), on_standstill, every_poll=False))
     assert ["No worker" in screen for screen in screens] == [False, True, False]
     assert capsys.readouterr().err == ""

@@ -2,13 +2,14 @@
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pygit2
 
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget
+from codeconvoy.orchestrator.actions.project.saved_output import naming_output, save_output
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.results.job_result import JobChanges
@@ -58,6 +59,7 @@ class MergeRefused(ResultRefused):
         update = f"convoy update {job_id[:SHORT_ID]}"
         remedy = f"Nothing was changed. Run `{update}`, and apply it again. {bypass}"
         super().__init__("result", reason, remedy, RefusalCause.OUTDATED)
+        self.on_board = "Nothing was changed. Choose Update, and then apply it again"
         self.job_id = job_id
         self.bypass = bypass
         """A sentence on how to merge the result despite the refusal."""
@@ -74,7 +76,12 @@ class GoalRefused(BadInput):
         if not can_adapt:
             adapt = "The goals of a pull request or a named branch keep their order. For all: convoy apply"
         remedy = f"Nothing was changed. {order}{adapt}"
-        super().__init__("result", reason, remedy)
+        button = (
+            "To have the agents adapt it, choose Put first"
+            if can_adapt
+            else "You can also apply all goals together"
+        )
+        super().__init__("result", reason, remedy, on_board=f"Nothing was changed. {order}{button}")
 
 
 class _Broken(Exception):
@@ -115,10 +122,14 @@ def check_here(
     from codeconvoy.workers.checks.runs.outcome import Prerequisite
     from codeconvoy.workers.result.verdict import cause_of
 
-    outcome = check_commit(settings, log, spec, root, commit)
+    own_log = CommandLog(log.write)
+    outcome = check_commit(settings, own_log, spec, root, commit)
     if outcome.failed_prerequisite not in (None, Prerequisite.PREPARE):  # the files may break only that one
         raise Unavailable("check", cause_of(outcome), outcome.remedy or "Try it in `convoy shell`")
-    return outcome
+    if outcome.has_passed:
+        return outcome
+    output = own_log.content().decode(errors="replace")
+    return replace(outcome, output_file=save_output(settings.cache, output))
 
 
 def _check_quietly(spec: JobSpec, root: Path, commit: str) -> "CommandOutcome":
@@ -172,12 +183,13 @@ class ApplyCheck:
         return tuple(notes)
 
     def _judge_written(self, check: MergeCheck, merge: _Merge) -> Sequence[str]:
-        from codeconvoy.workers.result.verdict import cause_of  # This is slow to import.
+        from codeconvoy.workers.result.verdict import cause_of, with_error  # This is slow to import.
 
         self.on_note(_note(check, f"Running the check that {merge.what} would write to {FILE_NAME}…"))
         outcome = self._run(check, merge.target, merge.commit)
         if not outcome.has_passed:
-            raise _Broken(_reason(check, f"{merge.what} would bring a check that fails: {cause_of(outcome)}"))
+            cause = naming_output(with_error(cause_of(outcome), outcome), outcome.output_file)
+            raise _Broken(_reason(check, f"{merge.what} would bring a check that fails: {cause}"))
         return (_note(check, "The new check has passed on exactly these files"),)
 
     def _judge_by(self, check: MergeCheck, work: JobChanges | None, merge: _Merge) -> Sequence[str]:
@@ -194,20 +206,19 @@ class ApplyCheck:
         if (control := verdict.control) is None:
             return (_note(check, "The check has passed on exactly these files"),)
         branch = target.branch or "HEAD"
+        cause = naming_output(verdict.cause, verdict.output_file)
         if verdict.effect is Effect.WORSE:
             how_much = "the check" if control.has_passed else "more of the check"
-            raise _Broken(_reason(check, f"{what} would make {branch} fail {how_much}: {verdict.cause}"))
+            raise _Broken(_reason(check, f"{what} would make {branch} fail {how_much}: {cause}"))
         has_run = not (control.failed_prerequisite or control.timed_out or control.exit_code in _NOT_STARTED)
         # A job whose check has never passed may be meant to make it run, step by step.
         is_excused = not has_passed and (has_run or work is not None)
         if verdict.effect is Effect.NO_WORSE or is_excused:
             return (_note(check, f"{branch} failed the check by itself, and still does: {verdict.cause}"),)
         if not has_run:
-            reason = _reason(check, f"it can't run on {branch}, even without {what}: {verdict.cause}")
+            reason = _reason(check, f"it can't run on {branch}, even without {what}: {cause}")
             raise Unavailable("check", reason, f"Nothing was changed. Try it in `convoy shell`. {_SKIP}")
-        reason = _reason(
-            check, f"{branch} fails it by itself, which hides what {what} would break: {verdict.cause}"
-        )
+        reason = _reason(check, f"{branch} fails it by itself, which hides what {what} would break: {cause}")
         hint = "" if spec.check_report else f", or set check_report in {FILE_NAME} to compare single tests"
         remedy = f"Nothing was changed. Make {branch} pass first{hint}. {_SKIP}"
         raise ResultRefused("check", reason, remedy, RefusalCause.NO_VERDICT)

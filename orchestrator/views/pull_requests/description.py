@@ -7,12 +7,18 @@ from functools import cached_property
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.proposed_goals import TITLE_CHARS, ProposedGoal, choose_title
-from codeconvoy.orchestrator.views.results.undone import PARTLY_UNDONE, UNDONE, undone_files
+from codeconvoy.orchestrator.views.results.undone import (
+    DROP_LABELS,
+    DROPPED,
+    PARTLY_UNDONE,
+    UNDONE,
+    undone_files,
+)
 from codeconvoy.orchestrator.views.titles import first_line
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.findings import describe_findings
-from codeconvoy.schemas.job.cost import has_ledger, job_cost
+from codeconvoy.schemas.job.cost import has_ledger, shown_cost
 from codeconvoy.schemas.job.reviews.voting import ballots_of
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -20,7 +26,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import CiSpec, JobSpec
 from codeconvoy.schemas.proposals import SCRIPT_AUTHOR
 from codeconvoy.schemas.pull_request.record import PullRecord, pull_job_of
-from codeconvoy.schemas.reports import MAX_CAVEAT_CHARS
+from codeconvoy.schemas.reports import INCOMPLETE, MAX_CAVEAT_CHARS
 from codeconvoy.schemas.results import Checked, Effect, Published
 from codeconvoy.workers.git.forge.markdown import block, bounded, inline, prose_line
 from codeconvoy.workers.git.references import defuse
@@ -90,9 +96,11 @@ class WorkspaceReport:
             lines.append("The check is not green: see the details below.")
         for goal in self._goals:
             if goal.is_partly_undone:
-                lines.append(f"Partly undone since it was described: {_subject_of(goal)}")
+                lines.append(f"Partly dropped since it was described: {_subject_of(goal)}")
             elif not goal.state.is_done and goal.state is not GoalState.UNDONE:
                 lines.append(f"Not done: {_subject_of(goal)}")
+            elif goal.is_incomplete:
+                lines.append(f"**Incomplete**, according to its agent: {_subject_of(goal)}")
         for proposed in self._proposed:
             prefix = f"{_heading_of(proposed)}: " if self._proposed[1:] else ""
             for caveat in proposed.goal.caveats:
@@ -178,11 +186,13 @@ class WorkspaceReport:
         for goal in self._goals:
             role = SCRIPT_AUTHOR if goal.task_id in by_script else inline(goal.role, _LINE_CHARS)
             if goal.state is GoalState.UNDONE:
-                outcome = f": {goal.reason}"
+                outcome = f": {DROPPED}"
             elif not goal.state.is_done:
                 outcome = f": not done, {inline(goal.reason, _LINE_CHARS)}"
             elif goal.is_partly_undone:
-                outcome = f": {PARTLY_UNDONE}"
+                outcome = f": {DROP_LABELS[PARTLY_UNDONE]}"
+            elif goal.is_incomplete:
+                outcome = f": {INCOMPLETE}"
             else:
                 outcome = "" if self._has_landed(goal) else ": no change"
             yield f"- [{' ' if outcome else 'x'}] {_subject_of(goal)} ({role}){outcome}"
@@ -262,7 +272,7 @@ class WorkspaceReport:
 
     def _cost(self) -> str:
         exact = [job for job in self.jobs if has_ledger(job)]
-        usd = sum(job_cost(job, job.usd) for job in self.jobs)
+        usd = sum(shown_cost(job, job.usd) for job in self.jobs)
         jobs = f"{len(self.jobs)} job{'s' if len(self.jobs) > 1 else ''}"
         if not usd:
             return f"No cost was reported in {jobs}."
@@ -284,7 +294,7 @@ def _heading_of(proposed: ProposedGoal) -> str:
 
 
 def _is_complete(goal: GoalView) -> bool:
-    return goal.state.is_done and not goal.is_partly_undone
+    return goal.state.is_done and not (goal.is_partly_undone or goal.is_incomplete)
 
 
 def _has_done_its_work(job: JobState) -> bool:
@@ -323,7 +333,7 @@ def _listed_goals(view: JobView) -> list[GoalView]:
     state = GoalState.STOPPED if campaign.left else GoalState.LANDED
     title = first_line(_spec_of(view.job).goal)
     reason = campaign.progress
-    if view.status == UNDONE:
+    if view.status == DROPPED:
         state = GoalState.UNDONE
         reason = UNDONE
     authors = [goal.authors[0] for goal in goals]

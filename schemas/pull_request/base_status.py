@@ -9,10 +9,22 @@ from codeconvoy.schemas.queue_records import QueueNeed
 
 MERGE_COMMAND = "/convoy merge"
 _NAMED = 3
+_STOPPED = "the work was stopped, so the fleet does not merge it; "
 
 
 def choose_status(situation: PullSituation) -> CommitStatus | None:
     """Return the status that the head should have. It is green only for a pass on the present base alone."""
+    status = _choose_queue_status(situation)
+    if not situation.record.is_stopped or situation.wish:
+        return status
+    shown = status or situation.memory.status
+    if shown is None or shown.commit != situation.seen.head:
+        return None
+    # The outcome stays, since the forge may require this status of a person's merge.
+    return _make_status(situation, shown.outcome, _STOPPED + shown.text.removeprefix(_STOPPED))
+
+
+def _choose_queue_status(situation: PullSituation) -> CommitStatus | None:
     seen = situation.seen
     retest = situation.retest
     is_expected = seen.requires_retest or situation.memory.status is not None

@@ -352,6 +352,11 @@ class PullRecord:
         return own is not None and any(own.id in job.notes.ended_upkeeps for job in self.jobs)
 
     @property
+    def is_stopped(self) -> bool:
+        """Whether a user has ended the fleet's work on it, and nobody has asked for more."""
+        return self._is_cancelled and self.upkeep is None
+
+    @property
     def retest(self) -> Retest | None:
         """The latest retest. All are on the log of the first job."""
         return self.jobs[0].notes.retest

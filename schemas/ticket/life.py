@@ -6,8 +6,10 @@ while that is missing. So an intake that is killed at any point repeats nothing.
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from itertools import takewhile
 
 from codeconvoy.schemas.comment_commands import Verb, select_outsiders
+from codeconvoy.schemas.group.record import GroupMember
 from codeconvoy.schemas.job.stopped_work import Obstacles
 from codeconvoy.schemas.pull_records import PullRequestState, PullStage
 from codeconvoy.schemas.ticket.seen import (
@@ -136,6 +138,7 @@ def next_action(seen: SeenIssue, record: TicketRecord | None) -> TicketAction | 
             _follow_command,
             _answer_outsider,
             _announce,
+            _report_ready,
             _report_unread,
             _show_status,
         )
@@ -364,16 +367,52 @@ def _announce(seen: SeenIssue, record: TicketRecord) -> IssueNotice | None:
     return _unless_posted(seen, IssueNotice(kind, job.job_id, text))
 
 
+def _report_ready(seen: SeenIssue, record: TicketRecord) -> IssueNotice | None:
+    """Answer the last instruction for an open pull request, whose review is requested only once."""
+    is_ready = record.pull_stage is not None and record.pull_stage.is_with_reviewers
+    if not is_ready or phase_of(record) is not TicketPhase.PROPOSED:
+        return None
+    wishes = (one for one in reversed(seen.commands) if one.verb in (Verb.TELL, Verb.RETRY))
+    wish = next((one for one in wishes if not (one.is_bot or _is_answered(seen, one))), None)
+    if wish is None or wish.id <= seen.last_old_comment or not _has_changed_pull(seen, record, wish):
+        return None
+    text = f"the agent has worked on the comment of {wish.author}"
+    return _unless_posted(seen, IssueNotice(NoticeKind.READY, wish.id, text))
+
+
+def _has_changed_pull(seen: SeenIssue, record: TicketRecord, wish: IssueCommand) -> bool:
+    """Return whether an instruction has led to a change of a pull request that was open before."""
+    jobs = record.target.attempt
+    before = list(takewhile(lambda job: not _has_followed(job, wish), jobs))
+    since = jobs[len(before) :]
+    if record.has_open_job or not any(job.pull for job in before):
+        return False
+    has_answer = any(seen.comment(NoticeKind.ANSWER.key(job.job_id)) for job in since)
+    return not has_answer and any(job.has_changes for job in since)
+
+
+def _has_followed(job: GroupMember, command: IssueCommand) -> bool:
+    progress = job.progress.joined(job.issue.progress) if job.issue else job.progress
+    return progress.comment >= command.id
+
+
 def _report_unread(seen: SeenIssue, record: TicketRecord) -> IssueNotice | None:
     """Warn the labeller, once for an issue, that the work to review may lack their last wish."""
     is_offered = phase_of(record) is TicketPhase.PROPOSED and record.pull_stage is not PullStage.UNKNOWN
     if not is_offered or record.is_pull_approved or list_pending(seen, record):
         return None
     own = (reply for reply in seen.replies if reply.author == record.issue.labelled_by)
-    if all(record.target.reading.has_comment(reply.id) for reply in own):
+    reading = record.target.reading
+    unread = []
+    if not all(reading.has_comment(reply.id) for reply in own):
+        unread.append("your comment")
+    # An older log has no readings, and no command passes an outsider's edit on.
+    if reading.number and seen.digest != reading.digest and not record.issue.doubt:
+        unread.append("the edit of the issue")
+    if not unread:
         return None
-    notice = IssueNotice(NoticeKind.UNREAD, "comment", "the pull request was written without it")
-    return _unless_posted(seen, notice)
+    text = f"the pull request was written without {' and '.join(unread)}"
+    return _unless_posted(seen, IssueNotice(NoticeKind.UNREAD, "comment", text))
 
 
 def _describe_spent(obstacles: Obstacles) -> str:

@@ -60,6 +60,7 @@ class TicketStatus(NamedTuple):
     usd: float
     budget_usd: float
     is_edited: bool
+    is_by_outsider: bool
     left_out: tuple[str, ...]
     ignored: tuple[str, ...]
     has_unsent_remark: bool
@@ -91,6 +92,7 @@ class NoticeKind(StrEnum):
     STOPPED = auto()
     HELP = auto()
     UNREAD = auto()
+    READY = auto()
 
     def key(self, cause: object) -> str:
         return f"{self}-{cause}"
@@ -153,6 +155,7 @@ def status_of_ticket(seen: SeenIssue, record: TicketRecord) -> TicketStatus:
         usd=sum(job.ledger.spent.usd for job in target.jobs),  # without what open calls have reserved
         budget_usd=target.budget_usd,
         is_edited=seen.digest != target.reading.digest,
+        is_by_outsider=bool(record.issue.doubt),
         left_out=target.reading.left_out,
         ignored=seen.ignored,
         has_unsent_remark=seen.is_wanted

@@ -25,9 +25,10 @@ _LAST_OLD = re.compile(r"^<!-- convoy:after (\d{1,19}) -->", re.MULTILINE)
 _RECEIPT = (
     "A coding agent will work on this issue, and propose a pull request. You need not do anything now: "
     "a question or a failure gets a new comment, and a review is requested once the work is ready. "
-    "This comment will show the progress.\n\n"
-    "To instruct the agent, comment `/convoy` followed by your wish. To stop it, comment `/convoy stop`."
+    "This comment will show the progress."
 )
+_MERGE_RECEIPT = "Once the pull request is approved, the fleet tests and merges it, which closes this issue."
+_STEER = "To instruct the agent, comment `/convoy` followed by your wish. To stop it, comment `/convoy stop`."
 _REPLY = "Answer in a comment on this issue."
 _RELABEL = "remove the label and add it again"
 _RESTART = f"To start afresh, {_RELABEL}."
@@ -35,8 +36,8 @@ _GIVE_UP = "To give it up, close the issue."
 _PHASES = {
     TicketPhase.UNAPPROVED: ("Waiting for approval", "Read the quoted text, and comment `/convoy go`."),
     TicketPhase.BLOCKED: ("Waiting for other work", "An agent starts from the new base after the merge."),
-    TicketPhase.QUEUED: ("Queued", "An agent starts as soon as there is room."),
-    TicketPhase.WORKING: ("Working", "Wait for the result, or instruct the agent with `/convoy TEXT`."),
+    TicketPhase.QUEUED: ("Queued", f"An agent starts as soon as there is room. {_STEER}"),
+    TicketPhase.WORKING: ("Working", f"Wait for the result. {_STEER}"),
     TicketPhase.ASKING: ("Waiting for your answer", _REPLY),
     TicketPhase.PROPOSED: ("Pull request open", "Review it, or ask for a change with `/convoy TEXT`."),
     TicketPhase.FAILED: ("Failed", _RESTART),
@@ -51,10 +52,7 @@ _PHASES = {
 }
 """The headline, and what people can do besides any step from the table of next steps."""
 _MERGE_STEPS = {
-    TicketMerging.ON_APPROVAL: (
-        "To have it merged, approve it. If no approval is required, `/convoy merge` there is enough. "
-        "To ask for a change, comment `/convoy TEXT`."
-    ),
+    TicketMerging.ON_APPROVAL: "To have it merged, approve it. To ask for a change, comment `/convoy TEXT`.",
     TicketMerging.QUEUED: "Nothing: it is tested and merged in its turn.",
 }
 _NOTICES = {
@@ -71,7 +69,13 @@ _NOTICES = {
         f"Or correct the issue's blockers, as in `Blocked by #12`, then {_RELABEL}.",
     ),
     NoticeKind.QUESTION: ("The agent has a question", _REPLY),
-    NoticeKind.OBSTACLE: ("The agent can't go on", "Help it in a comment on this issue, or close the issue."),
+    NoticeKind.OBSTACLE: (
+        "The agent can't go on",
+        "Reply in a comment once the obstacle is gone, or with a way around it: each reply starts the agent "
+        f"at once. {_GIVE_UP}\n\n"
+        "To have it wait until other work is merged, add a line such as `Depends-On: #12` to the issue's "
+        f"text, then {_RELABEL}.",
+    ),
     NoticeKind.ANSWER: ("The agent has answered, and changed no code", "To reply, comment `/convoy TEXT`."),
     NoticeKind.FAILURE: ("The work has failed", _RESTART),
     NoticeKind.EXHAUSTED: ("The work has stopped", _GIVE_UP),
@@ -86,7 +90,8 @@ _NOTICES = {
         "To continue, comment `/convoy retry`, followed by any advice. Otherwise close the issue.",
     ),
     NoticeKind.HELP: ("A coding agent has this issue", COMMAND_HELP),
-    NoticeKind.UNREAD: ("The agent has not read your comment", PASS_ON_ADVICE),
+    NoticeKind.UNREAD: ("The agent has not read everything", PASS_ON_ADVICE),
+    NoticeKind.READY: ("The pull request is ready again", "Please review it."),
 }
 _ANSWERS = (
     NoticeKind.UNTRUSTED,
@@ -97,8 +102,10 @@ _ANSWERS = (
     NoticeKind.HELP,
 )
 """These react to a user. The others mention the one who has added the label, which subscribes nobody."""
+_ABOUT_PULL = (NoticeKind.PULL, NoticeKind.UNREAD, NoticeKind.READY)
 _WAITING = "The agent gets your instruction as soon as it runs."
-_EDITED = "The issue was edited. The new text counts if only trusted users have written it."
+_EDITED = "The issue was edited, and the agent has not read the new text."
+_REPEAT_EDIT = "Its author is not a trusted user, so first copy that text into a comment of your own."
 _UNSENT = "The latest comment, since it does not begin with `/convoy`."
 _AT_START = "The agent gets it when it starts."
 _WITH_RETRY = "To pass it on, comment `/convoy retry see above`."
@@ -118,10 +125,11 @@ def headline_of(comment: TicketStatus | IssueNotice) -> str:
     return _NOTICES[comment.kind][0] if isinstance(comment, IssueNotice) else _PHASES[comment.phase][0]
 
 
-def receipt_text(digest: str, seen: SeenIssue) -> str:
+def receipt_text(digest: str, seen: SeenIssue, *, merges: bool) -> str:
     """Return the status before there is a job. It keeps the earlier event, so the label stays pending."""
     stamp = _stamp(seen.shown_event, digest, seen.last_old_comment)
-    return f"**codeconvoy: Label seen**\n\n{_RECEIPT}\n\n{stamp}"
+    parts = ("**codeconvoy: Label seen**", _RECEIPT, _MERGE_RECEIPT if merges else "", _STEER, stamp)
+    return "\n\n".join(filter(None, parts))
 
 
 def status_text(status: TicketStatus) -> str:
@@ -133,6 +141,7 @@ def status_text(status: TicketStatus) -> str:
     detail = f" ({prose_line(hide_machine(status.detail), _LINE_CHARS)})" if status.detail else ""
     budget = f" of {dollars(status.budget_usd)}" if status.budget_usd else ""
     pass_on = _PASSING_ON.get(status.phase, PASS_ON_ADVICE)
+    edited = f"{_EDITED} {_REPEAT_EDIT}" if status.is_by_outsider else _EDITED
     rows = {
         "Depends on": "; ".join(status.blockers),
         "Pull request": status.pull_url,
@@ -141,7 +150,7 @@ def status_text(status: TicketStatus) -> str:
         "Not given to the agent": inline("; ".join(status.left_out), _TEXT_CHARS),
         "Commands not followed": inline("; ".join(status.ignored), _LINE_CHARS),
         "Not passed on": f"{_UNSENT} {pass_on}" if status.has_unsent_remark and next_step else "",
-        "Note": f"{_EDITED} {pass_on}" if status.is_edited and next_step else "",
+        "Note": f"{edited} {pass_on}" if status.is_edited and next_step else "",
         "Waiting": _WAITING if status.has_waiting_command else "",
         "Next": next_step,
     }
@@ -157,8 +166,10 @@ def notice_text(notice: IssueNotice, record: TicketRecord | None) -> str:
     if record and record.issue.labelled_by and notice.kind not in _ANSWERS:
         advice = f"@{record.issue.labelled_by} {advice}"
     details = ""
-    if record and notice.kind is NoticeKind.PULL and record.target.present_pull:
+    if record and notice.kind in _ABOUT_PULL and record.target.present_pull:
         details = record.target.present_pull.url
+    if record and notice.kind is NoticeKind.OBSTACLE and record.has_open_pull:
+        advice += " Before you add the label, close this issue's pull request."
     title = f"**{headline}:**"
     match notice.kind:
         case NoticeKind.STOPPED:

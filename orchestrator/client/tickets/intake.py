@@ -84,6 +84,7 @@ class _Visit(NamedTuple):
     issue: ForgeIssue
     seen: SeenIssue
     record: TicketRecord | None
+    merges: bool
 
     async def write(self, comment: CommentAction, host: ForgeHost) -> None:
         try:
@@ -101,7 +102,7 @@ class _Visit(NamedTuple):
             case IssueNotice():
                 await self.forge.add_issue_comment(self.issue, notice_text(comment, self.record))
             case AcknowledgeLabel():
-                await self._show(receipt_text(comment.digest, self.seen))
+                await self._show(receipt_text(comment.digest, self.seen, merges=self.merges))
             case TicketStatus():
                 await self._show(status_text(comment))
 
@@ -136,6 +137,8 @@ class Intake:
     on_news: Callable[[str, str], None]
     """Gets the name of an issue, and a line about it."""
     trusted: Sequence[str] = ()
+    merging: Sequence[str] = ()
+    """The repositories in which the fleet merges approved pull requests."""
     is_dry_run: bool = False
     readings: dict[str, _Reading] = field(default_factory=dict, init=False)
     closed: dict[str, Sequence[ForgeIssue]] = field(default_factory=dict, init=False)
@@ -243,7 +246,9 @@ class _Poll:
             if action in taken:  # its effect is still to come, or this is a dry run
                 return
             taken.append(action)
-            if await self._act(_Visit(name, forge, issue, seen, record), action):
+            if await self._act(
+                _Visit(name, forge, issue, seen, record, repository in intake.merging), action
+            ):
                 seen = None
 
     async def _brief(self, forge: Forge, record: TicketRecord) -> None:

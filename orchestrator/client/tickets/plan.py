@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.client.options import pull_request_of
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.group.command import ci_of
 from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.job_spec import GroupSpec, HumanSpec, IssueLink, JobSpec, PullRequestSpec
 from codeconvoy.schemas.options.table import JobOptions
@@ -38,6 +39,11 @@ class TicketPlan:
     host: ForgeHost
     previews: Mapping[str, Preview]
     """A job with placeholders for its issue and goal, by the repository's name in lower case."""
+
+    @property
+    def merging(self) -> list[str]:
+        """The repositories whose tickets have `--merge`."""
+        return [name for name, preview in self.previews.items() if (ci := ci_of(preview.spec)) and ci.merge]
 
     def wanted_specs(self, group: JobGroup) -> dict[str, JobSpec]:
         """Return the command's job for each ticket of its repositories, by target."""

@@ -138,6 +138,7 @@ class TicketsCommand:
                 host=self._plan.host,
                 forge_of=forges.get,
                 repositories=list(self._plan.previews),
+                merging=self._plan.merging,
                 label=self._label,
                 on_news=self._print_news,
                 trusted=self._trusted,

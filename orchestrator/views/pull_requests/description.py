@@ -20,6 +20,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import CiSpec, JobSpec
 from codeconvoy.schemas.proposals import SCRIPT_AUTHOR
 from codeconvoy.schemas.pull_request.record import PullRecord, pull_job_of
+from codeconvoy.schemas.pull_request.retest import STATUS_NAME
 from codeconvoy.schemas.reports import MAX_CAVEAT_CHARS
 from codeconvoy.schemas.results import Checked, Effect, Published
 from codeconvoy.workers.git.forge.markdown import block, bounded, inline, prose_line
@@ -124,8 +125,8 @@ class WorkspaceReport:
         merge = ""
         if jobs and PullRecord(jobs).merges:
             merge = (
-                "**If you approve this, codeconvoy tests and merges it.** "
-                "If no approval is required, the comment `/convoy merge` is enough. "
+                "**If you approve this, codeconvoy tests and merges it,** "
+                f"unless the work was stopped. The check `{STATUS_NAME}` shows the present state. "
             )
         return (
             f"{merge}To ask for a change, comment on a line, or begin a comment with `/convoy`. "

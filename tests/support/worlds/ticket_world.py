@@ -258,7 +258,7 @@ class TicketJobs:
             record,
             goal=self.goals[job.workspace],
             question=AgentQuestion(number=1, text=job.note) if job.note and not job.has_succeeded else None,
-            answer=job.note if job.has_succeeded else "",
+            answer=record.target.latest.note if record.target.latest.has_succeeded else "",
             takes_message=not job.is_waiting,
         )
 

@@ -114,10 +114,10 @@ def test_a_new_label_keeps_an_open_pull_request_and_replaces_a_closed_one(world)
     worked(world, "pull")
     world.shop.change(1, body="New")
     world.shop.label(1)
-    assert headlines(world) == ["Pull request open"]
+    assert headlines(world) == ["Pull request open", "The agent has not read everything"]
     world.shop.end_pull(1, PullRequestState.CLOSED)
     world.shop.label(1)
-    assert headlines(world) == ["Working"]
+    assert headlines(world) == ["Working", "The agent has not read everything"]
     assert ["New" in goal for goal in world.jobs.goals.values()] == [False, True]
 
 

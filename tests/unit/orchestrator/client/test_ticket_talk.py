@@ -144,3 +144,62 @@ def test_the_call_for_a_person_does_not_repeat_its_headline():
     world.jobs.report_pulls()
     assert say(world) == ["pull"]
     assert world.shop.posted(1)[-1].count("needs") == 1
+
+
+@pytest.mark.parametrize(("end", "notice"), [("pull", "ready"), ("answer", "answer")])
+def test_each_instruction_for_an_open_pull_request_gets_one_notice_after_its_work(end, notice):
+    world = begin("pull")
+    for wish in ("/convoy see above", "/convoy Sort it"):
+        assert say(world, wish) == []
+        world.jobs.finish(FIRST, end)
+        assert say(world) == [notice]
+    world.jobs.update(FIRST)
+    world.jobs.finish(FIRST, "pull")
+    assert say(world) == []
+
+
+def test_an_instruction_during_a_fix_gets_a_notice_too():
+    world = begin("pull")
+    world.jobs.update(FIRST)
+    assert say(world, "/convoy Sort it") == []
+    world.jobs.finish(FIRST, "pull")
+    assert say(world) == ["ready"]
+
+
+@pytest.mark.parametrize("has_pull", [False, True])
+def test_the_advice_for_an_obstacle_makes_the_ticket_wait(has_pull):
+    world = begin("pull" if has_pull else "")
+    say(world, "/convoy Page it")
+    world.jobs.finish(FIRST, "blocked")
+    advice = notice_text(IssueNotice(NoticeKind.OBSTACLE, 1, "It needs #2"), world.jobs.records[FIRST])
+    assert ("pull request" in advice) is has_pull
+    world.shop.change(1, body=re.search(r"`(.*#)\d+`", advice)[1] + "2")
+    world.shop.end_pull(1, PullRequestState.CLOSED)
+    world.shop.label(1)
+    world.settle()
+    assert world.jobs.members[-1].is_waiting
+    world.shop.resolved.add(2)
+    world.shop.change(2, is_open=False)
+    world.settle()
+    assert world.jobs.members[-1].is_working
+
+
+@pytest.mark.parametrize("comments", [(), ("Fifty",)])
+def test_the_warning_names_an_unread_edit(comments):
+    world = begin("pull")
+    world.shop.change(1, body="Newest first")
+    assert say(world, *comments) == ["unread"]
+    notice = world.shop.posted(1)[-1]
+    assert ("edit" in notice, "your comment" in notice) == (True, bool(comments))
+
+
+@pytest.mark.parametrize("merging", [[], ["acme/shop"]])
+def test_the_first_comment_says_whether_the_fleet_merges_and_keeps_the_stop(merging):
+    world = TicketWorld()
+    world.intake = world.new_intake(merging=merging)
+    versions = []
+    world.strike = lambda request: versions.extend(world.shop.posted(1))
+    world.shop.file()
+    world.settle()
+    assert ("merges" in versions[0]) is bool(merging)
+    assert all("/convoy stop" in version for version in versions)

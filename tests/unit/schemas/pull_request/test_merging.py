@@ -405,3 +405,18 @@ def test_if_people_merge_nobody_is_asked_for_an_approval_that_the_forge_has_kept
     pull.push_edit()
     wait(world, 14)
     assert (pull.replies, pull.report.stage) == ([], PullStage.MERGE)
+
+
+@pytest.mark.parametrize("is_approved_before", [False, True])
+def test_a_stopped_one_says_so_and_is_not_merged(is_approved_before):
+    world, pull = offer({})
+    world.commit(Work("colleague"))
+    if is_approved_before:
+        approve(pull)
+    pull.note(UpkeepEnded(upkeeps=(pull.record.upkeep.id,)))
+    wait(world, 1)
+    assert "stopped" in pull.statuses[-1].text
+    approve(pull)
+    wait(world, 30)
+    last = pull.statuses[-1]
+    assert (world.merged, last.text.count("stopped"), last.outcome) == ([], 1, CiOutcome.SUCCEEDED)

@@ -251,4 +251,4 @@ def test_an_issue_shows_the_latest_event_of_its_comments():
 @pytest.mark.parametrize("merging", TicketMerging)
 def test_the_issue_offers_the_merge_only_while_an_approval_is_missing(state, merging):
     text = status_text(status_of_ticket(SeenIssue(is_wanted=True), ticket(state, merging=merging)))
-    assert ("/convoy merge" in text) is ((state, merging) == ("open", TicketMerging.ON_APPROVAL))
+    assert ("approve" in text) is ((state, merging) == ("open", TicketMerging.ON_APPROVAL))

@@ -214,10 +214,8 @@ PYTHON = Ecosystem(
             "poetry.toml",
         ),
     },
-    generated=(
-        *("__pycache__/", ".venv/", "/venv/", "*.egg-info/", ".tox/", ".pdm-python", ".pdm-build/"),
-        *(".pytest_cache/", ".mypy_cache/", ".ruff_cache/"),
-    ),
+    generated=(".venv/", "/venv/", "*.egg-info/", ".tox/", ".pdm-python", ".pdm-build/"),
+    run_caches=("__pycache__/", ".pytest_cache/", ".mypy_cache/", ".ruff_cache/"),
     build_output=dict.fromkeys(
         ("setup.py", "pyproject.toml"),
         ("build/lib/*/", "build/lib/*.py", "build/lib.*/", "build/temp.*/", "build/bdist.*/"),
@@ -274,6 +272,11 @@ PYTHON = Ecosystem(
             "-k TEST_NAME"
         ),
     },
+    failure_headings=(
+        r"_+ (?:ERROR (?:collecting|at \w+ of) )?(?!_ |coverage: )(\S.*) _+$",  # pytest
+        r"(?:FAIL|ERROR): (\w+ \([\w.]+\))",  # unittest
+    ),
+    failure_ends=(r"={3,}(?: |$)|-+ generated xml file|Ran \d+ tests? in |_+ coverage: ",),
     failed_tests=(
         r"(?:FAILED|ERROR|SUBFAIL.*?(?= \S+::)) ([^\s:]+\.py(?:::[^\[]+?(?:\[.*?\])?)?)(?: - .*)?$",  # pytest
         r"(?:FAIL|ERROR): (\w+ \([\w.]+\))",  # unittest

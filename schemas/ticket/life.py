@@ -138,6 +138,7 @@ def next_action(seen: SeenIssue, record: TicketRecord | None) -> TicketAction | 
             _follow_command,
             _answer_outsider,
             _announce,
+            _report_cleared,
             _report_ready,
             _report_unread,
             _show_status,
@@ -365,6 +366,15 @@ def _announce(seen: SeenIssue, record: TicketRecord) -> IssueNotice | None:
         case _:
             return None
     return _unless_posted(seen, IssueNotice(kind, job.job_id, text))
+
+
+def _report_cleared(seen: SeenIssue, record: TicketRecord) -> IssueNotice | None:
+    """Report the merge of all work that a blocked agent has named. Only a person knows if that is enough."""
+    states = set(seen.named_work.values())
+    if BlockerState.MERGED not in states or BlockerState.OPEN in states:
+        return None
+    merged = ", ".join(name for name, state in seen.named_work.items() if state is BlockerState.MERGED)
+    return _unless_posted(seen, IssueNotice(NoticeKind.CLEARED, record.target.current.job_id, merged))
 
 
 def _report_ready(seen: SeenIssue, record: TicketRecord) -> IssueNotice | None:

@@ -87,6 +87,8 @@ class SeenIssue:
     last_remark: int = 0
     """The id of the trusted users' last comment, if that is no command."""
     blockers: Mapping[str, BlockerState] = field(default_factory=dict)
+    named_work: Mapping[str, BlockerState] = field(default_factory=dict)
+    """The issues and pull requests that a blocked agent has mentioned."""
     pull_state: PullRequestState | None = None
     """The state of its pull request, which is read before a drop, a new label or a command is followed."""
 

@@ -83,6 +83,7 @@ class NoticeKind(StrEnum):
     STUCK = auto()
     QUESTION = auto()
     OBSTACLE = auto()
+    CLEARED = auto()
     ANSWER = auto()
     FAILURE = auto()
     EXHAUSTED = auto()

@@ -76,6 +76,10 @@ _NOTICES = {
         "To have it wait until other work is merged, add a line such as `Depends-On: #12` to the issue's "
         f"text, then {_RELABEL}.",
     ),
+    NoticeKind.CLEARED: (
+        "The work that the agent has named is merged",
+        "If it has only waited for that, reply in a comment, and it continues.",
+    ),
     NoticeKind.ANSWER: ("The agent has answered, and changed no code", "To reply, comment `/convoy TEXT`."),
     NoticeKind.FAILURE: ("The work has failed", _RESTART),
     NoticeKind.EXHAUSTED: ("The work has stopped", _HOW_TO_DROP),

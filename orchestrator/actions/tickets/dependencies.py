@@ -33,6 +33,14 @@ async def read_blockers(forge: Forge, issue: ForgeIssue, host: ForgeHost, reposi
     return names
 
 
+def find_named_work(text: str, issue_name: str) -> list[str]:
+    """Return the other issues and pull requests of an issue's repository that a text names, as in `#12`."""
+    repository, _ = split_name(issue_name)
+    found = _NAME.findall(text.lower())
+    names = (f"{repository}{sign}{number}" for place, sign, number in found if place in ("", repository))
+    return [name for name in dict.fromkeys(names) if name != issue_name][:MAX_BLOCKERS]
+
+
 def is_unclear(name: str) -> bool:
     """Return whether a blocker is only some words of the issue, about which a person has to decide."""
     return name.startswith("`")

@@ -22,6 +22,7 @@ from codeconvoy.orchestrator.actions.tickets.comments import (
     status_text,
 )
 from codeconvoy.orchestrator.actions.tickets.dependencies import (
+    find_named_work,
     is_unclear,
     leads_to,
     read_blocker,
@@ -279,6 +280,10 @@ class _Poll:
         if seen.is_wanted and phase_of(record) is TicketPhase.BLOCKED:
             states = {name: await self._blocker(name, record) for name in record.target.blockers}
             seen = replace(seen, blockers=states)
+        is_asking = seen.is_wanted and phase_of(record) is TicketPhase.ASKING
+        if is_asking and record.question and record.question.is_blocker:
+            names = find_named_work(record.question.text, record.issue.name)
+            seen = replace(seen, named_work={name: await self._blocker(name, record) for name in names})
         has_wish = record.is_new(seen.labelling) or bool(list_pending(seen, record))
         if record.has_open_pull and (has_wish or not seen.is_wanted):
             seen = replace(seen, pull_state=await self._pull_state(forge, record))

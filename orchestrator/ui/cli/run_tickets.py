@@ -107,7 +107,11 @@ class TicketsCommand:
                 earlier = with_fleet(self._open_specs)
             kind = stack.enter_context(self._control.attend_group([*specs, *earlier]))
             if kind is FleetKind.MOCK:
-                raise BadInput("fleet", "a mock broker would forget the tickets", "See `convoy doctor`")
+                raise BadInput(
+                    "fleet",
+                    "no ticket was started, since a mock broker would forget it",
+                    "See `convoy doctor`",
+                )
             report = with_fleet(work)
         self._end(report, f"See: {self._status_command}" if report.backlog.group else "")
 

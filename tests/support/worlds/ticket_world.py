@@ -50,7 +50,7 @@ ENDS = {
     "answer": {"status": JobStatus.SUCCEEDED, "note": "It works as designed"},
     "question": {"status": JobStatus.FAILED, "note": "Which currency?\n/convoy retry"},
     "failure": {"status": JobStatus.FAILED, "reason": "the check fails"},
-    "blocked": {"status": JobStatus.FAILED, "note": "I lack the price list"},
+    "blocked": {"status": JobStatus.FAILED, "note": "For #1, I lack the price list of #2"},
     **{cap: {"status": JobStatus.BUDGET_EXHAUSTED} for cap in CAPS},
 }
 
@@ -257,7 +257,9 @@ class TicketJobs:
         return dataclasses.replace(
             record,
             goal=self.goals[job.workspace],
-            question=AgentQuestion(number=1, text=job.note) if job.note and not job.has_succeeded else None,
+            question=AgentQuestion(number=1, text=job.note, is_blocker=job.note == ENDS["blocked"]["note"])
+            if job.note and not job.has_succeeded
+            else None,
             answer=record.target.latest.note if record.target.latest.has_succeeded else "",
             takes_message=not job.is_waiting,
         )

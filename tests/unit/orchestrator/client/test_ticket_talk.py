@@ -46,6 +46,17 @@ def test_only_a_plain_comment_below_the_question_answers_it():
     assert world.jobs.told == ["Fifty, please."]
 
 
+def test_people_learn_once_that_the_work_which_a_blocked_agent_has_named_is_merged():
+    world = begin("blocked")
+    world.shop.label(2)
+    world.settle()
+    world.jobs.finish("acme/shop#2", "pull")
+    assert say(world) == []
+    world.jobs.end_pull("acme/shop#2", PullRequestState.MERGED)
+    assert (say(world), world.jobs.told) == (["cleared"], [])
+    assert (say(world, "Go on"), world.jobs.told) == ([], ["Go on"])
+
+
 @pytest.mark.parametrize("end", ["", "question", "pull", "failure"])
 def test_a_stop_drops_the_work_until_a_retry(end):
     world = begin(end)

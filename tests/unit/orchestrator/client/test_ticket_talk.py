@@ -52,7 +52,7 @@ def test_people_learn_once_that_the_work_which_a_blocked_agent_has_named_is_merg
     world.settle()
     world.jobs.finish("acme/shop#2", "pull")
     assert say(world) == []
-    world.jobs.end_pull("acme/shop#2", PullRequestState.MERGED)
+    world.shop.end_pull(2, PullRequestState.MERGED)
     assert (say(world), world.jobs.told) == (["cleared"], [])
     assert (say(world, "Go on"), world.jobs.told) == ([], ["Go on"])
 

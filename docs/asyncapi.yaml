@@ -504,6 +504,13 @@ components:
           items:
             $ref: '#/components/schemas/CommentAnswer'
           default: []
+        pictures:
+          description: The pictures that the agent has shown since the latest follow-up began, each named by its
+            path.
+          type: array
+          items:
+            $ref: '#/components/schemas/Attachment'
+          default: []
       required: []
       additionalProperties: false
     AnswerCommand:
@@ -577,7 +584,7 @@ components:
       additionalProperties: false
     Attachment:
       title: Attachment
-      description: Names a file that a user has attached.
+      description: Names a file that a user or an agent has attached.
       type: object
       properties:
         name:
@@ -2098,6 +2105,12 @@ components:
           description: The last change of the workspace that the reviewer has seen.
           type: integer
           default: 0
+        attachments:
+          description: The files of its message that belong to this comment.
+          type: array
+          items:
+            $ref: '#/components/schemas/Attachment'
+          default: []
       required: []
       additionalProperties: false
     RuleCommand:

@@ -1,4 +1,4 @@
-"""Attachments: the files that a user gives to agents, and that are no part of the repository.
+"""Attachments: the files that users and agents give each other, and that are no part of the repository.
 
 Jobs, tasks and messages only name an attachment by its hash. Its content is on `results`, under that hash.
 """
@@ -23,6 +23,8 @@ MAX_ATTACHMENTS = 30
 """The number of attachments of one goal or message."""
 MAX_NAME_CHARS = 300
 PICTURE_SUFFIXES = (".png", ".jpg", ".jpeg", ".gif", ".webp")
+NO_WORKSPACE = "attachments"
+"""A record needs the name of a workspace, but a content is stored before its job has one."""
 _FILE_NAME_CHARS = 80
 _SIGNATURES = {
     "png": rb"\x89PNG\r\n",
@@ -37,7 +39,7 @@ Attachable = str | os.PathLike[str] | tuple[str, bytes]
 
 
 class Attachment(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Names a file that a user has attached."""
+    """Names a file that a user or an agent has attached."""
 
     name: str
     """The path or the link by which the user's text knows it. Nothing is ever read from there."""
@@ -61,6 +63,11 @@ class Attachment(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
         if self.picture_format in _SIGNATURES:
             return f"{path.stem}.{self.picture_format}"
         return path.name
+
+    @property
+    def unique_name(self) -> str:
+        """The end of its path in a sandbox. Browsers give all pasted pictures the same name."""
+        return f"{self.key[:8]}/{self.file_name}"
 
 
 class Upload(Attachment, frozen=True, kw_only=True):

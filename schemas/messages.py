@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from codeconvoy.schemas.attachments import Attachment
+from codeconvoy.schemas.attachments import Attachment, joined
 
 MAX_MESSAGE_BYTES = 50_000
 MAX_UNREAD_BYTES = 200_000
@@ -33,18 +33,29 @@ class ReviewComment(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     workspace: str = ""
     change: int = 0
     """The last change of the workspace that the reviewer has seen."""
+    attachments: tuple[Attachment, ...] = ()
+    """The files of its message that belong to this comment."""
 
     @property
     def is_on_removed_line(self) -> bool:
         return self.quote.startswith("-")
 
     def __str__(self) -> str:
-        """Return the comment as agents get it. Its first line may become the title of a commit."""
-        if not self.path:
-            return self.text
-        which = "the removed line" if self.is_on_removed_line else "line"
-        place = f"This is about {which} {self.line} of `{self.path}`"
-        return f"{self.text}\n\n{place}:\n\n    {self.quote[1:].strip()}"
+        """Return the comment as agents get it: its place, its text, and its files."""
+        parts = [self.text, *(f"Attached: {file.unique_name}" for file in self.attachments)]
+        if self.path:
+            which = "the removed line" if self.is_on_removed_line else "line"
+            parts.insert(0, f"About {which} {self.line} of `{self.path}`:\n\n    {self.quote[1:].strip()}")
+        return "\n\n".join(parts)
+
+
+def comment_label(number: int) -> str:
+    """Return the line above a comment. It is no answer's label, as a program may print its prompt."""
+    return f"(Comment {number})\n"
+
+
+def files_of_comments(comments: Iterable[ReviewComment]) -> tuple[Attachment, ...]:
+    return joined(*(comment.attachments for comment in comments))
 
 
 def size_of_comments(comments: Iterable[ReviewComment]) -> int:
@@ -68,6 +79,14 @@ class UserMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """The files that were sent with the message."""
     comments: tuple[ReviewComment, ...] = ()
     """If the message is a review, the comments that its text asks the agent to answer."""
+
+    @property
+    def title_text(self) -> str:
+        """The source of a title. It begins with the user's words, not with a label or a place."""
+        if not self.comments:
+            return self.text
+        first = self.comments[0]
+        return first.text or self.text.removeprefix(comment_label(first.number))
 
     def __str__(self) -> str:
         """Return the message as agents and reviewers get it."""

@@ -7,6 +7,7 @@ from functools import partial, reduce
 
 import msgspec
 
+from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.excerpts import both_ends
 
 MAX_TEXT_CHARS = 4_000
@@ -16,6 +17,7 @@ MAX_DESCRIPTION_CHARS = 8_000
 MAX_CAVEAT_CHARS = 1_000
 MAX_CAVEATS = 20
 MAX_NOTES = 5
+MAX_PICTURES = 10
 MAX_ANSWERS_CHARS = 60_000
 """The length of all answers to one batch of comments."""
 MAX_REPORTS_BYTES = 200_000
@@ -68,12 +70,15 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """The latest description that the agent has written for the pull request, in Markdown."""
     answers: tuple[CommentAnswer, ...] = ()
     """The answers to the comments of the latest follow-up."""
+    pictures: tuple[Attachment, ...] = ()
+    """The pictures that the agent has shown since the latest follow-up began, each named by its path."""
 
     def followed_by(self, later: "AgentReport") -> "AgentReport":
         """Add a later report. It removes nothing, since it may be about a small repair alone."""
         return AgentReport(
             did=_continued(self.did, later.did),
             tested=_continued(self.tested, later.tested),
+            pictures=tuple({one.name: one for one in (*self.pictures, *later.pictures)}.values()),
             pr_title=later.pr_title or self.pr_title,
             pr_description=later.pr_description or self.pr_description,
             caveats=tuple(dict.fromkeys((*self.caveats, *later.caveats))),
@@ -94,6 +99,7 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
         return AgentReport(
             did=both_ends(clean(self.did), MAX_TEXT_CHARS),
             tested=both_ends(clean(self.tested), MAX_TEXT_CHARS),
+            pictures=tuple(msgspec.structs.replace(one, name=clean(one.name)) for one in self.pictures),
             pr_title=clean(self.pr_title)[:MAX_TITLE_CHARS],
             pr_description=both_ends(clean(self.pr_description), MAX_DESCRIPTION_CHARS),
             caveats=_bounded(map(clean, self.caveats), MAX_CAVEATS, MAX_CAVEAT_CHARS),
@@ -120,6 +126,8 @@ def fit_reports(reports: Sequence[AgentReport | None]) -> Sequence[AgentReport |
     chars = MAX_TEXT_CHARS // 2
     while chars >= _LEAST_CHARS and len(msgspec.json.encode(fitted)) > MAX_REPORTS_BYTES:
         fitted = [report and report.for_record(partial(both_ends, limit=chars)) for report in reports]
+        # The earlier job still has the pictures.
+        fitted = [report and msgspec.structs.replace(report, pictures=()) for report in fitted]
         chars //= 2
     return fitted
 

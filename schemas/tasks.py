@@ -540,6 +540,16 @@ class Task(_Part, frozen=True, kw_only=True):
         return joined(self.attachments, *(message.attachments for message in self.messages))
 
     @property
+    def pictures(self) -> tuple[Attachment, ...]:
+        """The pictures in the agent's report."""
+        return self.report.pictures if self.report else ()
+
+    @property
+    def stored_files(self) -> tuple[Attachment, ...]:
+        """The files that are kept and forgotten with the task."""
+        return joined(self.all_attachments, self.pictures)
+
+    @property
     def writable(self) -> tuple[str, ...]:
         """The files that an agent without a checkout may write."""
         if isinstance(self.work, EditWork):

@@ -11,11 +11,6 @@ from codeconvoy.orchestrator.fleet.client_records import SOURCE
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas.attachments import Attachment, Upload, without_contents
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.proposals import StoredResult, Void
-from codeconvoy.workers.runtime.projection.draft_parts import split_draft
-
-NO_WORKSPACE = "attachments"
-"""A record needs the name of a workspace, but a content is stored before its job has one."""
 
 
 async def store_uploads(fleet: Fleet, attachments: Iterable[Attachment]) -> None:
@@ -24,17 +19,14 @@ async def store_uploads(fleet: Fleet, attachments: Iterable[Attachment]) -> None
     Raises:
         Unavailable: the broker can't be reached.
     """
-    contents = {file.key: file.content for file in attachments if isinstance(file, Upload)}
-    if not contents:
+    uploads = {file.key: file for file in attachments if isinstance(file, Upload)}
+    if not uploads:
         return
     await fleet.prepare({fleet.topics.results})
     writer = fleet.writer(SOURCE)
     try:
-        for key, content in contents.items():
-            header = writer.of_round(NO_WORKSPACE, "", key, 1, Void(reason="an attachment"))
-            await writer.store_parts(
-                split_draft(StoredResult(proposal=header, is_draft=True, attached=content))
-            )
+        for file in uploads.values():
+            await writer.store_attachment(file)
     finally:
         await writer.producer.close()
 

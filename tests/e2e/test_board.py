@@ -586,6 +586,25 @@ def test_two_jobs_are_reviewed_and_applied_by_keyboard(world, page, project):
     expect(page.locator("#entries .user strong")).to_have_text(["Comment 1", "Comment 2"])
 
 
+def test_pictures_go_from_the_agent_to_the_page_and_from_a_comment_to_the_agent(page, place):
+    shoot = "chromium --headless --screenshot=/tmp/cart.png 'data:text/html,<h1>Cart'"
+    goal = task("Mend the cart", f"RUN echo a > cart; {shoot}; printf '![the cart](/tmp/%s.png)' cart")
+    job = place.fleet.ended(place.fleet.submit(place.job(goal)))
+    page.goto(f"/results/{job.job_id}")
+    expect(page.locator(".gallery img")).not_to_have_js_property("naturalWidth", 0)
+    picture = page.locator("#heading").screenshot(caret="initial")
+    press(page, "link", "Comment on “Mend the cart”")
+    copy = "cp /codeconvoy/attachments/*/* /tmp/new.png; wc -c < /tmp/new.png > size"
+    page.get_by_label("Your comment").fill(f"Like this\nRUN {copy}; printf '![new](/tmp/%s.png)' new")
+    page.get_by_label("Your comment").evaluate(PASTE, ["image.png", list(picture)])
+    click(page, "Add comment")
+    expect(page.locator(".thread img")).not_to_have_js_property("naturalWidth", 0)
+    click(page, "Send 1 comment")
+    expect(page.locator(".diff", has_text="size")).to_contain_text(str(len(picture)))
+    expect(page.get_by_alt_text("/tmp/new.png")).to_be_visible()
+    inspect(page, "result-pictures")
+
+
 def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     reply = r"SAY Fixed **`add`**, see [the docs](https://example.org/a). ![chart](https://example.org/c.png)"
     fix = task("Fix the sum", "RUN sed -i 's/a - b/a + b/' calc.py", reply)
@@ -622,7 +641,7 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     page.locator("#jobs a").first.click()
     follow_up = place.fleet.ended(shown_job(page, job.job_id))
     (told,) = (one.task for one in follow_up.tasks.values() if one.task.messages)
-    assert str(told.messages[-1].comments[0]).endswith("about line 5 of `calc.py`:\n\n    return a + b")
+    assert str(told.messages[-1].comments[0]).startswith("About line 5 of `calc.py`:\n\n    return a + b")
     expect(page.locator("#family a")).to_have_count(2)
 
     page.goto(f"/jobs/{job.job_id}")

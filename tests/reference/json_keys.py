@@ -252,6 +252,14 @@ class CommentAnswer(Shape):
     text: str = "The answer, in Markdown."
 
 
+class Attachment(Shape, source=attachments.Attachment):
+    name = "The path or the link by which the user or the agent has named the file."
+    sha256 = "The hash of its content."
+    size = "Its size in bytes."
+    picture_format = "`png`, `jpeg`, `gif` or `webp`; empty for any other file."
+    is_optional = "A text on a forge links to it, so a role that can't open files works without it."
+
+
 class Report(Shape):
     """What a coding agent has [reported](../guides/reports.md) on its goal, in all of its turns and jobs."""
 
@@ -262,6 +270,7 @@ class Report(Shape):
     caveats: list[str] = "What it guessed or left undone, and has not resolved since."
     notes: list[str] = "Its last messages that have no section for caveats. Any sentence may be one."
     answers: list[CommentAnswer] = "Its answers to the comments of the latest review."
+    pictures: list[Attachment] = "The pictures that it has shown since the latest follow-up began."
 
 
 class GoalWithReport(Report):
@@ -281,14 +290,6 @@ class Answer(Shape):
 
 class PlannedTask(Shape, source=job_spec.TaskSpec, names_only=True):
     """A task with the [fields of a job file](job-file.md#tasks)."""
-
-
-class Attachment(Shape, source=attachments.Attachment):
-    name = "The path or the link by which the user has named the file."
-    sha256 = "The hash of its content."
-    size = "Its size in bytes."
-    picture_format = "`png`, `jpeg`, `gif` or `webp`; empty for any other file."
-    is_optional = "A text on a forge links to it, so a role that can't open files works without it."
 
 
 class OpenQuestion(Shape):

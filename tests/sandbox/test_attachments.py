@@ -2,6 +2,7 @@
 
 import pytest
 
+from codeconvoy.orchestrator.admin.pruning.holds import needs_of
 from codeconvoy.orchestrator.client import Client
 from codeconvoy.schemas.attachments import Upload
 from codeconvoy.workers.runtime.projection.task_records import read_attachment
@@ -106,3 +107,21 @@ def test_targets_share_a_file_until_the_last_one_is_forgotten(fleet, tmp_path):
         workspace = next(job.spec.workspace for job in jobs if job.spec.repository == str(tmp_path / name))
         fleet.convoy("forget", workspace, "--yes").good()
         assert fleet.ask(lambda parts: read_attachment(parts.records(), Upload.of("", b"guide"))) == left
+
+
+def test_an_agents_pictures_are_stored_and_forgotten_and_only_a_used_one_lands(fleet):
+    draw = "for n in /tmp/page shot logo; do echo GIF89a$n > $n.gif; done; echo $n.gif > seen"
+    show = "printf '![a](%s.gif) ' /tmp/page shot logo lost"
+    job_id = run(fleet, f"RUN {draw}; {show}").good().json()["job_id"]
+    job = fleet.ended(job_id)
+    assert tree_of(fleet.directory, job.published.branch).keys() == {*FILES, "seen", "logo.gif"}
+    (author,) = authors(job)
+    assert [one.name for one in author.task.pictures] == ["/tmp/page.gif", "shot.gif", "logo.gif"]
+    shown = fleet.convoy("watch", job_id).good().out
+    assert "3 pictures" in shown
+    assert "'lost.gif' is not shown" in shown
+    page = author.task.pictures[0]
+    assert page.key in {subject.name for subject in needs_of(job)}, "pruning keeps it"
+    assert fleet.ask(lambda parts: read_attachment(parts.records(), page)) == b"GIF89a/tmp/page\n"
+    fleet.convoy("forget", job.spec.workspace, "--yes").good()
+    assert fleet.ask(lambda parts: read_attachment(parts.records(), page)) is None

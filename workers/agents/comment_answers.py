@@ -30,12 +30,6 @@ class BatchAnswers(NamedTuple):
     """The text that belongs to no single comment."""
 
 
-def with_number(comment: str, number: int) -> str:
-    """Label a comment below its first line, which may become the title of a commit."""
-    title, _, body = comment.partition("\n")
-    return f"{title}\n(Comment {number})\n{body}"
-
-
 def split_answers(text: str) -> BatchAnswers:
     general: list[str] = []
     passages: dict[int, list[str]] = {}

@@ -43,7 +43,7 @@ def default_message(task: Task, requests: Iterable[UserMessage] = ()) -> str:
 
     It is only a title: the rest of a goal or a request, like any rule, instructs the agent.
     """
-    texts = (request.text for request in requests if not (request.is_rule or request.question))
+    texts = (request.title_text for request in requests if not (request.is_rule or request.question))
     return task.commit_title or title_of(next(texts, task.goal))
 
 

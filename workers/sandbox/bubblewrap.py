@@ -6,10 +6,11 @@ from pathlib import Path
 
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.operating_system import LIBRARY_INSIDE, MYSQL_SOCKET_INSIDE
+from codeconvoy.workers.sandbox.etc_files import USUAL_LINKS
 from codeconvoy.workers.sandbox.host_view import HostView
 from codeconvoy.workers.sandbox.launcher import places
 from codeconvoy.workers.sandbox.launcher.places import STAGE
-from codeconvoy.workers.sandbox.toolchains.programs import SYSTEM, matching
+from codeconvoy.workers.sandbox.toolchains.programs import SYSTEM, is_below, matching
 from codeconvoy.workers.sandbox.toolchains.toolchains import Toolchains
 
 CHECKOUT_PATH = "/checkout"
@@ -20,12 +21,6 @@ _INSIDE = {
     places.HOME: "/home/agent",
 }
 """The paths of the other writable directories inside a sandbox."""
-ACCOUNTS: Mapping[str, str] = {
-    "passwd": f"agent:x:{places.NOBODY}:{places.NOBODY}:agent:/home/agent:/bin/sh\n",
-    "group": f"agent:x:{places.NOBODY}:\n",
-    "hosts": f"127.0.0.1 localhost {os.uname().nodename}\n",
-}
-"""Files of /etc: some programs don't start without a name of their user."""
 EMPTY = "empty"
 """The file of the library that is shown in place of a hidden one."""
 _SYSTEM_FILES = (
@@ -118,6 +113,10 @@ def bubblewrap_arguments(
     for name in _MYSQL_SOCKETS:
         if name not in view.read_only:
             argv += ["--symlink", MYSQL_SOCKET_INSIDE, name]
+    for name, target in USUAL_LINKS.items():
+        shown = filter(None, (*view.read_only, view.project, checkout))
+        if not any(is_below(path, [name]) or is_below(name, [path]) for path in shown):
+            argv += ["--symlink", target, name]
     for name in etc:
         argv += ["--ro-bind", f"{STAGE}/{places.LIBRARY}/{name}", f"/etc/{name}"]
     argv += ["--ro-bind", f"{STAGE}/{places.LIBRARY}", LIBRARY_INSIDE]

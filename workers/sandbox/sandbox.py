@@ -27,7 +27,6 @@ from codeconvoy.schemas.errors import NoSandbox, NotStarted, Unavailable, Unlimi
 from codeconvoy.workers.operating_system import LIBRARY_INSIDE, require_linux
 from codeconvoy.workers.sandbox import cgroups, seccomp
 from codeconvoy.workers.sandbox.bubblewrap import (
-    ACCOUNTS,
     CHECKOUT_PATH,
     EMPTY,
     bubblewrap_arguments,
@@ -35,6 +34,7 @@ from codeconvoy.workers.sandbox.bubblewrap import (
     inside,
 )
 from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.etc_files import ETC_FILES
 from codeconvoy.workers.sandbox.host_view import view_of
 from codeconvoy.workers.sandbox.launcher import places
 from codeconvoy.workers.sandbox.launcher.launch_plan import LaunchPlan
@@ -167,7 +167,7 @@ class Sandbox:
             self._stage = STAGE
             self.root = Path(f"/proc/self/fd/{storage.root}")
             self.add_to_library(EMPTY, b"")
-            for name, text in ACCOUNTS.items():
+            for name, text in ETC_FILES.items():
                 self.add_to_etc(name, text.encode())
         else:
             self._stage = str(storage.path)
@@ -203,6 +203,27 @@ class Sandbox:
     def with_usual_paths(self, output: bytes) -> bytes:
         """Return a program's output as if the checkout had its usual path, so that runs can be compared."""
         return output.replace(self.checkout_path.encode(), CHECKOUT_PATH.encode())
+
+    def locate(self, path: str, directory: str = "") -> str | None:
+        """Return the path below `root` of a file that a program names, or None if it can't have written it.
+
+        A relative path starts from this folder of the checkout. Open the result only with `Directory`.
+        """
+        checkout = self.checkout_path if self.is_isolated else str(self.checkout)
+        home = inside(places.HOME, self._stage)
+        temporary = inside(places.TEMPORARY, self._stage)
+        start, _, rest = path.partition("/")
+        if start in ("~", "$HOME"):
+            path = f"{home}/{rest}"
+        named = Path(os.path.normpath(Path(checkout, directory, path)))
+        for place, folder in (
+            (places.CHECKOUT, checkout),
+            (places.HOME, home),
+            (places.TEMPORARY, temporary),
+        ):
+            if named.is_relative_to(folder):
+                return f"{place}/{named.relative_to(folder)}"
+        return None
 
     def add_to_library(self, name: str, content: bytes, mode: int = 0o644) -> str:
         """Write a file that programs may only read. Returns its path as they see it."""

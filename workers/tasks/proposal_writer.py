@@ -7,6 +7,7 @@ from typing import TypeVar
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
+from codeconvoy.schemas.attachments import NO_WORKSPACE, Upload
 from codeconvoy.schemas.errors import TooLarge
 from codeconvoy.schemas.job_facts import (
     FactPayload,
@@ -17,7 +18,7 @@ from codeconvoy.schemas.job_facts import (
     TasksWaiting,
     WorkPaused,
 )
-from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, Proposed, StoredResult
+from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, Proposed, StoredResult, Void
 from codeconvoy.schemas.pull_records import Retest
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.backoff import poll
@@ -112,6 +113,12 @@ class ProposalWriter:
             await self.store_parts([draft])
         except TooLarge:
             await self.store_parts(split_draft(draft))
+
+    async def store_attachment(self, file: Upload) -> None:
+        header = self.of_round(NO_WORKSPACE, "", file.key, 1, Void(reason="an attachment"))
+        await self.store_parts(
+            split_draft(StoredResult(proposal=header, is_draft=True, attached=file.content))
+        )
 
     async def store_parts(self, parts: Iterable[StoredResult]) -> None:
         for part in parts:

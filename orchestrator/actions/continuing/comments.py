@@ -9,10 +9,10 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from codeconvoy.schemas.job.state import TaskState
-from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, ReviewComment
+from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, ReviewComment, comment_label
 from codeconvoy.schemas.reports import Section
 from codeconvoy.schemas.results import Worked
-from codeconvoy.workers.agents.comment_answers import ANSWER_FORM, BatchAnswers, split_answers, with_number
+from codeconvoy.workers.agents.comment_answers import ANSWER_FORM, BatchAnswers, split_answers
 from codeconvoy.workers.agents.last_message import NOTHING_TO_DO, read_last_message
 
 _SEPARATOR = "\n\n---\n\n"
@@ -37,7 +37,7 @@ class CommentBatch:
         number = 0
         if needs_answer:
             number = self._last[task_id] + 1
-            text = with_number(text, number)
+            text = comment_label(number) + text
         joined = _SEPARATOR.join(filter(None, (self._texts.get(task_id), _bounded(text))))
         if len(joined.encode()) > _MAX_BYTES:
             return None

@@ -6,16 +6,21 @@ Agents that have finished share one follow-up. An agent whose job still runs get
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from codeconvoy.orchestrator.actions.continuing.comments import CommentBatch, answers_of
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
 from codeconvoy.orchestrator.actions.continuing.successor import plan_successor
 from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up
 from codeconvoy.orchestrator.actions.send_request import send_command
+from codeconvoy.orchestrator.actions.uploads import store_uploads
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.job_file.attachment_checks import check_recipient
 from codeconvoy.orchestrator.views.lookup import latest_task, task_in
 from codeconvoy.orchestrator.views.titles import task_title
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.attachments import Upload
 from codeconvoy.schemas.commands import TellCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
@@ -24,7 +29,7 @@ from codeconvoy.schemas.job.steering.task_commands import takes_messages
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import MessageSent
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, ReviewComment, UserMessage
+from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, ReviewComment, UserMessage, files_of_comments
 from codeconvoy.workers.runtime.projection.job_search import jobs_for_task, latest_first
 
 Review = Mapping[str, Sequence[ReviewComment]]
@@ -68,8 +73,10 @@ class SentComment:
         return answers_of(self.state).general if self.state and self.is_done else ""
 
 
-async def send_review(fleet: Fleet, review: Review) -> Continuation:
+async def send_review(fleet: Fleet, review: Review, uploads: Sequence[Upload] = ()) -> Continuation:
     """Send comments to running agents, and return the follow-up of the others. A repeat sends nothing.
+
+    `uploads` has the contents of the comments' attachments.
 
     Raises:
         BadInput: an agent can't take its comments.
@@ -80,6 +87,10 @@ async def send_review(fleet: Fleet, review: Review) -> Continuation:
     plan = plan_review(jobs, review, user_name())
     if plan.job is None:
         return Continuation(task_in(jobs, next(iter(review)))[0], is_repeated=True)
+    for goal_id, comments in review.items():
+        _, state = latest_task(jobs, goal_id)
+        check_recipient(fleet.roles.get(state.task.role), files_of_comments(comments))
+    await store_uploads(fleet, uploads)
     successor = await plan_successor(fleet, plan.job, plan.follow_up) if plan.follow_up else None
     taken_by = ""
     for command in plan.commands:
@@ -114,7 +125,8 @@ def plan_review(jobs: Sequence[JobState], review: Review, by: str) -> ReviewPlan
         text = texts.pop(task_id)
         comments = batch.comments[task_id]
         with_message(state, MessageSent(task_id=task_id, text=text, by=by, comments=comments))  # may refuse
-        commands.append(TellCommand(job_id=job.job_id, task_id=task_id, text=text, by=by, comments=comments))
+        command = TellCommand(job_id=job.job_id, task_id=task_id, text=text, by=by, comments=comments)
+        commands.append(replace(command, attachments=files_of_comments(comments)))
     if not texts:
         return ReviewPlan(commands, job=running[-1][0])
     ended = latest_first(job for job, _ in holders.values() if not takes_messages(job))

@@ -29,7 +29,7 @@ from codeconvoy.schemas.job.steering.task_commands import takes_messages
 from codeconvoy.schemas.job.user_rules import check_rules
 from codeconvoy.schemas.job_facts import JobStatus, MessageSent
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.messages import ReviewComment, new_rule
+from codeconvoy.schemas.messages import ReviewComment, files_of_comments, new_rule
 from codeconvoy.workers.result.identity import BranchFinder
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task
 
@@ -186,6 +186,7 @@ def plan_follow_up(
         sent = MessageSent(task_id=state.task.task_id, text=text, by=by, attachments=attachments)
         if comments:
             sent = replace(sent, comments=comments.get(task_id, ()))
+            sent = replace(sent, attachments=joined(attachments, files_of_comments(sent.comments)))
         states[sent.task_id] = with_message(states.get(sent.task_id, state), sent)
         sources.append(job)
     if len(set(map(BranchFinder().repository_of, sources))) != 1:

@@ -194,7 +194,7 @@ async def _own_attachments(projection: StoredJobs, jobs: Sequence[JobState], wor
 
 def _attachment_keys(jobs: Sequence[JobState]) -> set[str]:
     of_jobs = (job.spec.all_attachments for job in jobs if job.spec)
-    of_tasks = (state.task.all_attachments for job in jobs for state in job.tasks.values())
+    of_tasks = (state.task.stored_files for job in jobs for state in job.tasks.values())
     return {file.key for file in joined(*of_jobs, *of_tasks)}
 
 

@@ -93,7 +93,7 @@ def needs_of(job: JobState) -> Iterator[PruneSubject]:
     if job.spec is None:
         return
     tasks = [state.task for state in job.tasks.values()]
-    files = joined(job.spec.all_attachments, *(task.all_attachments for task in tasks))
+    files = joined(job.spec.all_attachments, *(task.stored_files for task in tasks))
     for key in (*job.tasks, *(file.key for file in files)):
         yield PruneSubject(SubjectKind.RESULT, key)
     if group := job.membership.group:

@@ -5,7 +5,6 @@ from contextlib import suppress
 
 import msgspec
 
-from codeconvoy.orchestrator.actions.uploads import NO_WORKSPACE
 from codeconvoy.orchestrator.admin.pruning.holds import listing_subject
 from codeconvoy.orchestrator.admin.pruning.plan import (
     PartitionUse,
@@ -19,6 +18,7 @@ from codeconvoy.orchestrator.fleet.ceilings import CLOCK_SKEW_MS
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.schemas import decoding, ids
+from codeconvoy.schemas.attachments import NO_WORKSPACE
 from codeconvoy.schemas.dead_letters import RETRIED_TO
 from codeconvoy.schemas.errors import Undecodable
 from codeconvoy.schemas.job.work_kinds import kind_of

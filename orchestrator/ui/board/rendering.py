@@ -18,6 +18,7 @@ from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.fleet.wording import ago, counted
 from codeconvoy.orchestrator.ui.board import display_text as text
 from codeconvoy.orchestrator.ui.board import urls
+from codeconvoy.orchestrator.ui.board.goal_files import gather_files
 from codeconvoy.orchestrator.ui.board.highlighting import as_html, language_of, lex
 from codeconvoy.orchestrator.ui.board.visit import PageView
 from codeconvoy.orchestrator.views import titles
@@ -125,6 +126,8 @@ class Renderer:
                 urls.change_url,
                 urls.file_url,
                 urls.picture_url,
+                urls.attached_url,
+                gather_files,
                 urls.conflict_url,
             ),
             *(ago, text.short_duration, text.terminal_text, text.money),
@@ -147,6 +150,7 @@ class Renderer:
             "timeline",
             "diff",
             "comments",
+            "attachments",
             "result",
             "result_steps",
             "campaign",

@@ -36,7 +36,12 @@ from codeconvoy.orchestrator.ui.board.pages import (
     result,
     task,
 )
-from codeconvoy.orchestrator.ui.board.pictures import PICTURE_ROUTE, read_picture
+from codeconvoy.orchestrator.ui.board.pictures import (
+    ATTACHED_ROUTE,
+    PICTURE_ROUTE,
+    read_attached_picture,
+    read_picture,
+)
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.ui.board.review.actions import delete_comment, save_comment, send_comments
 from codeconvoy.orchestrator.ui.board.urls import Query
@@ -117,7 +122,8 @@ class _Board:
         app.router.add_get("/livez", _report_alive)
         app.router.add_get("/in-use", _report_alive)
         app.router.add_static("/static", Path(__file__).with_name("static"))
-        app.router.add_get(PICTURE_ROUTE, self._show_picture)
+        app.router.add_get(PICTURE_ROUTE, partial(self._show_picture, read_picture))
+        app.router.add_get(ATTACHED_ROUTE, partial(self._show_picture, read_attached_picture))
         for path, view in VIEWS.items():
             app.router.add_get(path, partial(self._show, view))
         for path, action in ACTIONS.items():
@@ -184,10 +190,12 @@ class _Board:
         problem = describe(rendered.error) if isinstance(rendered.error, Unavailable) else ""
         return _html(self._renderer.page(rendered.view, problem=problem), _status_of(rendered.error))
 
-    async def _show_picture(self, request: web.Request) -> web.Response:
+    async def _show_picture(
+        self, read: Callable[[Visit], Awaitable[web.Response]], request: web.Request
+    ) -> web.Response:
         try:
             async with asyncio.timeout(RENDER_SECONDS), self._visit(request) as visit:
-                return await read_picture(visit)
+                return await read(visit)
         except ConvoyError as error:
             message = displayed(describe(error), self._renderer.redact)
             return web.Response(status=_status_of(error), text=message)

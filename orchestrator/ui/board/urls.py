@@ -55,6 +55,10 @@ def picture_url(workspace: str, path: str, blob: str) -> str:
     return f"/workspaces/{_part(workspace)}/pictures/{_part(blob)}/{_path(path)}"
 
 
+def attached_url(sha256: str) -> str:
+    return f"/pictures/{_part(sha256)}"
+
+
 def conflict_url(workspace: str, task_id: str) -> str:
     return f"/workspaces/{_part(workspace)}/conflicts/{_part(task_id)}"
 

@@ -54,7 +54,8 @@ def follow_up(
             index=index,
             continues=(task.task_id, *work.continues),
             messages=work.messages,
-            report=work.report and replace(work.report, answers=()),  # comments are numbered anew
+            # Comments are numbered anew, and the pictures show the work as it was.
+            report=work.report and replace(work.report, answers=(), pictures=()),
             is_carrying=work.carried is not None and state.status is not TaskStatus.DONE,
             feedback=feedback,
             has_script=state.has_open_script,

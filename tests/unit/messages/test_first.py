@@ -167,3 +167,10 @@ def test_model(message, kind):
     context = MODEL_CONTEXTS[kind]
     prompt = build(context, Role(kind, context.kind, "", "openai"))
     message(f"first/model_{kind}", f"[system]\n{prompt.system}\n\n[user]\n{prompt.message}")
+
+
+@pytest.mark.parametrize("browser", [{}, {"chromium": "chromium"}, {"has_playwright_browsers": True}])
+def test_screenshots_are_offered_only_with_a_browser(browser):
+    task, briefing = briefed()
+    text = first_message(task, task.work, msgspec.structs.replace(briefing, **browser))
+    assert ("![" in text) == bool(browser)

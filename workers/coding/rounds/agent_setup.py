@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
+import msgspec
 from cachetools import LRUCache
 
 from codeconvoy.schemas.errors import AgentError, ServiceFailed
@@ -55,7 +56,9 @@ from codeconvoy.workers.relocation import (
 )
 from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, Workspaces
 from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox
+from codeconvoy.workers.sandbox.toolchains.browsers import PLAYWRIGHT_FOLDER
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
@@ -237,6 +240,13 @@ class AgentRuns:
         jobs = await read_jobs(tools.jobs, tools.activities, task) if tools.jobs else []
         base = view.base if view else None
         briefing = briefing_of(task, base, jobs, tree.project_files, network)
+        with Directory(sandbox.home) as home:
+            has_prepared_browsers = home.blocking_path(PLAYWRIGHT_FOLDER) == PLAYWRIGHT_FOLDER
+        briefing = msgspec.structs.replace(
+            briefing,
+            chromium=sandbox.toolchains.chromium,
+            has_playwright_browsers=has_prepared_browsers or bool(sandbox.toolchains.playwright_browsers),
+        )
         return await tools.activities.first_briefing(task, briefing)
 
     def _program(self) -> AgentProgram:

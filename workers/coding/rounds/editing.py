@@ -46,6 +46,7 @@ from codeconvoy.workers.coding.rounds.judgement import (
     outside_of,
 )
 from codeconvoy.workers.coding.rounds.others_work import OthersWork, Reconciled
+from codeconvoy.workers.coding.rounds.report_pictures import ReportPictures
 from codeconvoy.workers.coding.rounds.reporting import open_points
 from codeconvoy.workers.coding.rounds.round_opening import RoundOpening
 from codeconvoy.workers.coding.rounds.round_proposer import RoundProposer
@@ -170,7 +171,7 @@ class EditRound:
         self._state = RoundState(run, work, check, self.others)
         self._opening = RoundOpening(tools, self._state)
         self._updates = CheckoutUpdates(tools, run)
-        self._judge = TurnJudge(self._state, hooks)
+        self._judge = TurnJudge(self._state, hooks, ReportPictures(self.tools, self._state))
         self._proposer = RoundProposer(tools, self._state)
         self._stores_failure = stores_failure
         self._proposed: Proposed | None = None

@@ -23,6 +23,7 @@ from codeconvoy.workers.coding.rounds.judgement import (
     undoes_others,
 )
 from codeconvoy.workers.coding.rounds.others_work import Reconciled
+from codeconvoy.workers.coding.rounds.report_pictures import ReportPictures
 from codeconvoy.workers.coding.rounds.reporting import caveats_in, report_after
 from codeconvoy.workers.coding.rounds.round_state import READ_SECONDS, RoundState
 from codeconvoy.workers.coding.turns.failures import Objection
@@ -47,8 +48,9 @@ def _answer_in(text: str) -> str:
 class TurnJudge:
     """Decides after each turn of a round whether the agent is done."""
 
-    def __init__(self, state: RoundState, hooks: AgentHooks | None) -> None:
+    def __init__(self, state: RoundState, hooks: AgentHooks | None, pictures: ReportPictures) -> None:
         self._state = state
+        self._pictures = pictures
         self._run = state.run
         self._task = state.run.task
         self._checkout = state.run.checkout
@@ -61,6 +63,7 @@ class TurnJudge:
 
     async def judge(self, ended: Ended) -> Reconciled | Asked | Objection:
         """Return the edits that can be proposed, a question for the user, or what the agent must correct."""
+        await self._pictures.take((ended.progress.answer, *ended.progress.last_texts))
         collected = await self._checkout.collect()
         said = ended.progress.last_messages
         if self._run.has_started and ended is not self._reported:

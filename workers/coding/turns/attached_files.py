@@ -39,7 +39,7 @@ class AttachedFiles:
                 f"the attachment {file.name!r} is no longer stored. Send it with `convoy tell --attach`"
             )
             return ""
-        name = f"attachments/{file.key[:8]}/{file.file_name}"
+        name = f"attachments/{file.unique_name}"
         path = await self.sandbox.in_thread(self.sandbox.add_to_library, name, content)
         if file.picture_format:
             self._pictures[file] = Picture(path, f"image/{file.picture_format}", content)

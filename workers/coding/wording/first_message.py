@@ -15,6 +15,7 @@ from codeconvoy.workers.coding.wording.messages import (
 )
 from codeconvoy.workers.coding.wording.pull_request_form import description_request
 from codeconvoy.workers.sandbox.services.ready_made import variables_of
+from codeconvoy.workers.sandbox.toolchains.browsers import PLAYWRIGHT_FOLDER
 
 MAX_OTHER_GOALS = 10
 OTHER_GOALS = (
@@ -67,6 +68,9 @@ class Briefing(msgspec.Struct, frozen=True, kw_only=True):
     """The check has passed in the preflight of the task's own job."""
     borrowed_check: DirectoryCheck | None = None
     """The settings of the workspace's check, if the task's job has no check and other settings."""
+    chromium: str = ""
+    """The command for Chromium, if the sandbox has it."""
+    has_playwright_browsers: bool = False
 
 
 def standing_rules(may_ask: bool) -> str:
@@ -106,6 +110,7 @@ def first_message(task: Task, work: EditWork, briefing: Briefing, calls_model: b
         campaign_notice(task),
         review_notice,
         project_notes(task, briefing, check_notice),
+        _browser_note(briefing) if calls_model else "",
         description_request(briefing.templates) if describes else "",
         others,
     )
@@ -135,6 +140,20 @@ _NETWORK_NOTES = {
     Network.REGISTRIES: "You can download from package registries, but reach nothing else on the internet.",
     Network.NONE: "You have no internet access, so you can't download packages.",
 }
+
+
+def _browser_note(briefing: Briefing) -> str:
+    ways = []
+    if briefing.chromium:
+        ways.append(f"`{briefing.chromium} --headless --no-sandbox --screenshot=$HOME/page.png URL`")
+    if briefing.has_playwright_browsers:
+        ways.append(f"Playwright's browsers in ~/{PLAYWRIGHT_FOLDER}")
+    if not ways:
+        return ""
+    return (
+        f"If your task concerns a web page, you can look at it with {' or '.join(ways)}. To show the user a "
+        "screenshot, save it outside the project, and write `![what it shows](~/page.png)` in your report."
+    )
 
 
 def _directory_note(directory: str) -> str:

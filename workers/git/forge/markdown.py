@@ -23,6 +23,7 @@ _ACTIVE = re.compile(
     r"|&(?=#|\w+;)|(?<!\\)(?=\\[-/_:])"  # an entity or an escape, which could spell a mention
     r"|`(?=``)|~(?=~~)|>(?=>>)|\$(?=\$)"  # a block that would take in the text after it
 )
+_LOCAL_PICTURE = re.compile(r"(?P<code>`[^`\n]*`)|!\[(?P<text>[^\[\]\n]*)\]\((?!https?:)(?P<path>[^()\n]+)\)")
 _LANGUAGE = re.compile(
     r"(?:ba)?sh|c|console|cpp|cs(?:harp|s)?|diff|go|html|java(?:script)?|[jt]sx?|json|kotlin|php|py(?:thon)?"
     r"|ruby|rust|shell|sql|swift|toml|typescript|xml|ya?ml"
@@ -145,8 +146,13 @@ def _cleaned(text: str, limit: int) -> str:
 
 def _inert(text: str) -> str:
     # A zero-width space, unlike a backslash, looks the same inside and outside of a code span.
-    visible = _COMMENT.sub(" ", text).strip()
+    visible = _LOCAL_PICTURE.sub(_describe_picture, _COMMENT.sub(" ", text)).strip()
     return _ACTIVE.sub("\\g<0>\N{ZERO WIDTH SPACE}", defuse(visible))
+
+
+def _describe_picture(found: re.Match[str]) -> str:
+    """Name a picture from a sandbox, whose path would be a broken link."""
+    return found["code"] or f"“{found['text'] or found['path']}” (a picture, not uploaded here)"
 
 
 def _section(body: str, name: str) -> re.Match[str] | None:

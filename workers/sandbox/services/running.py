@@ -12,8 +12,8 @@ from codeconvoy.schemas.errors import ServiceFailed
 from codeconvoy.schemas.excerpts import last_lines, without_colours
 from codeconvoy.schemas.services import Services
 from codeconvoy.workers.backoff import pause_after
-from codeconvoy.workers.sandbox.bubblewrap import ACCOUNTS
 from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.etc_files import ETC_FILES
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 from codeconvoy.workers.sandbox.services.ready_made import resolve, variables_of
 from codeconvoy.workers.sandbox.session import Session
@@ -83,7 +83,7 @@ class SandboxServices:
             )
         self._sandbox.variables = variables_of(self._services)
         # Compose and GitLab CI reach a service by its name.
-        hosts = f"{ACCOUNTS['hosts']}127.0.0.1 {' '.join(self._services)}\n"
+        hosts = f"{ETC_FILES['hosts']}127.0.0.1 {' '.join(self._services)}\n"
         self._sandbox.add_to_library("hosts", hosts.encode())
         for name in self._services:
             await self._start(name)

@@ -20,6 +20,11 @@ from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin, basic_login
 from codeconvoy.workers.ecosystems.tool_settings import ToolSettings, read_existing
 from codeconvoy.workers.sandbox.toolchains import python_packages
+from codeconvoy.workers.sandbox.toolchains.browsers import (
+    find_chromium,
+    find_playwright_browsers,
+    link_browsers,
+)
 from codeconvoy.workers.sandbox.toolchains.programs import (
     MAX_SINGLE_PROGRAMS,
     SYSTEM,
@@ -71,6 +76,9 @@ class Toolchains:
     """The tools and settings that had to be left out, each with its remedy."""
     shared_files: tuple[SharedFile, ...] = ()
     """Ignored files that are copied into checkouts."""
+    chromium: str = ""
+    """The command for the machine's Chromium, if it has one."""
+    playwright_browsers: tuple[Path, ...] = ()
 
     def environment(self, home: str) -> dict[str, str]:
         """Return the variables, PATH included, for a sandbox whose programs have this home."""
@@ -88,6 +96,7 @@ class Toolchains:
     def home_files(self, home: str) -> Iterator[python_packages.HomeFile]:
         for path, text in self.settings_files.items():
             yield path, text.encode(), Mode.FILE
+        yield from link_browsers(self.playwright_browsers, home)
         if self.virtual_environment is not None:
             yield from python_packages.extend_environment(self.virtual_environment, home, self.project)
         if self.user_packages is not None:
@@ -150,6 +159,8 @@ def find_toolchains(
     needed = {path for folder in folders for path in paths_for(folder)}
     needed |= {*_managed_toolchains(settings), *matching(settings.home, [".local/lib/python*/site-packages"])}
     needed |= {path for path in settings.paths if os.path.exists(path) and not holds_home(path)}
+    browsers = find_playwright_browsers(settings)
+    needed.update(browsers)
     needed |= set(map(Path, filter(os.path.exists, paths)))
     problems += [
         SetupProblem(f"'{path}' does not exist", "Correct CONVOY_SANDBOX_PATHS")
@@ -186,6 +197,8 @@ def find_toolchains(
         web=_web_access(settings, problems),
         problems=tuple(problems),
         shared_files=shared_files,
+        chromium=find_chromium(search_path),
+        playwright_browsers=browsers,
     )
 
 

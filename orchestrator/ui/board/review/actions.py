@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.ui.board.review.placing import quote_of
 from codeconvoy.orchestrator.ui.board.urls import result_url
 from codeconvoy.orchestrator.ui.board.visit import Visit
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.attachments import check_attachments, without_contents
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.messages import ReviewComment
 
@@ -28,14 +29,22 @@ async def save_comment(visit: Visit, form: Form) -> ActionResult:
         reason = f"it has {len(text):,} characters, more than {MAX_COMMENT_CHARS:,}"
         raise BadInput("comment", reason, "Shorten it, or write several")
     goal_id = form.text("goal")
+    store = PendingComments(visit)
+    edited = next((one for one in store.on([goal_id]) if one.comment.id == form.text("edited")), None)
+    earlier = edited.comment.attachments if edited else ()
+    kept = (store.load(file) for file in earlier if file.sha256 in form.fields.get("keep", ()))
+    uploads = list(dict.fromkeys((*kept, *form.files.get("attach", ()))))
+    check_attachments(uploads, "comment")
     comment = ReviewComment(
-        text=text, path=form.text("path"), line=form.number("line"), quote=quote_of(form.text("quote"))
+        text=text,
+        path=form.text("path"),
+        line=form.number("line"),
+        quote=quote_of(form.text("quote")),
+        attachments=without_contents(uploads),
     )
     # A second click gives the same id, and the same words in a later review another one.
     comment = replace(comment, id=ids.derived("comment", goal_id, form.number("sent"), str(comment)))
-    store = PendingComments(visit)
-    edited = next((one for one in store.on([goal_id]) if one.comment.id == form.text("edited")), None)
-    store.save(PendingComment(goal_id, comment, edited.written_at if edited else now_ms()))
+    store.save(PendingComment(goal_id, comment, edited.written_at if edited else now_ms()), uploads)
     if edited and edited.comment.id != comment.id:
         store.delete(edited.comment.id)
     return _done(visit, "")
@@ -55,7 +64,8 @@ async def send_comments(visit: Visit, form: Form) -> ActionResult:
     for one in pending:
         seen = replace(one.comment, workspace=form.text("workspace"), change=form.number("change"))
         review[one.goal_id].append(seen)
-    await steer_checked(visit, lambda steering: send_review(steering.fleet, review))
+    uploads = [store.load(file) for one in pending for file in one.comment.attachments]
+    await steer_checked(visit, lambda steering: send_review(steering.fleet, review, uploads))
     for one in pending:
         store.delete(one.comment.id)
     return _done(visit, f"Sent {counted(len(pending), 'comment')} to {counted(len(review), 'agent')}.")

@@ -12,7 +12,8 @@ import msgspec
 
 from codeconvoy.orchestrator.ui.board.visit import Visit
 from codeconvoy.schemas import decoding, ids
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.attachments import Attachment, Upload
+from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.messages import ReviewComment
 
 logger = logging.getLogger(__name__)
@@ -27,7 +28,7 @@ class PendingComment(msgspec.Struct, frozen=True):
 
 
 class PendingComments:
-    """The pending comments of a visitor, one in each file."""
+    """The pending comments of a visitor, one in each file, with the contents of its attachments beside it."""
 
     def __init__(self, visit: Visit) -> None:
         owner = ids.derived("reviewer", visit.fleet.redis_prefix, visit.reviewer)
@@ -43,17 +44,34 @@ class PendingComments:
                 logger.warning("skipping the pending comment %s: %s", path, error)
         return sorted((one for one in found if one.goal_id in goal_ids), key=lambda one: one.written_at)
 
-    def save(self, pending: PendingComment) -> None:
+    def save(self, pending: PendingComment, uploads: Collection[Upload] = ()) -> None:
         path = self._path(pending.comment.id)
         partial = path.with_suffix(".partial")
         with _reporting_errors():
             self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            for file in uploads:
+                path.with_suffix(f".{file.key}").write_bytes(file.content)
             partial.write_bytes(msgspec.json.encode(pending))
             partial.replace(path)
 
     def delete(self, comment_id: str) -> None:
+        path = self._path(comment_id)
         with _reporting_errors():
-            self._path(comment_id).unlink(missing_ok=True)
+            for file in (path, *self._directory.glob(f"{path.stem}.*")):
+                file.unlink(missing_ok=True)
+
+    def find_content(self, file: Attachment) -> bytes | None:
+        with _reporting_errors():
+            contents = (path.read_bytes() for path in self._directory.glob(f"*.{file.key}"))
+            return next((content for content in contents if ids.sha256(content) == file.sha256), None)
+
+    def load(self, file: Attachment) -> Upload:
+        """Return an attachment of a pending comment. Raises `BadInput` if the cache has lost it."""
+        if (content := self.find_content(file)) is None:
+            raise BadInput(
+                "comment", f"its file {file.name!r} is gone", "Edit the comment, and untick that file"
+            )
+        return Upload.of(file.name, content)
 
     def _path(self, comment_id: str) -> Path:
         return self._directory / f"{ids.derived('file', comment_id)}.json"  # the id comes from a form

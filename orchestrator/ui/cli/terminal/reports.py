@@ -34,7 +34,7 @@ def report_rows(goals: Sequence[GoalView]) -> Iterator[_Row]:
 
 def report_lines(goals: Sequence[GoalView], width: int) -> list[Text]:
     """Return the caveats for the place below a table of goals."""
-    shown, hidden = _most_urgent([goal for goal in goals if _points_of(goal)])
+    shown, hidden = _most_urgent([goal for goal in goals if any(_rows_of(goal))])
     lines = []
     for goal in shown:
         lines.append(Text(_flat(goal.title), "bold"))
@@ -74,6 +74,8 @@ def _rows_of(goal: GoalView) -> Iterator[_Row]:
     points = [(f"  {label}", _flat(as_prose(text))) for label, text in _points_of(goal)]
     shown = [(label, both_ends(text, POINT_CHARS)) for label, text in points[:POINTS_SHOWN]]
     yield from shown
+    if goal.report and goal.report.pictures and goal.result not in (ResultState.DROPPED, ResultState.APPLIED):
+        yield "  shows", f"{counted(len(goal.report.pictures), 'picture')}: convoy board"
     questions = filter(None, (task.state.open_question for task in goal.authors if task.state.blocker))
     if shown != points or any(question.preamble for question in questions):
         yield "  more", f"convoy task show {goal.goal_id[:SHORT_ID]}"

@@ -53,6 +53,8 @@ def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
         yield f"answer  {answer}"
     for label, text in task.report.rows if task.report else ():
         yield f"{label:<8}{text}".replace("\n", "\n        ")
+    for picture in task.pictures:
+        yield f"picture {picture.name} of its sandbox. To see it: convoy board"
     yield from _input_lines(task)
     if state.open_question is not None and state.open_question.preamble:
         yield f"wrote   {state.open_question.preamble}".replace("\n", "\n        ")

@@ -5,7 +5,7 @@ import pytest
 from codeconvoy.orchestrator.actions.continuing.comments import CommentBatch
 from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome, reply_for
 from codeconvoy.schemas.job_spec import SentFeedback
-from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, UserMessage
+from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, ReviewComment, UserMessage
 from codeconvoy.workers.agents.comment_answers import split_answers
 from codeconvoy.workers.agents.last_message import read_last_message
 from codeconvoy.workers.coding.rounds.reporting import report_after
@@ -26,7 +26,7 @@ def test_each_agent_gets_one_message_with_its_own_numbers():
     assert batch.add("a", "A log", needs_answer=False) == 0
     comments = (("a", "One"), ("b", long), ("a", long), ("a", "Two\nWhy?"))
     assert [batch.add(*comment) for comment in comments] == [1, 1, None, 2]
-    assert "Two\n(Comment 2)\nWhy?" in batch.messages["a"]
+    assert "(Comment 2)\nTwo\nWhy?" in batch.messages["a"]
     assert len(batch.messages["b"].encode()) <= MAX_MESSAGE_BYTES
     assert split_answers(batch.messages["a"]).by_number == {}, "a program may print its prompt"
 
@@ -100,3 +100,11 @@ def test_a_finished_fix_of_a_ticket_names_the_next_step_once(is_ticket, signatur
         reply_for(key, SENT, outcomes, ("line-1", "line-2"), is_ticket=is_ticket).text for key in NUMBERS
     }
     assert "".join(texts).count("/convoy") == count
+
+
+@pytest.mark.parametrize("record", [None, ReviewComment(text="Rename it", path="a.py", line=1, quote="+x")])
+def test_a_title_has_neither_the_label_nor_the_place(record):
+    batch = CommentBatch()
+    batch.add("a", str(record or "Rename it"), record=record)
+    message = UserMessage(number=1, text=batch.messages["a"], comments=batch.comments["a"])
+    assert message.title_text.startswith("Rename it")

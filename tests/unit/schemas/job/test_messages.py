@@ -8,6 +8,7 @@ from typing_extensions import override
 from codeconvoy.orchestrator.actions.continuing.review import ReviewPlan, plan_review, sent_comments
 from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up
 from codeconvoy.orchestrator.job_file.task_commands import read_command
+from codeconvoy.schemas.attachments import Upload, without_contents
 from codeconvoy.schemas.commands import action_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskStatus
@@ -245,3 +246,17 @@ def test_a_malformed_command_is_refused(wrong):
     read_command(good)
     with pytest.raises(BadInput):
         read_command(good | wrong)
+
+
+def test_the_file_of_a_comment_goes_only_to_its_own_agent():
+    world = JobWithMessages()
+    files = without_contents([Upload.of("image.png", b"GIF89a")])
+    review = {
+        world.task("a").goal_id: [ReviewComment(id="see", text="See", attachments=files)],
+        world.task("b").goal_id: comments("Test"),
+    }
+    assert [one.attachments for one in plan_review([world.state], review, "ann").commands] == [files, ()]
+    world.finish("abc")
+    world.ends(JobStatus.SUCCEEDED)
+    tasks = plan_review([world.state], review, "ann").follow_up.retry.tasks
+    assert [task.messages[-1].attachments for task in tasks] == [files, ()]

@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock
 import msgspec
 import pytest
 
-from codeconvoy.orchestrator.actions.uploads import NO_WORKSPACE, store_uploads
+from codeconvoy.orchestrator.actions.uploads import store_uploads
 from codeconvoy.orchestrator.admin.operations import forget
 from codeconvoy.orchestrator.admin.pruning import completion, prune, watch
 from codeconvoy.orchestrator.admin.pruning.holds import hold_of_job
@@ -19,7 +19,7 @@ from codeconvoy.orchestrator.admin.pruning.plan import PruneHold, SubjectKind
 from codeconvoy.orchestrator.admin.pruning.report import report_of
 from codeconvoy.orchestrator.admin.pruning.survey import FleetSurvey
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.attachments import Upload, without_contents
+from codeconvoy.schemas.attachments import NO_WORKSPACE, Upload, without_contents
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.group import history

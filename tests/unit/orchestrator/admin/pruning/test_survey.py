@@ -9,7 +9,6 @@ from unittest.mock import AsyncMock
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.uploads import NO_WORKSPACE
 from codeconvoy.orchestrator.admin.operations.forget import read_ends
 from codeconvoy.orchestrator.admin.pruning.log_scan import LogScan
 from codeconvoy.orchestrator.admin.pruning.plan import PruneHold, RecordUse
@@ -18,6 +17,7 @@ from codeconvoy.orchestrator.fleet.ceilings import CLOCK_SKEW_MS
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.service.submissions import SUBMISSIONS
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.attachments import NO_WORKSPACE
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.group.record import JobGroup, member_of

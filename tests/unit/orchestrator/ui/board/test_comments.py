@@ -7,11 +7,14 @@ import pytest
 
 from codeconvoy.orchestrator.ui.board.diffs import DiffRow
 from codeconvoy.orchestrator.ui.board.forms import Form
+from codeconvoy.orchestrator.ui.board.pictures import read_attached_picture
 from codeconvoy.orchestrator.ui.board.review.actions import save_comment, send_comments
 from codeconvoy.orchestrator.ui.board.review.pending import PendingComments
 from codeconvoy.orchestrator.ui.board.review.placing import row_of
+from codeconvoy.schemas.attachments import Upload
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.messages import ReviewComment
+from tests.support.samples.pictures import png
 
 ROWS = (
     DiffRow("removed", "-  total()", 1, None),
@@ -48,3 +51,29 @@ def test_a_comment_is_stored_once_for_its_reviewer_and_outlives_a_refusal(tmp_pa
         asyncio.run(send_comments(ann, form))
     assert [one.comment.text for one in PendingComments(ann).on(["goal"])] == ["Why?"]
     assert PendingComments(SimpleNamespace(fleet=fleet, reviewer="bob")).on(["goal"]) == []
+
+
+def test_a_pending_comment_keeps_its_ticked_files_and_serves_only_pictures(tmp_path):
+    fleet = SimpleNamespace(cache=tmp_path, redis_prefix="convoy")
+    ann = SimpleNamespace(fleet=fleet, reviewer="ann", given={"job": "job"})
+    store = PendingComments(ann)
+    picture = Upload.of("image.png", png())
+    drawing = Upload.of("image.png", b"<svg/>")
+
+    def serve(file):
+        ann.given["sha256"] = file.sha256
+        return asyncio.run(read_attached_picture(ann)).body
+
+    fields = {"goal": ["goal"], "text": ["See"]}
+    asyncio.run(save_comment(ann, Form(fields, {"attach": [picture, drawing]})))
+    with pytest.raises(BadInput, match="not a PNG"):
+        serve(drawing)
+    (first,) = store.on(["goal"])
+    asyncio.run(save_comment(ann, Form(fields | {"edited": [first.comment.id], "keep": [picture.sha256]})))
+    (edited,) = store.on(["goal"])
+    assert list(map(store.load, edited.comment.attachments)) == [picture]
+    assert serve(picture) == png()
+    store.delete(edited.comment.id)
+    assert not any(path.is_file() for path in tmp_path.rglob("*"))
+    with pytest.raises(BadInput, match="is gone"):
+        store.load(picture)

@@ -1,4 +1,4 @@
-// The goals of the form that starts a job: more of them, and the files that are pasted, dropped or chosen.
+// The boxes for a goal or a comment: the files that are pasted, dropped or chosen, and boxes for further goals.
 
 const THUMBNAIL_PIXELS = 96;
 const fileOfItem = new WeakMap();
@@ -47,7 +47,7 @@ function storeFiles(box) {
 }
 
 function receive(event, { files }) {
-  const box = event.target.closest(".goal-box");
+  const box = event.target.closest(".text-and-files");
   if (!box || !files.length) return;
   attach(box, files);
   // A spreadsheet copies both a text and its picture, so a paste goes on.
@@ -56,13 +56,13 @@ function receive(event, { files }) {
 
 document.addEventListener("paste", (event) => receive(event, event.clipboardData));
 document.addEventListener("drop", (event) => receive(event, event.dataTransfer));
-document.addEventListener("dragover", (event) => event.target.closest(".goal-box") && event.preventDefault());
+document.addEventListener("dragover", (event) => event.target.closest(".text-and-files") && event.preventDefault());
 document.addEventListener("change", (event) => event.target.files && receive(event, event.target));
 document.addEventListener("reset", ({ target }) => target.querySelectorAll(".attached li").forEach((item) => item.remove()));
 document.addEventListener("click", ({ target }) => {
   if (target.id === "add-goal") addGoal(target);
   if (!target.matches(".attached button")) return;
-  const box = target.closest(".goal-box");
+  const box = target.closest(".text-and-files");
   target.closest("li").remove();
   storeFiles(box);
   box.querySelector("textarea").focus();

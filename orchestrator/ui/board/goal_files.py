@@ -1,0 +1,31 @@
+"""Chooses the pictures and the other attachments that a page shows with a goal. Pure."""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from codeconvoy.schemas.attachments import Attachment, joined
+from codeconvoy.schemas.messages import files_of_comments
+from codeconvoy.schemas.reports import AgentReport
+from codeconvoy.schemas.tasks import Task
+
+
+@dataclass(frozen=True, slots=True)
+class GoalFiles:
+    """The attachments of a goal, except those that are shown in their comments."""
+
+    given: Sequence[Attachment]
+    current: Sequence[Attachment]
+    """The pictures of the agent's current report."""
+    earlier: Sequence[Attachment]
+    """The agent's pictures from before a follow-up, which may no longer be true."""
+
+
+def gather_files(authors: Iterable[Task], report: AgentReport | None) -> GoalFiles:
+    tasks = list(authors)
+    comments = (comment for task in tasks for message in task.messages for comment in message.comments)
+    in_comments = files_of_comments(comments)
+    given = joined(*(task.attachments for task in tasks))
+    sent = (file for task in tasks for file in task.all_attachments if file not in in_comments)
+    current = report.pictures if report else ()
+    earlier = (picture for task in tasks for picture in task.pictures if picture not in current)
+    return GoalFiles(joined(given, sent), current, joined(earlier))

@@ -602,6 +602,7 @@ def test_pictures_go_from_the_agent_to_the_page_and_from_a_comment_to_the_agent(
     click(page, "Send 1 comment")
     expect(page.locator(".diff", has_text="size")).to_contain_text(str(len(picture)))
     expect(page.get_by_alt_text("/tmp/new.png")).to_be_visible()
+    expect(page.locator(".earlier-pictures img")).to_have_count(1)
     inspect(page, "result-pictures")
 
 

@@ -2,6 +2,8 @@
 
 from collections.abc import Collection
 
+import msgspec
+
 from codeconvoy.schemas.events import Consistency
 from codeconvoy.schemas.proposals import Edit, Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
@@ -131,6 +133,9 @@ class RoundOpening:
             if draft.edits and not inbox.unread:
                 self._run.answer = draft.result.summary
         has_follow_up = any(message.is_follow_up for message in inbox.unread)
+        if has_follow_up and (drafted := self._state.report) and (own := self._task.report):
+            # The draft still has the answers and the pictures that the follow-up has cleared.
+            self._state.report = msgspec.structs.replace(drafted, answers=own.answers, pictures=own.pictures)
         if not (has_commit or has_follow_up):
             self._state.earlier_message = draft.message
             self._state.weakening.continue_draft(draft)

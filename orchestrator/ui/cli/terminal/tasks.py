@@ -51,12 +51,7 @@ def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
     yield f"job     {task.job_id}  {shown_status(job, view.undone)}"
     if answer := without_mark(view.answer):
         yield f"answer  {answer}"
-    for label, text in task.report.rows if task.report else ():
-        yield f"{label:<8}{text}".replace("\n", "\n        ")
-    for text in task.report.earlier if task.report else ():
-        yield f"earlier {text}".replace("\n\n", "\n").replace("\n", "\n        ")
-    for picture in task.pictures:
-        yield f"picture {picture.name} of its sandbox. To see it: convoy board"
+    yield from _report_lines(task)
     yield from _input_lines(task)
     if state.open_question is not None and state.open_question.preamble:
         yield f"wrote   {state.open_question.preamble}".replace("\n", "\n        ")
@@ -69,6 +64,15 @@ def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
     for ballot in view.votes:
         yield f"vote    {ballot}".replace("\n", "\n          ")
     yield f"calls   {calls}"
+
+
+def _report_lines(task: Task) -> Iterator[str]:
+    for label, text in task.report.rows if task.report else ():
+        yield f"{label:<8}{text}".replace("\n", "\n        ")
+    for text in task.report.earlier if task.report else ():
+        yield f"earlier {text}".replace("\n\n", "\n").replace("\n", "\n        ")
+    for picture in task.pictures:
+        yield f"picture {picture.name} of its sandbox. To see it: convoy board"
 
 
 def _input_lines(task: Task) -> Iterator[str]:

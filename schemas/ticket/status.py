@@ -60,6 +60,7 @@ class TicketStatus(NamedTuple):
     usd: float
     budget_usd: float
     is_edited: bool
+    is_by_outsider: bool
     left_out: tuple[str, ...]
     ignored: tuple[str, ...]
     has_unsent_remark: bool
@@ -82,6 +83,7 @@ class NoticeKind(StrEnum):
     STUCK = auto()
     QUESTION = auto()
     OBSTACLE = auto()
+    CLEARED = auto()
     ANSWER = auto()
     FAILURE = auto()
     EXHAUSTED = auto()
@@ -91,6 +93,7 @@ class NoticeKind(StrEnum):
     STOPPED = auto()
     HELP = auto()
     UNREAD = auto()
+    READY = auto()
 
     def key(self, cause: object) -> str:
         return f"{self}-{cause}"
@@ -153,6 +156,7 @@ def status_of_ticket(seen: SeenIssue, record: TicketRecord) -> TicketStatus:
         usd=target.shown_usd,
         budget_usd=target.budget_usd,
         is_edited=seen.digest != target.reading.digest,
+        is_by_outsider=bool(record.issue.doubt),
         left_out=target.reading.left_out,
         ignored=seen.ignored,
         has_unsent_remark=seen.is_wanted

@@ -22,6 +22,7 @@ from codeconvoy.orchestrator.actions.tickets.comments import (
     status_text,
 )
 from codeconvoy.orchestrator.actions.tickets.dependencies import (
+    find_named_work,
     is_unclear,
     leads_to,
     read_blocker,
@@ -84,6 +85,7 @@ class _Visit(NamedTuple):
     issue: ForgeIssue
     seen: SeenIssue
     record: TicketRecord | None
+    merges: bool
 
     async def write(self, comment: CommentAction, host: ForgeHost) -> None:
         try:
@@ -101,7 +103,7 @@ class _Visit(NamedTuple):
             case IssueNotice():
                 await self.forge.add_issue_comment(self.issue, notice_text(comment, self.record))
             case AcknowledgeLabel():
-                await self._show(receipt_text(comment.digest, self.seen))
+                await self._show(receipt_text(comment.digest, self.seen, merges=self.merges))
             case TicketStatus():
                 await self._show(status_text(comment))
 
@@ -136,6 +138,8 @@ class Intake:
     on_news: Callable[[str, str], None]
     """Gets the name of an issue, and a line about it."""
     trusted: Sequence[str] = ()
+    merging: Sequence[str] = ()
+    """The repositories in which the fleet merges approved pull requests."""
     is_dry_run: bool = False
     readings: dict[str, _Reading] = field(default_factory=dict, init=False)
     closed: dict[str, Sequence[ForgeIssue]] = field(default_factory=dict, init=False)
@@ -243,7 +247,9 @@ class _Poll:
             if action in taken:  # its effect is still to come, or this is a dry run
                 return
             taken.append(action)
-            if await self._act(_Visit(name, forge, issue, seen, record), action):
+            if await self._act(
+                _Visit(name, forge, issue, seen, record, repository in intake.merging), action
+            ):
                 seen = None
 
     async def _brief(self, forge: Forge, record: TicketRecord) -> None:
@@ -274,6 +280,10 @@ class _Poll:
         if seen.is_wanted and phase_of(record) is TicketPhase.BLOCKED:
             states = {name: await self._blocker(name, record) for name in record.target.blockers}
             seen = replace(seen, blockers=states)
+        is_asking = seen.is_wanted and phase_of(record) is TicketPhase.ASKING
+        if is_asking and record.question and record.question.is_blocker:
+            names = find_named_work(record.question.text, record.issue.name)
+            seen = replace(seen, named_work={name: await self._blocker(name, record) for name in names})
         has_wish = record.is_new(seen.labelling) or bool(list_pending(seen, record))
         if record.has_open_pull and (has_wish or not seen.is_wanted):
             seen = replace(seen, pull_state=await self._pull_state(forge, record))

@@ -3,6 +3,8 @@
 import asyncio
 from collections.abc import Collection
 
+import msgspec
+
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Consistency
 from codeconvoy.schemas.proposals import Edit, Proposed, StoredResult
@@ -149,6 +151,9 @@ class RoundOpening:
             if draft.edits and not inbox.unread:
                 self._run.answer = draft.result.summary
         has_follow_up = any(message.is_follow_up for message in inbox.unread)
+        if has_follow_up and (drafted := self._state.report) and (own := self._task.report):
+            # The draft still has the answers and the pictures that the follow-up has cleared.
+            self._state.report = msgspec.structs.replace(drafted, answers=own.answers, pictures=own.pictures)
         if not (has_commit or has_follow_up):
             self._state.earlier_message = draft.message
             self._state.weakening.continue_draft(draft)

@@ -109,12 +109,12 @@ def test_targets_share_a_file_until_the_last_one_is_forgotten(fleet, tmp_path):
         assert fleet.ask(lambda parts: read_attachment(parts.records(), Upload.of("", b"guide"))) == left
 
 
-def test_an_agents_pictures_are_stored_and_forgotten_and_only_a_used_one_lands(fleet):
+def test_an_agents_pictures_are_stored_and_forgotten_and_those_in_its_checkout_land(fleet):
     draw = "for n in /tmp/page shot logo; do echo GIF89a$n > $n.gif; done; echo $n.gif > seen"
     show = "printf '![a](%s.gif) ' /tmp/page shot logo lost"
     job_id = run(fleet, f"RUN {draw}; {show}").good().json()["job_id"]
     job = fleet.ended(job_id)
-    assert tree_of(fleet.directory, job.published.branch).keys() == {*FILES, "seen", "logo.gif"}
+    assert tree_of(fleet.directory, job.published.branch).keys() == {*FILES, "seen", "shot.gif", "logo.gif"}
     (author,) = authors(job)
     assert [one.name for one in author.task.pictures] == ["/tmp/page.gif", "shot.gif", "logo.gif"]
     shown = fleet.convoy("watch", job_id).good().out

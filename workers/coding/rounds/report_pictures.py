@@ -1,8 +1,7 @@
 """Stores the pictures that an agent shows in its last message, as in `![the cart](/tmp/cart.png)`."""
 
-import os
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable
 from functools import partial
 from urllib.parse import unquote
 
@@ -19,11 +18,9 @@ from codeconvoy.schemas.attachments import (
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.reports import MAX_PICTURES, AgentReport
-from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
 from codeconvoy.workers.coding.rounds.round_state import RoundState
 from codeconvoy.workers.sandbox.directory import Directory
-from codeconvoy.workers.sandbox.launcher import places
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable
 from codeconvoy.workers.tasks.task_handler import STORE_SECONDS
@@ -40,22 +37,15 @@ class ReportPictures:
         self._tools = tools
 
     async def take(self, texts: Iterable[str]) -> None:
-        """Store the pictures that these messages show, and remove screenshots from the checkout."""
+        """Store the pictures that these messages show."""
         run = self._run
         # The library has the user's own pictures.
         paths = [path for path in find_picture_paths(texts) if not path.startswith(f"{run.sandbox.library}/")]
-        if not paths:
-            return
         self._warn_of_surplus(paths[:-MAX_PICTURES])
-        kept = [path for path in paths[-MAX_PICTURES:] if await self._keep(path)]
-        shown = {run.sandbox.locate(path, run.task.directory) for path in kept}
-        requests = [run.task.goal, *(message.text for message in run.inbox.messages)]
-        for path in _find_screenshots(await run.checkout.collect(), shown, requests):
-            with Directory(run.sandbox.checkout) as checkout:
-                checkout.remove(path)
-            run.warn(f"the new picture {path!r} is only in the report, since the change does not use it")
+        for path in paths[-MAX_PICTURES:]:
+            await self._keep(path)
 
-    async def _keep(self, path: str) -> bool:
+    async def _keep(self, path: str) -> None:
         run = self._run
         report = self._state.report or AgentReport()
         pictures = {one.name: one for one in report.pictures}
@@ -64,14 +54,13 @@ class ReportPictures:
         except BadInput as error:
             if path not in pictures:  # otherwise it only repeats its report, and the file is gone by now
                 run.warn(f"the agent's picture {path[-MAX_NAME_CHARS:]!r} is not shown: {error.reason}")
-            return False
+            return
         store = partial(self._tools.writer.store_attachment, picture)
         await retry_while_unavailable(store, STORE_SECONDS, "storing a picture")
         pictures.pop(picture.name, None)
         latest = without_contents((*pictures.values(), picture))
         self._warn_of_surplus([one.name for one in latest[:-MAX_PICTURES]])
         self._state.report = replace(report, pictures=latest[-MAX_PICTURES:])
-        return True
 
     def _read(self, path: str) -> Upload:
         picture = read_shown_picture(self._run.sandbox, path, self._run.task.directory)
@@ -114,14 +103,3 @@ def read_shown_picture(sandbox: Sandbox, path: str, directory: str) -> Upload:
     if picture.size > MAX_ATTACHMENT_BYTES:
         raise BadInput("picture", f"it has more than {MAX_ATTACHMENT_BYTES // MEGABYTE} MB", "Scale it down")
     return picture
-
-
-def _find_screenshots(
-    collected: Collected, shown: Collection[str | None], requests: Iterable[str]
-) -> Iterator[str]:
-    """Yield the new pictures that are only shown: not added to git, and named by no edit and no request."""
-    texts = [*(edit.content or b"" for edit in collected.edits), *map(str.encode, requests)]
-    for path in collected.untracked:
-        name = os.fsencode(os.path.basename(path))
-        if f"{places.CHECKOUT}/{path}" in shown and not any(name in text for text in texts):
-            yield path

@@ -145,7 +145,8 @@ _NETWORK_NOTES = {
 def _browser_note(briefing: Briefing) -> str:
     ways = []
     if briefing.chromium:
-        ways.append(f"`{briefing.chromium} --headless --no-sandbox --screenshot=$HOME/page.png URL`")
+        options = "--headless --no-sandbox --log-level=3 --window-size=1280,800"
+        ways.append(f"`{briefing.chromium} {options} --screenshot=$HOME/page.png URL`")
     if briefing.has_playwright_browsers:
         ways.append(f"Playwright's browsers in ~/{PLAYWRIGHT_FOLDER}")
     if not ways:

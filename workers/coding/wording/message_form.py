@@ -51,7 +51,7 @@ def _describe_assessment(may_ask: bool) -> str:
         f'* outcome: "done"; "incomplete" if a part of the task is missing; {waiting} as described below.\n'
         "* caveats: a short sentence for each thing that you guessed, left undone or could not verify in the "
         "whole task, the most important first. The user may read nothing else. Don't repeat them in your "
-        "message."
+        "summary."
     )
 
 

@@ -591,7 +591,7 @@ def test_pictures_go_from_the_agent_to_the_page_and_from_a_comment_to_the_agent(
     goal = task("Mend the cart", f"RUN echo a > cart; {shoot}; printf '![the cart](/tmp/%s.png)' cart")
     job = place.fleet.ended(place.fleet.submit(place.job(goal)))
     page.goto(f"/results/{job.job_id}")
-    expect(page.locator(".gallery img")).not_to_have_js_property("naturalWidth", 0)
+    expect(page.get_by_alt_text("cart")).not_to_have_js_property("naturalWidth", 0)
     picture = page.locator("#heading").screenshot(caret="initial")
     press(page, "link", "Comment on “Mend the cart”")
     copy = "cp /codeconvoy/attachments/*/* /tmp/new.png; wc -c < /tmp/new.png > size"
@@ -601,8 +601,8 @@ def test_pictures_go_from_the_agent_to_the_page_and_from_a_comment_to_the_agent(
     expect(page.locator(".thread img")).not_to_have_js_property("naturalWidth", 0)
     click(page, "Send 1 comment")
     expect(page.locator(".diff", has_text="size")).to_contain_text(str(len(picture)))
-    expect(page.get_by_alt_text("/tmp/new.png")).to_be_visible()
-    expect(page.locator(".earlier-pictures img")).to_have_count(1)
+    expect(page.get_by_alt_text("new").first).to_be_visible()
+    expect(page.get_by_alt_text("cart")).to_have_count(1)
     inspect(page, "result-pictures")
 
 
@@ -663,8 +663,7 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
 
     page.goto(f"/results/{job.job_id}")
     expect(page.locator("#diff")).to_contain_text(re.compile("# sums.*logo.png", re.DOTALL))
-    click(page, "Open pull request")
-    expect(page.get_by_role("status")).to_contain_text("no remote")
+    expect(page.get_by_role("button", name="Open pull request")).to_have_count(0)  # it has no remote
     (repo / "calc.py").write_text("mine\n")
     assert click(page, "Apply to main").response().status == 400
     assert (repo / "calc.py").read_text() == "mine\n"

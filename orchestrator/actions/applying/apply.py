@@ -111,6 +111,7 @@ class ApplyTarget:
     branch: str
     head: str
     plan: ApplyPlan
+    has_remote: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +151,9 @@ def find_apply_target(changes: JobChanges, cache: Path) -> ApplyTarget | None:
     except (BadInput, Unavailable):  # `convoy apply` reports the cause
         return None
     if target.branch:
-        return ApplyTarget(target.root, target.branch, target.head, plan)
+        return ApplyTarget(
+            target.root, target.branch, target.head, plan, has_remote=len(target.repo.remotes) > 0
+        )
     return None
 
 

@@ -19,6 +19,11 @@ class GoalFiles:
     earlier: Sequence[Attachment]
     """The agent's pictures from before a follow-up, which may no longer be true."""
 
+    @property
+    def of_agent(self) -> tuple[Attachment, ...]:
+        """The pictures that the report may name, oldest first. A follow-up begins with the old text."""
+        return (*self.earlier, *self.current)
+
 
 def gather_files(authors: Iterable[Task], report: AgentReport | None) -> GoalFiles:
     tasks = list(authors)

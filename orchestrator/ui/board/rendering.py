@@ -5,6 +5,7 @@ import re
 from collections.abc import Sequence
 from functools import lru_cache
 from typing import Any
+from urllib.parse import unquote
 
 import jinja2
 from jinja2.runtime import Context
@@ -26,6 +27,7 @@ from codeconvoy.orchestrator.views import titles
 from codeconvoy.orchestrator.views.jobs.cost import budget_parts, cost_of
 from codeconvoy.orchestrator.views.jobs.goals import progress
 from codeconvoy.orchestrator.views.results.result_goals import most_urgent
+from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -42,7 +44,14 @@ class _Renderer(RendererHTML):
 
     def image(self, tokens: Sequence[Token], idx: int, options: OptionsDict, env: EnvType) -> str:
         token = tokens[idx]
-        return f"[picture: {escape(token.content)}] <code>{escape(token.attrs['src'])}</code>"
+        description = escape(token.content)
+        picture = env["pictures"].get(unquote(str(token.attrs["src"])))
+        if picture is None:  # nothing is ever loaded from an address that an agent has written
+            return f"[picture: {description}] <code>{escape(token.attrs['src'])}</code>"
+        url = escape(urls.attached_url(picture.sha256))
+        image = f'<img src="{url}" alt="{description or "A picture"}" loading="lazy">'
+        link = f'<a href="{url}" target="_blank">{image}</a>'
+        return f'<span class="embedded muted">{link}<span aria-hidden="true">{description}</span></span>'
 
     def link_open(self, tokens: Sequence[Token], idx: int, options: OptionsDict, env: EnvType) -> str:
         address = escape(tokens[idx].attrs["href"])
@@ -91,11 +100,11 @@ _PARSER = (
 
 
 @lru_cache(512)
-def render_markdown(text: str) -> Markup:
-    """Return a text as HTML. The caller has removed its secrets."""
+def render_markdown(text: str, pictures: tuple[Attachment, ...] = ()) -> Markup:
+    """Return a text as HTML, with the stored pictures that it names. The caller has removed its secrets."""
     if len(text) > MAX_RENDERED_CHARS:
         return Markup('<p class="text">{}</p>').format(text)
-    return Markup(_PARSER.render(text))
+    return Markup(_PARSER.render(text, {"pictures": {picture.name: picture for picture in pictures}}))
 
 
 class Renderer:
@@ -162,8 +171,8 @@ class Renderer:
             self._templates.get_template(f"{name}.html")
         language_of("README")  # the first call compiles the patterns of all file names that Pygments knows
 
-    def _markdown(self, source: str) -> Markup:
-        html = render_markdown(text.displayed(text.terminal_text(source), self.redact))
+    def _markdown(self, source: str, pictures: tuple[Attachment, ...] = ()) -> Markup:
+        html = render_markdown(text.displayed(text.terminal_text(source), self.redact), pictures)
         return Markup('<div class="prose">{}</div>').format(html)
 
     def content(self, view: PageView) -> str:

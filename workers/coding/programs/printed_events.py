@@ -235,6 +235,8 @@ def _text(value: object) -> str:
         return ""
     if isinstance(value, str):
         return _encodable(value).strip()
+    if isinstance(value, dict) and value.get("type") == "image":
+        return "[picture]"
     return json.dumps(value)
 
 

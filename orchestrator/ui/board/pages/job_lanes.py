@@ -42,7 +42,7 @@ class TimelineLane:
     def status(self) -> str:
         if self.goal is None:
             return self.task.status
-        if self.goal.standing:
+        if self.goal.standing or self.goal.is_incomplete:
             return self.goal.label
         return self.goal.state
 

@@ -43,8 +43,9 @@ async def show(visit: Visit) -> PageView:
         "pilots", visit.offsets.jobs, partial(read_waiting_pilots, projection)
     )
     pulls = await visit.session.cached("pulls", visit.offsets.jobs, partial(read_waiting_pulls, projection))
-    count = sum(map(len, needs)) + len(conflicts) + len(pilots) + len(pulls)
     inboxes = await read_results(visit, jobs)
+    incomplete = [goal for inbox in inboxes for goal in inbox.to_apply if goal.view.is_incomplete]
+    count = sum(map(len, needs)) + len(conflicts) + len(pilots) + len(pulls) + len(incomplete)
     of_job = by_job(inboxes)
     if shows_all := bool(visit.number("all")):
         paged, listed = await _page_of_all(visit)
@@ -65,6 +66,7 @@ async def show(visit: Visit) -> PageView:
         "other_conflicts": conflicts,
         "pilots": pilots,
         "pulls": pulls,
+        "incomplete": incomplete,
         "count": count,
         "max_failed": MAX_FAILED,
         "families": [[JobView(job) for job in family] for family in shown],

@@ -84,6 +84,21 @@ class ShownResult:
         workspace = self.parts[-1].workspace
         return workspace.published.pull_request if workspace and workspace.published else None
 
+    @property
+    def can_publish(self) -> bool:
+        """Whether to offer a pull request. Only a board with targets knows the remotes."""
+        if not self.is_settled or self.is_merged or self.is_applied:
+            return False
+        return all(target.has_remote for target in self.targets)
+
+    def find_filter(self, goal_id: str) -> InboxGoal | None:
+        """Return the goal to limit the diff to; None if it is unknown, or has become the whole result."""
+        goal = next((goal for goal in self.goals if goal_id and goal.goal_id == goal_id), None)
+        if goal is None or goal.state is not ResultState.READY:
+            return goal
+        has_others = any(one.state.is_pending or one.awaits_apply for one in self.goals if one is not goal)
+        return goal if has_others else None
+
     def target_for(self, goal: InboxGoal) -> ApplyTarget | None:
         """Return where a goal would be applied alone; None if it is not ready, or is all that is left."""
         is_only_one = self.is_ready and len(self.inbox.to_apply) == 1
@@ -108,7 +123,7 @@ async def show(visit: Visit) -> PageView:
     if (result := await read_result(visit, job)) is None:
         return await job_page.show(visit)
     inbox = result.inbox
-    chosen = next((goal for goal in result.goals if goal.goal_id == (visit.given.get("goal") or None)), None)
+    chosen = result.find_filter(visit.given.get("goal", ""))
     parts = result.parts
     review = await _read_review(visit, result)
     since = review.reviewed_change if visit.given.get("since") and chosen is None else 0
@@ -179,7 +194,9 @@ async def _select(visit: Visit, job: JobState, inbox: BranchInbox) -> ShownResul
         notes = whole.notes
         if inbox.to_apply or inbox.open_views:
             parts = [part.changes for part in whole.ready_parts or whole.parts]
-            return ShownResult(inbox, inbox.goals, parts, notes, is_ready=bool(whole.ready_parts))
+            # Until a follow-up has its task, it would count as a second goal.
+            listed = [goal for goal in inbox.goals if goal.goal_id or not goal.job.purpose.is_follow_up]
+            return ShownResult(inbox, listed, parts, notes, is_ready=bool(whole.ready_parts))
     # Nothing is pending, so the page is the record of all that the workspace has brought.
     changes = await read_job_changes(visit.fleet, job, inbox)
     name = changes.workspace.name if changes.workspace else None

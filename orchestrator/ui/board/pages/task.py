@@ -13,6 +13,8 @@ from codeconvoy.orchestrator.ui.board.pages.job_lanes import read_lane, read_vie
 from codeconvoy.orchestrator.ui.board.review.shown import read_author_review
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.history.conversations import turns_of
+from codeconvoy.orchestrator.views.jobs.goals import goals_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import continuations
 from codeconvoy.orchestrator.views.needs_person.attention import is_rescued
 from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
@@ -26,6 +28,7 @@ from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.messages import UserMessage
+from codeconvoy.schemas.reports import INCOMPLETE
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
 from codeconvoy.workers.redact import Redact
@@ -47,7 +50,8 @@ async def show(visit: Visit) -> PageView:
     family = await visit.family(job) if job.ended or task.continues else ()
     earlier_turns = _earlier_turns(task, family)
     transcript = list[TranscriptEntry]()
-    for turn in (*(earlier.state.task for earlier in earlier_turns), task):
+    turns = (*(earlier.state.task for earlier in earlier_turns), task)
+    for turn in turns:
         stored, _ = await fleet.prompts().transcript(turn.workspace, turn.task_id)
         transcript += stored
     entries = conversation_of(task, transcript, fleet.redact)
@@ -78,6 +82,8 @@ async def show(visit: Visit) -> PageView:
         "job": job,
         "state": state,
         "lane": lane,
+        "status": INCOMPLETE if _is_incomplete(view, task) else lane.status,
+        "turns": turns,
         "earlier_turns": earlier_turns,
         "history": sorted(steps, key=lambda step: step[0]),
         "activity": lane.activity,
@@ -106,6 +112,10 @@ async def show(visit: Visit) -> PageView:
     is_quiet = not state.status.is_open and view.has_whole_history and not unread
     refresh_seconds = QUIET_SECONDS if is_quiet else LIVE_SECONDS
     return PageView("task.html", task_title(state), values, refresh_seconds)
+
+
+def _is_incomplete(view: JobView, task: Task) -> bool:
+    return any(goal.task_id == task.task_id and goal.is_incomplete for goal in goals_of(view))
 
 
 def _earlier_turns(task: Task, family: Sequence[JobState]) -> list[GoalTask]:

@@ -11,6 +11,7 @@ from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.job.work_kinds import lane_of
 from codeconvoy.schemas.job_facts import JobStatus, RoundAnswered
 from codeconvoy.schemas.job_spec import AcceptSpec, IssueLink, PullRequestSpec, TaskSpec
+from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.results import Published, PullRequestLink, Reviewed, Worked
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, PublishWork, ReleaseWork, ReviewWork
 from codeconvoy.workers.git.forge.markdown import new_body
@@ -104,3 +105,12 @@ def test_weakened_tests_are_named_with_the_caveats():
     findings = (CheckFinding(kind=FindingKind.SKIPPED, name="adds", reason="Closes #3"),)
     world.answer(world.one(EditWork)[0], result=Worked(), changed=["a.py"], weakened=findings)
     assert report_of(world).sections()["caveats"].endswith("- skipped: adds\n- reason: Closes #\u200b3")
+
+
+def test_an_incomplete_goal_closes_no_issue():
+    closes = (IssueLink(issue=10, task="t0"), IssueLink(issue=11, task="t1"), IssueLink(issue=99))
+    world = begun("whole", "half", closes=closes)
+    world.writes(world.one(EditWork), "a.py")
+    half = Worked(report=AgentReport(is_incomplete=True))
+    world.answer(world.one(EditWork)[0], result=half, changed=["b.py"])
+    assert report_of(world).sections()["issues"] == "Closes #10"

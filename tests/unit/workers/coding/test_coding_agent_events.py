@@ -315,3 +315,10 @@ def test_a_question_has_the_text_that_leads_up_to_it() -> None:
 )
 def test_authors_and_testers_may_change_nothing_if_they_say_why(line, explains) -> None:
     assert progress_after(Progress(), line, None).explains_no_change is explains
+
+
+def test_the_transcript_names_a_picture_without_its_bytes():
+    image = {"type": "image", "source": {"type": "base64", "data": "iVBOR"}}
+    event = {"type": "user", "message": {"content": [{"type": "tool_result", "content": [image]}]}}
+    progress = progress_after(Progress(), json.dumps(event).encode(), presets()["claude-code"].events)
+    assert [text for _, text in progress.printed] == ["[picture]"]

@@ -1,6 +1,7 @@
 """The page of a result shows what Apply brings."""
 
 import re
+from functools import partial
 from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
@@ -12,13 +13,19 @@ from codeconvoy.orchestrator.ui.board.diffs import split_diff
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetSession
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.live import describe
-from codeconvoy.orchestrator.ui.board.pages import drafts, result
+from codeconvoy.orchestrator.ui.board.pages import drafts, overview, result
+from codeconvoy.orchestrator.ui.board.pages import task as task_page
+from codeconvoy.orchestrator.ui.board.pages.job_lanes import lanes_of
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.ui.board.review.actions import save_comment
 from codeconvoy.orchestrator.ui.board.urls import Query
 from codeconvoy.orchestrator.ui.board.visit import Visit
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.tasks.drafts import Patch
+from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.reports import AgentReport
+from codeconvoy.schemas.results import Worked
 from tests.support.fakes.host_sandbox import run_checks_on_host
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
@@ -60,6 +67,7 @@ def click_apply(jobs, job, html):
 
 
 def test_git_gets_the_diff_that_was_shown_after_two_jobs_and_a_drop(jobs):
+    git(jobs.repo, "remote", "add", "origin", str(jobs.repo))
     first = jobs.run("a", "b")
     stale, _ = read(jobs, first)
     jobs.run("c")
@@ -194,3 +202,47 @@ def test_a_long_goal_gets_the_title_of_its_first_commit(jobs, monkeypatch):
 def test_a_refusal_names_no_flag_or_argument_of_a_command(error):
     assert "it clashes" in describe(error).lower()
     assert not re.search("--|TASK|convoy", describe(error))
+
+
+def test_the_diff_of_a_goal_has_apply_only_if_it_is_the_whole_result(jobs):
+    job = jobs.run("a", "b")
+    part, _ = read(jobs, job, goal=goal_ids(job)["a"])
+    assert "Apply to main" not in part
+    assert "Apply is on the whole result" in part
+    jobs.undo(goal_ids(job)["b"])
+    whole, _ = read(jobs, job, goal=goal_ids(job)["a"])
+    assert "Apply to main" in whole
+    assert "convoy apply" not in part + whole
+    assert "Open pull request" not in whole, "there is no remote"
+
+
+def run_with_report(jobs, **fields):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("tests.support.worlds.goal_jobs.Worked", partial(Worked, report=AgentReport(**fields)))
+        return jobs.run("a")
+
+
+def test_an_incomplete_goal_is_marked_on_every_page(jobs, monkeypatch):
+    job = run_with_report(jobs, is_incomplete=True, caveats=("No logo.",))
+    render = Renderer(str, is_read_only=False).content
+    assert re.search('data-confirm="Change the branch[^"]*incomplete', read(jobs, job)[0])
+    assert "incomplete" in [lane.status for lane in lanes_of(JobView(job), 10)]
+    assert "No logo." in render(visit(jobs, job, overview.show)).partition('id="results"')[0]
+    prompts = Mock(transcript=AsyncMock(return_value=([], "")))
+    monkeypatch.setattr(type(jobs.fleet), "prompts", lambda _: prompts)
+    monkeypatch.setattr(task_page, "turns_of", AsyncMock(return_value=()))
+    assert "is-incomplete" in render(visit(jobs, job, task_page.show, task=goal_ids(job)["a"]))
+
+
+def test_a_picture_stays_where_the_report_has_it(jobs):
+    named = Attachment(name="~/é.png", sha256="a" * 64, size=1, picture_format="png")
+    other = Attachment(name="~/b.png", sha256="b" * 64, size=1, picture_format="png")
+    did = '![a "<b>"](~/é.png) ![far](https://example.org/c.png)'
+    job = run_with_report(jobs, did=did, pictures=(named, other))
+    first, _ = read(jobs, job)
+    jobs.tell(goal_ids(job)["a"], "One more thing")
+    for html in (first, read(jobs, job)[0]):
+        report, _, below = html.partition('<dl class="report">')[2].partition("</dl>")
+        assert re.findall('<img src="(.*?)"', report) == [f"/pictures/{named.sha256}"]
+        assert re.findall('<img src="(.*?)"', below) == [f"/pictures/{other.sha256}"]
+        assert "<b>" not in report

@@ -93,16 +93,17 @@ def assert_board_is_out_of_reach(page):
 
 def test_from_no_start_command_to_apply(fleet):
     job = run(fleet, """echo first > page; echo 'start = "exit 9"' >> convoy.toml""")
+    assert urlsplit(fleet.link).netloc in fleet.convoy("status", "-o", "json").stdout
     link = fleet.link.replace("/?", f"/results/{job}?")
     with chromium() as browser, opened(browser, link) as page:
         field = page.get_by_label("The command that starts")
         field.fill("cat missing.py")
-        field.press("Enter")
+        field.press("Control+Enter")
         expect(page.locator("#preview-output pre")).to_contain_text("No such file")
         expect(page.locator("#preview .error")).to_be_visible()
         inspect(page, "preview")
         field.fill(f"{sys.executable} app.py localhost 5000")
-        field.press("Enter")
+        field.press("Control+Enter")
         assert_board_is_out_of_reach(page)
         with opened(browser, link.replace("127.0.0.1", "localhost")) as by_name:
             assert_board_is_out_of_reach(by_name)

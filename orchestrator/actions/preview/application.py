@@ -1,6 +1,7 @@
 """Chooses what a preview runs: the commit of a result, with the start command of its user."""
 
 import asyncio
+import posixpath
 from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
@@ -14,6 +15,7 @@ from codeconvoy.orchestrator.views.results.result_commit import result_commit
 from codeconvoy.orchestrator.views.results.whole_result import read_whole_result_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.ecosystems.installed_programs import add_installed_to_path
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.project_settings.defaults import FILE_NAME, find_defaults
 
@@ -28,6 +30,17 @@ class Application:
     setup: CheckSetup
     notes: tuple[str, ...] = ()
     """Sentences about the parts of the result that the commit lacks."""
+
+    @property
+    def script(self) -> str:
+        """The command, made to find the programs that `prepare` has installed in its folder or at the top."""
+        top = posixpath.relpath("/", f"/{self.setup.directory}")
+        extend_path = add_installed_to_path(f'"$PWD/{top}"', '"$PWD"')
+        return f"{extend_path}; {self.command}"
+
+
+class NothingReady(BadInput):
+    """The result has no changes, as between Apply and the end of the next goal."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +58,9 @@ class StartCommand:
     def for_result(cls, settings: Settings, changes: JobChanges) -> "StartCommand":
         """Raise `BadInput` if the result is empty, or has no working tree on this machine."""
         if changes.workspace is None or changes.latest.spec is None or not changes.own:
-            raise BadInput("result", "nothing is ready", "Run your branch: convoy shell --start --ref HEAD")
+            raise NothingReady(
+                "result", "nothing is ready", "Run your branch: convoy shell --start --ref HEAD"
+            )
         root = find_working_tree(changes.workspace.base, settings.cache)
         return cls(settings.data, root / changes.latest.spec.directory)
 

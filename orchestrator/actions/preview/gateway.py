@@ -24,7 +24,8 @@ _PLAIN_TEXT = b"Content-Type: text/plain\r\nCache-Control: no-store\r\nConnectio
 _WRONG_HOST = b"HTTP/1.1 403 Forbidden\r\n%sUse the link that codeconvoy has shown.\n" % _PLAIN_TEXT
 _NOT_RUNNING = (
     b"HTTP/1.1 503 Service Unavailable\r\nRefresh: 2\r\n%s"
-    b"The application does not answer. Its output is where you started it. This page reloads by itself.\n"
+    b"The application may be starting or restarting. This page reloads by itself.\n"
+    b"If it does not appear, read its output on the board or in the terminal where you started it.\n"
 ) % _PLAIN_TEXT
 
 Connect = Callable[[int], Awaitable[Streams]]

@@ -4,7 +4,7 @@ import asyncio
 import socket
 from collections.abc import Awaitable, Callable, Collection, Mapping
 
-from codeconvoy.orchestrator.actions.preview.application import Application
+from codeconvoy.orchestrator.actions.preview.application import Application, NothingReady
 from codeconvoy.orchestrator.actions.preview.gateway import Gateway
 from codeconvoy.orchestrator.actions.project.local_commands import local_commands, local_tree
 from codeconvoy.orchestrator.fleet.settings import Settings
@@ -87,7 +87,9 @@ class AppPreview:
                 if (latest := await read()) != application:
                     return latest
                 self._set_notes(application.notes)
-            except BadInput as error:  # as during an update, or while the user edits convoy.toml
+            except NothingReady:
+                self._set_notes(("The application restarts when the next change is ready",))
+            except BadInput as error:  # as while the user edits convoy.toml
                 self._set_notes((f"This is an earlier version. {error.field}: {error.reason}",))
 
     def _set_notes(self, notes: tuple[str, ...]) -> None:
@@ -120,7 +122,11 @@ class AppPreview:
                 try:
                     # Watchers such as esbuild's and Tailwind's exit at the end of their input.
                     return await project.run(
-                        application.command, variables, directory=setup.directory, has_input=True
+                        application.script,
+                        variables,
+                        directory=setup.directory,
+                        label=application.command,
+                        has_input=True,
                     )
                 finally:
                     scanning.cancel()

@@ -21,6 +21,8 @@ from codeconvoy.schemas.job_spec import JobSpec
 
 LOOPBACK = "127.0.0.1"
 LINK_FILE = "board.json"
+PREFERRED_LINK_FILE = "preferred-board.json"
+"""For `convoy board`. Its user has it open, and the fleet's own board does not know its applications."""
 _ANY_ADDRESS = ("0.0.0.0", "::")
 
 
@@ -171,10 +173,10 @@ def _listen(host: str, port: int) -> socket.socket:
 
 
 @contextmanager
-def announced(options: BoardOptions) -> Iterator[None]:
+def announced(options: BoardOptions, name: str = LINK_FILE) -> Iterator[None]:
     """Keep the board's link in the directory of a local fleet, for its owner only, so that `convoy run`
     prints it. Nothing is written if there is no such directory, or another board is announced there."""
-    path = options.settings.data / LINK_FILE
+    path = options.settings.data / name
     try:
         path.touch(mode=0o600)
         file = path.open("r+b")
@@ -195,7 +197,8 @@ def announced(options: BoardOptions) -> Iterator[None]:
 
 def announced_link(data: Path) -> BoardLink | None:
     """Return the link of the board that runs for the fleet in this directory, if there is one."""
-    with suppress(OSError, msgspec.DecodeError):  # it is just starting or stopping
-        if is_locked(data / LINK_FILE):
-            return decoding.from_json((data / LINK_FILE).read_bytes(), type=BoardLink)
+    for path in (data / PREFERRED_LINK_FILE, data / LINK_FILE):
+        with suppress(OSError, msgspec.DecodeError):  # it is just starting or stopping
+            if is_locked(path):
+                return decoding.from_json(path.read_bytes(), type=BoardLink)
     return None

@@ -32,6 +32,7 @@ from codeconvoy.workers.checks.runs.causes import shorten
 from codeconvoy.workers.checks.runs.preparation import PrepareFailed, outcome_of_prepare
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.ecosystems.installed_programs import add_installed_to_path
 from codeconvoy.workers.prepared.inputs import digest, select_inputs
 from codeconvoy.workers.prepared.prepared import Prepared
 from codeconvoy.workers.relocation import note_success, suspect_worker
@@ -51,7 +52,7 @@ _LISTED = re.compile(rb":\d+ (\d+) [0-9a-f]+ ([0-9a-f]+) \w\0([^\0]+)\0")
 _MODES = {b"100644": Mode.FILE, b"100755": Mode.EXECUTABLE, b"120000": Mode.SYMLINK}
 _SCRIPT = f"""\
 hook=$1 before=$2 after=$(git rev-parse HEAD) || exit
-for folder in "$PWD" "$PWD/$3"; do PATH="$folder/node_modules/.bin:$folder/.venv/bin:$PATH"; done
+{add_installed_to_path('"$PWD"', '"$PWD/$3"')}
 {EXTEND_PATH}
 git checkout -q -f -B convoy/hooks && git reset -q --soft "$before" || exit
 {REPLACE_DEFINITIONS}

@@ -19,7 +19,14 @@ from codeconvoy.orchestrator.hosting.local.data_directory import create_data
 from codeconvoy.orchestrator.hosting.local.reservations import reserve
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
 from codeconvoy.orchestrator.hosting.processes.stop_signals import on_signals, terminating
-from codeconvoy.orchestrator.ui.board.listening import LOOPBACK, BoardOptions, announced, listening
+from codeconvoy.orchestrator.ui.board.listening import (
+    LINK_FILE,
+    LOOPBACK,
+    PREFERRED_LINK_FILE,
+    BoardOptions,
+    announced,
+    listening,
+)
 from codeconvoy.orchestrator.ui.cli.common import not_empty, print_note, stdout
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import SERVICE_ROLES
@@ -81,7 +88,8 @@ def board(
         components = READERS if read_only else (*FOLDS, *SERVICE_ROLES)
         if stack.enter_context(reserve(settings, components, print_note)) is not None and not read_only:
             print_note("The jobs that you start here go on without this board. Stop them: convoy down")
-        stack.enter_context(nullcontext() if read_only else announced(options))
+        link_file = PREFERRED_LINK_FILE if options.is_personal else LINK_FILE
+        stack.enter_context(nullcontext() if read_only else announced(options, link_file))
         asyncio.run(_serve_until_signal(options))
 
 

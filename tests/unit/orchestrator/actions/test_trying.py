@@ -1,17 +1,19 @@
 """What a user gets to try: the application of a result, and its worktree."""
 
 import asyncio
+import subprocess
 from unittest.mock import Mock
 
 import pytest
 
-from codeconvoy.orchestrator.actions.preview.application import StartCommand, read_application
+from codeconvoy.orchestrator.actions.preview.application import Application, StartCommand, read_application
 from codeconvoy.orchestrator.actions.preview.running import AppPreview
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.ui.board.listening import listen_for_preview
-from codeconvoy.orchestrator.ui.board.previews import Previews
+from codeconvoy.orchestrator.ui.board.previews import Previews, ShownPreview
+from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from tests.support.fakes.host_sandbox import run_checks_on_host
 from tests.support.samples.git_repos import commit, git, repository
@@ -52,6 +54,32 @@ def test_the_application_follows_the_result_and_its_command_follows_the_user(job
     jobs.apply()
     (jobs.repo / "convoy.toml").write_text('start = "mine"')
     assert read().command == "mine"
+
+
+@pytest.mark.parametrize("directory", ["", "apps/my shop"])
+def test_the_command_finds_installed_programs_and_prefers_those_of_its_folder(tmp_path, directory):
+    folder = tmp_path / directory
+    for program, word in (
+        (tmp_path / "node_modules/.bin/build", "built"),
+        (tmp_path / ".venv/bin/serve", "other"),
+        (folder / ".venv/bin/serve", "served"),
+    ):
+        program.parent.mkdir(parents=True, exist_ok=True)
+        program.write_text(f"#!/bin/sh\necho {word}")
+        program.chmod(0o755)
+    script = Application("", "", "build && cd .. && serve", Mock(directory=directory)).script
+    assert subprocess.check_output(["/bin/sh", "-c", script], cwd=folder) == b"built\nserved\n"
+
+
+def test_an_obstacle_to_starting_is_shown_only_if_the_application_does_not_run():
+    template = Renderer(str, is_read_only=False)._templates.get_template("preview.html")
+
+    def show(failure):
+        preview = ShownPreview(Mock(links={}, notes=(), failure=failure), problem="the obstacle")
+        return template.module.try_step(Mock(latest=Mock(job_id="job")), preview)
+
+    assert "the obstacle" not in show("")
+    assert "the obstacle" in show("it has crashed")
 
 
 def test_no_application_runs_without_a_sandbox(jobs, tmp_path):

@@ -13,7 +13,13 @@ import pytest
 
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.ui.board.background import in_background
-from codeconvoy.orchestrator.ui.board.listening import LINK_FILE, announced, announced_link, listening
+from codeconvoy.orchestrator.ui.board.listening import (
+    LINK_FILE,
+    PREFERRED_LINK_FILE,
+    announced,
+    announced_link,
+    listening,
+)
 from codeconvoy.orchestrator.ui.board.pictures import PICTURE_ROUTE
 from codeconvoy.orchestrator.ui.board.server import ACTIONS, MAX_REQUEST_BYTES, VIEWS
 from tests.support.processes.command_line import Command
@@ -150,6 +156,14 @@ def test_every_answer_forbids_inline_code_and_frames(ask):
 def test_a_read_only_board_refuses_every_action(tmp_path):
     with board(tmp_path, is_read_only=True) as ask:
         assert {ask("POST", filled(route), **BEARER)[0] for route in ACTIONS} == {403}
+
+
+def test_links_lead_to_the_users_board_while_it_runs_and_then_to_the_fleets(tmp_path):
+    settings = load_settings(data=tmp_path)
+    with listening(settings) as of_fleet, listening(settings) as of_user, announced(of_fleet):
+        with announced(of_user, PREFERRED_LINK_FILE):
+            assert announced_link(tmp_path) == of_user.link
+        assert announced_link(tmp_path) == of_fleet.link
 
 
 def test_a_link_is_announced_to_its_owner_while_the_board_runs(tmp_path):

@@ -3,7 +3,7 @@
 A rule returns an `AdvisedCommand`, and its `Audience` decides the spelling:
 
     the owner's terminal   convoy retry backlog --budget DOLLARS
-    a container            convoy container retry backlog --budget DOLLARS
+    a container on Linux   convoy container retry backlog --budget DOLLARS
     a forge                the fleet's operator has to run `convoy retry ann/backlog --budget DOLLARS`
 """
 
@@ -13,6 +13,9 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 import msgspec
+
+PREFIX_VARIABLE = "ADVISE_CONVOY_CONTAINER"
+"""`convoy container` sets this variable if the user's plain commands would not reach the container."""
 
 
 class AdvisedCommand(msgspec.Struct, frozen=True, omit_defaults=True):

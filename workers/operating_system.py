@@ -1,4 +1,4 @@
-"""Detects whether this process runs in a sandbox, or on macOS or Windows, which have none."""
+"""Detects whether this process runs in a sandbox, in our container, or on macOS or Windows."""
 
 import os
 import sys
@@ -19,6 +19,11 @@ def is_in_sandbox() -> bool:
         return False
 
 
+def is_in_container() -> bool:
+    """Return whether this process runs in the image of `convoy container`."""
+    return bool(os.environ.get("IN_CONVOY_CONTAINER"))
+
+
 def container_remedy() -> str:
     """Return how to run a local fleet on this system; empty on Linux."""
     system: str = sys.platform  # so that mypy checks the other branches
@@ -26,7 +31,7 @@ def container_remedy() -> str:
         return ""
     if system == "win32":
         return "Run convoy in WSL 2 (`convoy container …` works there too) or in a dev container"
-    return "Put `container` before the command, as in `convoy container run …`; it needs podman or Docker"
+    return "Run `convoy container doctor` once in your clone, and try again; it needs podman or Docker"
 
 
 def require_linux(what: str) -> None:

@@ -5,10 +5,9 @@ import os
 from collections.abc import Sequence
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.settings import is_in_container
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.advice import AdvisedCommand, Audience, Medium
+from codeconvoy.schemas.advice import PREFIX_VARIABLE, AdvisedCommand, Audience, Medium
 from codeconvoy.schemas.job_facts import FactPayload
 from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
@@ -51,8 +50,8 @@ def current_owner() -> str:
 
 
 def current_audience() -> Audience:
-    """Return the readers of this process's advice. The image of `convoy container` sets the variable."""
-    medium = Medium.CONTAINER if is_in_container() else Medium.TERMINAL
+    """Return the readers of this process's advice."""
+    medium = Medium.CONTAINER if os.environ.get(PREFIX_VARIABLE) else Medium.TERMINAL
     return Audience(medium, current_owner())
 
 

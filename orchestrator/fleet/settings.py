@@ -26,6 +26,7 @@ from codeconvoy.workers.git.allowed import AllowedPlaces, check_repository_patte
 from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.git.linked_worktrees import main_worktree
 from codeconvoy.workers.llm.prompt_retention import KEEP_MEGABYTES, KEEP_SECONDS
+from codeconvoy.workers.operating_system import is_in_container
 from codeconvoy.workers.roles.bounds import MAX_QUEUED_JOBS, JobBounds
 from codeconvoy.workers.roles.pools import PoolMap, parse_rule
 from codeconvoy.workers.roles.worker_settings import SandboxSettings, WorkerSettings
@@ -54,6 +55,14 @@ def find_root(directory: Path) -> Path:
     return next((folder for folder in folders if os.path.exists(folder / ".git")), directory)
 
 
+def find_outer_root(directory: Path) -> Path:
+    """Return the top of the user's own working tree, also from within a worktree of `convoy open`."""
+    root = find_root(directory)
+    if root.parts[-3:-1] == (DATA_NAME, WORKTREES):
+        return root.parents[2]
+    return root
+
+
 def find_data(directory: Path | None = None) -> Path:
     """Return the fleet's directory, if none is given: one for a git repository and all its worktrees.
 
@@ -78,14 +87,7 @@ def find_worktrees(data: Path) -> Path:
     """
     if not is_in_container():
         return data.resolve() / WORKTREES
-    root = find_root(Path.cwd())
-    if root.parts[-3:-1] == (DATA_NAME, WORKTREES):
-        return root.parent
-    return root / DATA_NAME / WORKTREES
-
-
-def is_in_container() -> bool:
-    return bool(os.environ.get("IN_CONVOY_CONTAINER"))
+    return find_outer_root(Path.cwd()) / DATA_NAME / WORKTREES
 
 
 def hosts_of(kafka: str, redis: str) -> tuple[str, ...]:

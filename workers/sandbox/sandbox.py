@@ -25,7 +25,7 @@ from typing import Any, TypeVar, TypeVarTuple
 
 from codeconvoy.schemas.errors import NoSandbox, NotStarted, Unavailable, Unlimited
 from codeconvoy.schemas.excerpts import last_words
-from codeconvoy.workers.operating_system import LIBRARY_INSIDE, require_linux
+from codeconvoy.workers.operating_system import LIBRARY_INSIDE, is_in_container, require_linux
 from codeconvoy.workers.sandbox import cgroups, seccomp
 from codeconvoy.workers.sandbox.bubblewrap import (
     ACCOUNTS,
@@ -84,13 +84,19 @@ def _apparmor_remedy() -> str:
     """
     with contextlib.suppress(OSError):
         if APPARMOR_RESTRICTION.read_text().strip() == "1":
+            setting = f"kernel.{APPARMOR_RESTRICTION.name}=0"
+            allow = f"echo {setting} | sudo tee /etc/sysctl.d/60-codeconvoy.conf && sudo sysctl --system"
+            if is_in_container():
+                return (
+                    "AppArmor restricts user namespaces on the machine that runs the container. "
+                    f"Allow them with Colima: `colima ssh -- sh -c {shlex.quote(allow)}`. On Linux: `{allow}`"
+                )
             python = os.path.realpath(sys.executable)
             file = "/etc/apparmor.d/codeconvoy"
             profile = f'abi <abi/4.0>, profile codeconvoy "{python}" flags=(unconfined) {{ userns, }}'
             return (
                 "AppArmor restricts user namespaces, and a profile for bwrap is not enough. "
-                f"Allow them for the whole machine: `echo kernel.{APPARMOR_RESTRICTION.name}=0 "
-                "| sudo tee /etc/sysctl.d/60-codeconvoy.conf && sudo sysctl --system`. "
+                f"Allow them for the whole machine: `{allow}`. "
                 f"Or only for this Python: `echo {shlex.quote(profile)} "
                 f"| sudo tee {file} && sudo apparmor_parser -r {file}`"
             )

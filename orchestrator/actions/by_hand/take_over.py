@@ -33,6 +33,7 @@ from codeconvoy.workers.coding.programs.conversations import conversation_for_us
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.source import FETCH, Local, locate
 from codeconvoy.workers.git.trees import changed_files
+from codeconvoy.workers.operating_system import is_in_container
 from codeconvoy.workers.redact import find_tokens
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.runtime.projection.task_records import latest_draft
@@ -246,15 +247,22 @@ def _install_conversation(stored: StoredResult, worktree: Path, folder: str) -> 
     conversation = conversation_for_user(session, worktree, directory, os.environ) if session else None
     if conversation is None:
         return ""
+    file = conversation.file
+    steps = [f"cd {shlex.quote(str(directory))}", shlex.join(conversation.argv)]
+    if is_in_container():
+        # The user's home can't be written from here. git deletes this folder with the worktree.
+        file = Path(pygit2.Repository(str(worktree)).path, file.name)
+        copy = f'to={conversation.file_in_shell}; mkdir -p "${{to%/*}}"; test -e "$to" || cp "$0" "$to"'
+        steps.insert(0, shlex.join(["sh", "-c", copy, str(file)]))
     try:
-        if not conversation.file.exists():
-            conversation.file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            conversation.file.touch(mode=0o600)
-            conversation.file.write_bytes(conversation.content)
+        if not file.exists():
+            file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            file.touch(mode=0o600)
+            file.write_bytes(conversation.content)
     except OSError as error:
         reason = f"it can't be written: {error.strerror}"
-        raise BadInput(str(conversation.file), reason, f"Correct that. The draft is in {worktree}") from error
-    return f"cd {shlex.quote(str(directory))} && {shlex.join(conversation.argv)}"
+        raise BadInput(str(file), reason, f"Correct that. The draft is in {worktree}") from error
+    return " && ".join(steps)
 
 
 def _read_edits(worktree: Path, version: WorktreeVersion, commit: str) -> list[Edit]:

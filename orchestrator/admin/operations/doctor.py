@@ -26,7 +26,7 @@ from codeconvoy.orchestrator.admin.operations.model_health import (
 from codeconvoy.orchestrator.admin.operations.pool_health import diagnose_pools
 from codeconvoy.orchestrator.admin.operations.redis_health import diagnose_redis
 from codeconvoy.orchestrator.admin.operations.version_health import diagnose_version
-from codeconvoy.orchestrator.fleet.addresses import Connection, find_connection, is_users_machine
+from codeconvoy.orchestrator.fleet.addresses import Connection, find_connection, is_deployed, is_users_machine
 from codeconvoy.orchestrator.fleet.build import build_name
 from codeconvoy.orchestrator.fleet.connection import credentials_of, find_redactor, redactor_of, roles_of
 from codeconvoy.orchestrator.fleet.pools import find_pools
@@ -34,7 +34,9 @@ from codeconvoy.orchestrator.fleet.presence import deployed_roles
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.versions import oldest, why_too_old
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
-from codeconvoy.schemas.roles import Role
+from codeconvoy.schemas.job.state import RUNNER_ROLE
+from codeconvoy.schemas.queues import split_queue
+from codeconvoy.schemas.roles import CODING_AGENT, Role
 from codeconvoy.workers.coding.programs.subscriptions import MissingAccount, uses_subscription
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.operating_system import container_remedy
@@ -98,6 +100,7 @@ async def examine(
     calls_models: bool = False,
     on_note: Callable[[str], None] = lambda note: None,
     agents: Sequence[str] = (),
+    has_commands: bool = False,
 ) -> list[Finding]:
     """Run all checks, also after one has failed. The findings contain no secrets.
 
@@ -108,6 +111,7 @@ async def examine(
         calls_models: whether to try each model and coding agent, which costs a little.
         on_note: called before each turn of a coding agent.
         agents: the roles that the project names.
+        has_commands: whether the project has a check or a `prepare`.
 
     Raises:
         BadInput: there is no such process.
@@ -138,7 +142,10 @@ async def examine(
         )
     ]
     findings.append(_versions())
-    findings += [await asyncio.to_thread(look) for look in (_git, partial(_sandbox, settings), _ruff)]
+    is_client = connection is not None and is_deployed(settings) and not processes
+    is_needed = partial(_needs_sandbox, settings, environment, processes, agents, has_commands)
+    sandbox = partial(_sandbox, settings, is_client, is_needed)
+    findings += [await asyncio.to_thread(look) for look in (_git, sandbox, _ruff)]
     findings += describe_view(await asyncio.to_thread(toolchains_of, settings.sandbox))
     findings.append(_cache(settings.cache))
     redactor = find_redactor(environment)
@@ -276,13 +283,38 @@ def _git() -> Finding:
     return good("git", version)
 
 
-def _sandbox(settings: Settings) -> Finding:
+def _needs_sandbox(
+    settings: Settings,
+    environment: Mapping[str, str],
+    processes: Sequence[str],
+    agents: Sequence[str],
+    has_commands: bool,
+) -> bool:
+    """Return whether the named processes need a sandbox, or else the project, or else the user's agents."""
+    try:
+        coding = {name: role for name, role in roles_of(settings).items() if role.provider == CODING_AGENT}
+    except BadInput:  # that has a finding of its own
+        coding = {}
+    if processes:
+        return any(split_queue(process)[0] in (RUNNER_ROLE, *coding) for process in processes)
+    if has_commands:
+        return True
+    if agents:
+        return any(agent in coding for agent in agents)
+    return None in role_problems(coding, settings, environment).values()
+
+
+def _sandbox(settings: Settings, is_client: bool, is_needed: Callable[[], bool]) -> Finding:
     try:
         program = bubblewrap()
     except Unavailable as error:
+        if is_client:
+            remedy = f"To check a worker's machine, run `convoy doctor {RUNNER_ROLE}` there"
+            return Finding("sandbox", Grade.NOTE, "none here; jobs use those of the fleet's workers", remedy)
         effect = "run without one" if settings.unsandboxed else "don't run"
         reason = f"{error.reason}: coding agents and checks {effect} here"
-        return Finding("sandbox", Grade.NOTE, reason, error.remedy)
+        grade = Grade.BAD if not settings.unsandboxed and is_needed() else Grade.NOTE
+        return Finding("sandbox", grade, reason, error.remedy)
     return good("sandbox", f"{program} works; agents' tests run in it")
 
 

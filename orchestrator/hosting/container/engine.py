@@ -47,7 +47,7 @@ class ContainerEngine:
 
     @property
     def memory_warning(self) -> str:
-        """The warning for an engine that has too little memory, as a Mac's VM has by default."""
+        """The warning for an engine that has too little memory, as the VMs of podman and Colima have."""
         if not 0 < self.memory_bytes < _ENOUGH_MEMORY:
             return ""
         if self.is_podman:
@@ -64,6 +64,7 @@ _INFO = {
     "podman": "{{.Host.Security.Rootless}} {{.Host.MemTotal}}",
     "docker": "{{.SecurityOptions}} {{.MemTotal}}",
 }
+_START = {"podman": "run `podman machine start`", "docker": "open Docker Desktop, or run `colima start`"}
 
 
 def find_engine() -> ContainerEngine:
@@ -73,7 +74,8 @@ def find_engine() -> ContainerEngine:
         Unavailable: none does.
     """
     problems = []
-    for name in filter(shutil.which, _INFO):
+    installed = list(filter(shutil.which, _INFO))
+    for name in installed:
         answer = ContainerEngine(name, False, False).call("info", "--format", _INFO[name])
         if answer.status == 0:
             security, _, memory = answer.stdout.strip().rpartition(b" ")
@@ -82,7 +84,8 @@ def find_engine() -> ContainerEngine:
             return ContainerEngine(name, name == "podman", is_rootless, memory_bytes)
         problems.append(f"{name} does not answer: {last_line(answer)}")
     if problems:
-        raise Unavailable("Container", "; ".join(problems), "Start it, as with `podman machine start`")
+        ways = ", or ".join(_START[name] for name in installed)
+        raise Unavailable("Container", "; ".join(problems), f"Start it. On a Mac, {ways}")
     raise Unavailable("Container", "neither podman nor Docker is installed", "Install one of them")
 
 

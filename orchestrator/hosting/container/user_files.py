@@ -5,11 +5,15 @@ package would be fetched from the public index.
 """
 
 import os
+import shutil
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from hashlib import sha256
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.presets.presets import of_all_presets, presets
 from codeconvoy.workers.sandbox.toolchains.shared_files import split_entry
@@ -69,7 +73,7 @@ class UserFiles:
 
 def find_user_files(settings: Settings, environment: Mapping[str, str], git: Mapping[str, str]) -> UserFiles:
     files = UserFiles()
-    for target, source in _settings_files(environment, git):
+    for target, source in _settings_files(environment, git, settings.cache):
         if target not in files.sources and os.path.exists(source):
             files.sources[target] = _real(source)
             files.sources |= _linked_files(_real(source), target)
@@ -105,7 +109,9 @@ def _real(path: str | Path) -> Path:
     return Path(os.path.realpath(path))
 
 
-def _settings_files(environment: Mapping[str, str], git: Mapping[str, str]) -> Iterator[tuple[Path, Path]]:
+def _settings_files(
+    environment: Mapping[str, str], git: Mapping[str, str], cache: Path
+) -> Iterator[tuple[Path, Path]]:
     """Yield places in the container, each with a file that may belong there. The first that exists counts."""
     home = Path(environment.get("HOME") or "/nonexistent")
     for name in _IN_HOME:
@@ -124,8 +130,33 @@ def _settings_files(environment: Mapping[str, str], git: Mapping[str, str]) -> I
         yield HOME / ".config" / name, home / "Library/Preferences" / name
     yield from ((Path(path), Path(path)) for path in _OF_SYSTEM)
     for preset in presets().values():
-        if preset.managed_on_macos:
-            yield Path("/etc", preset.managed), Path(preset.managed_on_macos)
+        if os.path.isdir(preset.managed_on_macos):
+            yield Path("/etc", preset.managed), _copy_for_vm(Path(preset.managed_on_macos), cache)
+
+
+def _copy_for_vm(folder: Path, cache: Path) -> Path:
+    """Return a copy of a folder in the cache. A Mac shares the user's home with its VMs, but not /Library.
+
+    The copy is named after its content, so a running container never reads half a file.
+    """
+    try:
+        files = [(str(path), path.read_bytes()) for path in sorted(folder.rglob("*")) if path.is_file()]
+        copy = cache.absolute() / f"managed-{sha256(ascii(files).encode()).hexdigest()[:12]}"
+        if not copy.exists():
+            cache.mkdir(parents=True, exist_ok=True)
+            with TemporaryDirectory(dir=cache) as scratch:
+                partial = Path(scratch, copy.name)
+                shutil.copytree(folder, partial, copy_function=shutil.copyfile)
+                partial.chmod(0o700)
+                try:
+                    partial.rename(copy)
+                except OSError:
+                    if not copy.exists():  # else another command was faster
+                        raise
+    except OSError as error:
+        remedy = "Check that you can read it, and write to CONVOY_CACHE"
+        raise BadInput(str(folder), f"it can't be copied for the container: {error}", remedy) from error
+    return copy
 
 
 def _linked_files(folder: Path, target: Path) -> dict[Path, Path]:

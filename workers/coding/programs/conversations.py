@@ -6,6 +6,7 @@ reasoning is left out, since it is signed for the worker's account.
 """
 
 import json
+import shlex
 import uuid
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
@@ -31,6 +32,8 @@ class ResumableSession(NamedTuple):
     content: bytes
     argv: tuple[str, ...]
     """The command. It loads no project settings, which may run a script that the agent has edited."""
+    file_in_shell: str
+    """The path of `file` as a word for a shell, which may have another home than this process."""
 
 
 def conversation_for_user(
@@ -49,8 +52,9 @@ def conversation_for_user(
         return None
     file, kept, arguments = _CONVERTERS[name](entries, session_id, worktree, directory)
     content = "".join(f"{json.dumps(entry)}\n" for entry in kept).encode()
+    in_shell = f'"${{{login.variable}:-$HOME/{login.directory}}}"/{shlex.quote(file)}'
     return ResumableSession(
-        login.directory_in(environment) / file, content, (presets()[name].program, *arguments)
+        login.directory_in(environment) / file, content, (presets()[name].program, *arguments), in_shell
     )
 
 

@@ -21,7 +21,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     stdout,
 )
 from codeconvoy.schemas.errors import ConvoyError
-from codeconvoy.workers.project_settings.defaults import find_defaults
+from codeconvoy.workers.project_settings.defaults import JobDefaults, find_defaults
 
 MARKS = {Grade.GOOD: "ok ", Grade.NOTE: "note", Grade.BAD: "BAD"}
 STYLES = {Grade.GOOD: "green", Grade.NOTE: "yellow", Grade.BAD: "red"}
@@ -49,6 +49,7 @@ def doctor(
     convoy doctor -o json | jq '.[] | select(.grade == "bad")'
     ```
     """
+    project = _read_project()
     findings = asyncio.run(
         examine(
             load_settings(),
@@ -56,7 +57,8 @@ def doctor(
             processes or (),
             calls_models=call_models,
             on_note=print_note,
-            agents=_project_agents(),
+            agents=project.agents,
+            has_commands=bool(project.check or project.prepare),
         )
     )
     if output is Output.JSON:
@@ -72,12 +74,12 @@ def doctor(
         raise typer.Exit(1)
 
 
-def _project_agents() -> tuple[str, ...]:
+def _read_project() -> JobDefaults:
     here = Path.cwd()
     try:
-        return find_defaults(here, find_root(here))[1].agents
+        return find_defaults(here, find_root(here))[1]
     except ConvoyError:  # the machine is checked outside a project, too
-        return ()
+        return JobDefaults()
 
 
 def roles(output: OutputOption = Output.TEXT) -> None:

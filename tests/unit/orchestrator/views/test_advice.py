@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.orchestrator.views.groups.group import view_group
-from codeconvoy.schemas.advice import FORGE, AdvisedCommand, Remedy, advise_tell
+from codeconvoy.schemas.advice import FORGE, PREFIX_VARIABLE, AdvisedCommand, Remedy, advise_tell
 from codeconvoy.schemas.group.record import GroupMember, JobGroup
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec
@@ -11,16 +11,16 @@ from codeconvoy.schemas.pull_records import PullReport
 
 
 @pytest.mark.parametrize(
-    ("reader", "in_container", "command"),
+    ("reader", "needs_prefix", "command"),
     [
         ("ann", "", "convoy retry types"),
         ("bob", "", "convoy retry ann/types"),
         ("ann", "1", "convoy container retry types"),
     ],
 )
-def test_a_groups_step_works_for_its_reader(monkeypatch, reader, in_container, command):
+def test_a_groups_step_works_for_its_reader(monkeypatch, reader, needs_prefix, command):
     monkeypatch.setenv("CONVOY_OWNER", reader)
-    monkeypatch.setenv("IN_CONVOY_CONTAINER", in_container)
+    monkeypatch.setenv(PREFIX_VARIABLE, needs_prefix)
     job = GroupMember(
         job_id="j", target="/a", group=GroupSpec(name="types"), owner="ann", status=JobStatus.FAILED
     )

@@ -19,6 +19,15 @@ def test_the_sysctl_is_named_if_it_is_set(tmp_path, monkeypatch, value, remedy):
         sandbox.bubblewrap.__wrapped__()
 
 
+def test_in_the_container_the_remedy_reaches_the_vm_of_colima(tmp_path, monkeypatch):
+    monkeypatch.setattr(sandbox, "APPARMOR_RESTRICTION", tmp_path / "restriction")
+    sandbox.APPARMOR_RESTRICTION.write_text("1\n")
+    outside = sandbox._apparmor_remedy().split("`")[1]
+    monkeypatch.setenv("IN_CONVOY_CONTAINER", "1")
+    colima, linux = sandbox._apparmor_remedy().split("`")[1::2]
+    assert (shlex.split(colima), linux) == (["colima", "ssh", "--", "sh", "-c", outside], outside)
+
+
 def test_both_remedies_outlast_a_boot_and_the_profile_names_the_real_interpreter(tmp_path, monkeypatch):
     monkeypatch.setattr(sandbox, "APPARMOR_RESTRICTION", tmp_path / "restriction")
     sandbox.APPARMOR_RESTRICTION.write_text("1\n")

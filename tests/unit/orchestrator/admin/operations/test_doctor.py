@@ -3,6 +3,7 @@
 import asyncio
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
@@ -10,7 +11,9 @@ from codeconvoy.orchestrator.admin.operations import doctor
 from codeconvoy.orchestrator.admin.operations.broker_health import check_version
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.versions import OLDEST, why_too_old
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import BadInput, Unavailable
+
+DEPLOYED = {"kafka": "kafka.invalid:9092", "redis": "redis://redis.invalid"}
 
 
 def test_without_a_sandbox_it_reports_that_coding_agents_do_not_run(tmp_path, monkeypatch):
@@ -22,6 +25,39 @@ def test_without_a_sandbox_it_reports_that_coding_agents_do_not_run(tmp_path, mo
     findings = asyncio.run(doctor.examine(settings, {}))
     reported = [finding.says for finding in findings if finding.remedy == "Install it"]
     assert reported == ["bubblewrap is not installed: coding agents and checks don't run here"]
+
+
+@pytest.mark.parametrize(
+    ("options", "use", "has_agent", "grade"),
+    [
+        ({}, {}, False, "note"),
+        ({}, {}, True, "bad"),
+        ({}, {"agents": ["isort"]}, True, "note"),
+        ({}, {"agents": ["codex"]}, False, "bad"),
+        ({}, {"agents": ["isort"], "has_commands": True}, False, "bad"),
+        ({"unsandboxed": True}, {"has_commands": True}, True, "note"),
+        (DEPLOYED, {"has_commands": True}, True, "note"),
+        (DEPLOYED, {"processes": ["runner"]}, False, "bad"),
+        (DEPLOYED, {"processes": ["projector"], "has_commands": True}, True, "note"),
+    ],
+)
+def test_a_missing_sandbox_is_bad_if_it_is_needed_here(tmp_path, monkeypatch, options, use, has_agent, grade):
+    stand_ins = {
+        "bubblewrap": MagicMock(side_effect=Unavailable("Sandbox", "it is missing", "Install it")),
+        "check_role": MagicMock(side_effect=None if has_agent else BadInput("role", "no key", "Set one")),
+        "find_pools": AsyncMock(),
+        "diagnose_redis": AsyncMock(return_value=doctor.good("redis", "")),
+        **dict.fromkeys(("diagnose_version", "diagnose_pools"), AsyncMock(return_value=[])),
+        **dict.fromkeys(("diagnose_broker", "_roles", "toolchains_of"), MagicMock()),
+        "describe_view": MagicMock(return_value=[]),
+    }
+    for name, stand_in in stand_ins.items():
+        monkeypatch.setattr(doctor, name, stand_in)
+    settings = Settings(**{"kafka": "", "redis": "", "data": tmp_path, "cache": tmp_path} | options)
+    [found] = [one for one in asyncio.run(doctor.examine(settings, {}, **use)) if one.what == "sandbox"]
+    assert found.grade == grade
+    is_client = options == DEPLOYED and "processes" not in use
+    assert (found.remedy == "Install it") is not is_client
 
 
 def test_a_process_of_a_cluster_needs_a_broker(tmp_path):

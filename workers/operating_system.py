@@ -24,6 +24,16 @@ def is_in_container() -> bool:
     return bool(os.environ.get("IN_CONVOY_CONTAINER"))
 
 
+def advise_installing(usual: str, package: str = "NAME") -> str:
+    """Return the remedy for a missing tool. In the container, the user's own programs can't help."""
+    if not is_in_container():
+        return usual
+    return (
+        "Add it to the container from conda-forge: run `convoy container down`, and try again with "
+        f"CONVOY_CONTAINER_PACKAGES={package}. CONVOY_CONTAINER_BASE names another image"
+    )
+
+
 def container_remedy() -> str:
     """Return how to run a local fleet on this system; empty on Linux."""
     system: str = sys.platform  # so that mypy checks the other branches

@@ -35,6 +35,7 @@ from codeconvoy.workers.sandbox.limits import CHECK_MEMORY_MEGABYTES, OVERLAY_FI
 from codeconvoy.workers.sandbox.toolchains.shared_files import split_entry
 
 ENV_PREFIX = "CONVOY_"
+DEFAULT_CONTAINER_BASE = "debian:12-slim"
 DATA_NAME = ".convoy"
 WORKTREES = "worktrees"
 """The folder of the fleet's directory that holds the worktrees of `convoy open`."""
@@ -122,6 +123,12 @@ def _split_at(separators: str) -> BeforeValidator:
     return BeforeValidator(split)
 
 
+def _check_package(text: str) -> str:
+    if not re.fullmatch(r"\w[\w.-]*(?:[<>=]=?\d[\w.*]*)?", text, re.ASCII):
+        raise ValueError("name packages of conda-forge, such as jq or nodejs=24")
+    return text
+
+
 def _check_shown_path(text: str) -> str:
     path = os.path.normpath(os.path.expanduser(text))
     if not os.path.isabs(path) or path.rstrip("/") in ("", "/tmp", "/home", "/etc", "/proc", "/dev", "/sys"):
@@ -207,8 +214,12 @@ class Settings(BaseSettings):
     """The address on which /metrics and /healthz are served; in a container 0.0.0.0."""
     board_token: SecretStr | None = None
     """The token that the board asks for; if unset, a random one, which a local fleet keeps."""
-    container_base: Annotated[str, Field(pattern=r"\A\w\S*\z")] = "debian:12-slim"
+    container_base: Annotated[str, Field(pattern=r"\A\w\S*\z")] = DEFAULT_CONTAINER_BASE
     """The image on which `convoy container` builds its own."""
+    container_packages: Annotated[
+        tuple[Annotated[str, AfterValidator(_check_package)], ...], NoDecode, _split_at(", ")
+    ] = ()
+    """Further packages of conda-forge for `convoy container`; `none` forgets the remembered ones."""
     published_ports: Annotated[
         tuple[Annotated[int, Field(ge=1, le=65_535)], ...], NoDecode, _split_at(",")
     ] = ()

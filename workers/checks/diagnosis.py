@@ -15,11 +15,12 @@ from codeconvoy.workers.ecosystems.failures import (
     Fault,
     find_symptom,
 )
+from codeconvoy.workers.operating_system import is_in_container
 
 _BY_STATUS = {126: EXECUTABLE_REMEDY, 127: PROGRAM_REMEDY}
+_ADDING_FILES = "CONVOY_CONTAINER_PACKAGES" if is_in_container() else "the worker's CONVOY_SANDBOX_PATHS"
 _UNKNOWN = (
-    "If it works in your shell, add what the sandbox lacks to the worker's CONVOY_SANDBOX_PATHS or "
-    "CONVOY_SANDBOX_VARIABLES"
+    f"If it works in your shell, add what the sandbox lacks to {_ADDING_FILES} or CONVOY_SANDBOX_VARIABLES"
 )
 _IMPORT_LISTS = gather(lambda ecosystem: ecosystem.import_lists)
 _REQUIREMENT = re.compile(r"""(?m)(?:^[ \t]*(?:- )?|["'])([@\w][\w./-]*) *(?=["'<>=~!;\[\r]|$)""")

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from codeconvoy.schemas.excerpts import without_colours
+from codeconvoy.workers.operating_system import advise_installing
 
 
 class Fault(Enum):
@@ -44,7 +45,7 @@ class Sighting:
     remedy: str
 
 
-PROGRAM_REMEDY = (
+PROGRAM_REMEDY = advise_installing(
     "Install it with `prepare`, or put it on the worker's PATH; CONVOY_SANDBOX_PATHS adds its files"
 )
 EXECUTABLE_REMEDY = "Make the file executable and commit that, or start it with its interpreter"
@@ -85,7 +86,9 @@ SYMPTOMS = (
     Symptom(
         Fault.CANNOT_START,
         r"^(?:error: (?:(?:override )?toolchain )?'|pyenv: version `)\S+' is not installed",
-        "Install it in your shell, then restart the fleet: toolchains are read-only in a sandbox",
+        advise_installing(
+            "Install it in your shell, then restart the fleet: toolchains are read-only in a sandbox"
+        ),
     ),
     Symptom(
         Fault.CANNOT_START,

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from codeconvoy.schemas.excerpts import without_colours
 from codeconvoy.workers.ecosystems.catalog import gather
+from codeconvoy.workers.operating_system import advise_installing
 
 _PATTERNS = gather(lambda ecosystem: ecosystem.missing_tools)
 _NOT_FOUND = re.compile(
@@ -32,8 +33,10 @@ class MissingTool:
     @property
     def remedy(self) -> str:
         if self.needed:
-            return f"Install that version of {self.tool}, and put it first on the worker's PATH"
-        return f"Install {self.tool}. If you have it, add it to the worker's PATH or CONVOY_SANDBOX_PATHS"
+            usual = f"Install that version of {self.tool}, and put it first on the worker's PATH"
+            return advise_installing(usual, "NAME=VERSION")
+        usual = f"Install {self.tool}. If you have it, add it to the worker's PATH or CONVOY_SANDBOX_PATHS"
+        return advise_installing(usual)
 
 
 def find_missing_tool(output: str, *, has_shell_failed: bool = False) -> MissingTool | None:

@@ -71,15 +71,19 @@ _NODE_TEST = _Reporter(
 )
 
 
+def choose_manager(files: ProjectFiles) -> str:
+    declared = str(files.table(_PACKAGE).get("packageManager", "")).partition("@")[0]
+    marked = (manager for manager, names in _MARKERS.items() if files.has(*names))
+    return declared if declared in _MARKERS else next(marked, "npm")
+
+
 def detect_node(files: ProjectFiles) -> ProjectKind | None:
     if not files.has(_PACKAGE, _PNPM_WORKSPACE):
         return None
-    declared = str(files.table(_PACKAGE).get("packageManager", "")).partition("@")[0]
-    marked = [manager for manager, names in _MARKERS.items() if files.has(*names)]
-    manager = declared if declared in _MARKERS else next(iter(marked), "npm")
+    manager = choose_manager(files)
     prepare = f"{manager} install"
     if manager == "npm":
-        prepare = "npm ci" if "npm" in marked else "npm install --no-package-lock"
+        prepare = "npm ci" if files.has(*_MARKERS["npm"]) else "npm install --no-package-lock"
     members = _members(files)
     name = f"Node workspace with {manager}" if members else f"Node with {manager}"
     prefix = "CI=true " if _has_watching_tests(files, members) else ""

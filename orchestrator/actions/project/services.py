@@ -21,7 +21,7 @@ _CI = re.compile(
     r"(?:\.github/workflows/[^/]+|\.gitlab-ci|\.circleci/config|\.travis|bitbucket-pipelines)\.ya?ml"
 )
 _COMPOSE = re.compile(r"(?:(?:\.devcontainer|\.?docker|dev|tests?)/)?(?:docker-)?compose[\w.-]*\.ya?ml")
-_IMAGE = re.compile(r"(?:.*/)?([\w.-]+)(?:[:@].*)?")
+_IMAGE = re.compile(r"(?:.*/)?([\w.-]+)([:@].*)?")
 _OTHER_SERVERS = re.compile(
     r"mysql|mariadb|mongo(?:db)?|rabbitmq|memcached|elasticsearch|(?:cp-)?kafka|minio"
 )
@@ -74,6 +74,8 @@ class _Container:
     settings: Mapping[str, Any]
     scope: Mapping[str, Any]
     """The CI job, or the whole compose file, that it belongs to."""
+    tag: str
+    """The rest of the image's name, such as `:16-alpine`."""
 
 
 def detect_services(files: ProjectFiles, directory: str = "") -> tuple[dict[str, ServiceSpec], list[str]]:
@@ -102,6 +104,15 @@ def detect_services(files: ProjectFiles, directory: str = "") -> tuple[dict[str,
                     note += " with `start` and `ready`"
                 notes.setdefault(container.image, note)
     return services, list(notes.values())
+
+
+def find_service_image(files: ProjectFiles, preset: str) -> str:
+    """Return the image, with its tag, from which a service was detected; empty if there is none."""
+    for path in _paths(files, ""):
+        for container in _containers(_parse(files.text(path))):
+            if _PRESETS[preset].images.fullmatch(container.image):
+                return container.image + container.tag.partition("@")[0]
+    return ""
 
 
 def lacks_mysql(files: ProjectFiles, directory: str, services: Services) -> bool:
@@ -156,7 +167,11 @@ def _containers(document: Mapping[str, Any]) -> Iterator[_Container]:
                 image = settings.get("image") or settings.get(named) or host
                 if isinstance(image, str) and (match := _IMAGE.fullmatch(image.partition("${")[0])):
                     yield _Container(
-                        match[1], str(settings.get("alias") or host or match[1]), settings, scope
+                        match[1],
+                        str(settings.get("alias") or host or match[1]),
+                        settings,
+                        scope,
+                        match[2] or "",
                     )
 
 

@@ -1,6 +1,8 @@
 """Builds the image from the installed codeconvoy, so that both are always the same version."""
 
+import os
 import re
+import shlex
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Mapping
@@ -10,6 +12,7 @@ from importlib import import_module, metadata
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from codeconvoy.orchestrator.hosting.container.downloads import NETWORK_REMEDY, find_download_settings
 from codeconvoy.orchestrator.hosting.container.engine import ContainerEngine
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.run_program import run_program
@@ -20,14 +23,17 @@ _PACKAGES = ("schemas", "workers", "orchestrator")
 _AGENTS = {"claude": "@anthropic-ai/claude-code", "codex": "@openai/codex"}
 _VERSION = re.compile(r"\d+\.\d+\.\d+(?:-[\w.]+)?")
 _VERSION_SECONDS = 30.0
+_SECRET_MOUNT = b"--mount=type=secret,id=mirrors "
 _REQUIREMENT = re.compile(r"([\w.-]+)(\[[^\]]*\])?")
 
 
 def build_context() -> dict[str, bytes]:
-    """Return the files from which the image is built, except for the list of agents."""
+    """Return the files from which the image is built, except for the agents and certificates."""
     own = metadata.distribution("codeconvoy")
     files = {
         "Containerfile": Path(__file__).with_name("Containerfile").read_bytes(),
+        "online.sh": Path(__file__).with_name("online.sh").read_bytes(),
+        "release.txt": own.version.encode(),
         "requirements.txt": "\n".join(sorted(set(_requirements(own)))).encode(),
         f"source/codeconvoy-{own.version}.dist-info/METADATA": (own.read_text("METADATA") or "").encode(),
     }
@@ -80,18 +86,36 @@ def provide_image(
     if engine.call("image", "inspect", "--format", "{{.Id}}", tag).status == 0:
         return tag
     note(f"Building the image {tag} on {base}. The first build takes a few minutes.")
-    with TemporaryDirectory(prefix="convoy-image-") as context:
-        for name, content in files.items():
-            (path := Path(context, name)).parent.mkdir(parents=True, exist_ok=True)
-            path.write_bytes(content)
-        options = ["-f", f"{context}/Containerfile", "--build-arg", f"BASE={base}", "-t", tag, "-t", NAME]
-        try:
-            # Its progress goes to stderr: stdout belongs to the command, which may print JSON.
-            argv = [engine.program, "build", *options, context]
-            subprocess.run(
-                argv, stdin=subprocess.DEVNULL, stdout=sys.stderr, timeout=BUILD_SECONDS, check=True
-            )
-        except (OSError, subprocess.SubprocessError) as error:
-            remedy = "See its output above. The base must be Debian 12 or Ubuntu 24.04, or later"
-            raise Unavailable("Container", f"{engine.program} can't build the image", remedy) from error
+    try:
+        _build(engine, files, base, tag)
+    except (OSError, subprocess.SubprocessError) as error:
+        remedy = f"See its output above. {NETWORK_REMEDY}. A base must be Debian 12 or Ubuntu 24.04, or later"
+        raise Unavailable("Container", f"{engine.program} can't build the image", remedy) from error
     return tag
+
+
+def _build(engine: ContainerEngine, own: Mapping[str, bytes], base: str, tag: str) -> None:
+    """Build the image. Engines keep secrets and proxies out of it, so it holds none of the user's logins."""
+    downloads = find_download_settings(os.environ)
+    files = {**own, "certificates.pem": downloads.certificates.encode()}
+    with TemporaryDirectory(prefix="convoy-image-") as folder:
+        context = Path(folder, "context")
+        options = ["-f", f"{context}/Containerfile", "--build-arg", f"BASE={base}", "-t", tag, "-t", NAME]
+        options += (f"--build-arg={name}" for name in downloads.proxies)
+        if downloads.mirrors:
+            secret = Path(folder, "mirrors")
+            secret.write_text(shlex.join(f"{name}={value}" for name, value in downloads.mirrors.items()))
+            options.append(f"--secret=id=mirrors,src={secret}")
+        else:  # Docker needs buildx for secrets, and Homebrew's comes without it
+            files["Containerfile"] = files["Containerfile"].replace(_SECRET_MOUNT, b"")
+        for name, content in files.items():
+            (path := context / name).parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(content)
+        subprocess.run(
+            [engine.program, "build", *options, context],
+            env={**os.environ, **downloads.proxies},
+            stdin=subprocess.DEVNULL,
+            stdout=sys.stderr,  # stdout belongs to the command, which may print JSON
+            timeout=BUILD_SECONDS,
+            check=True,
+        )

@@ -19,8 +19,11 @@ from pathlib import Path
 
 from codeconvoy.orchestrator.fleet.file_locks import lock
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.hosting.container.choice import find_choice_file, read_choice, save_choice
 from codeconvoy.orchestrator.hosting.container.engine import ContainerEngine, find_engine, last_line
 from codeconvoy.orchestrator.hosting.container.image import build_context, image_tag, provide_image
+from codeconvoy.orchestrator.hosting.container.installer import TOOLS, WantedTools
+from codeconvoy.orchestrator.hosting.container.tools import find_project_packages, provide_tools
 from codeconvoy.orchestrator.hosting.container.user_files import UserFiles, find_user_files
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.ecosystems.catalog import gather
@@ -36,6 +39,7 @@ _POLL_SECONDS = 0.2
 _PATH_OPTIONS = ("--file", "--data")
 _STARTING_AGENTS = ("run", "submit", "retry", "up")
 _COMMITTING = (*_STARTING_AGENTS, "publish", "apply")
+_NEEDING_TOOLS = (*_STARTING_AGENTS, "init", "doctor")
 DATA = "/var/lib/codeconvoy"
 
 _TOOL_VARIABLES = "|".join(gather(lambda ecosystem: ecosystem.container_variables))
@@ -123,7 +127,7 @@ def run_in_container(arguments: Sequence[str], settings: Settings, note: Callabl
     if signs and not settings.git_signing_key and arguments[0] in _COMMITTING:
         note("Warning: commit.gpgSign is set, but commits from the container are not signed.")
     with _only_starter(settings.cache / f"{plan.name}.lock", note):
-        _start(engine, plan, settings.container_base, note)
+        _start(engine, plan, top, settings, note, needs_tools=arguments[0] in _NEEDING_TOOLS)
     if engine.memory_warning and arguments[0] in _STARTING_AGENTS:
         note(engine.memory_warning)
     return _execute(engine, plan, arguments)
@@ -175,7 +179,7 @@ def _git(*arguments: str) -> str:
 
 
 def _running_setup(engine: ContainerEngine, name: str) -> str | None:
-    """Return the digest of the image and the mounts of a container; None if it does not run."""
+    """Return the digests of a container's setup and of its tools; None if it does not run."""
     template = f'{{{{.State.Running}}}} {{{{index .Config.Labels "{_LABEL}"}}}}'
     answer = engine.call("container", "inspect", "--format", template, name)
     is_running, _, setup = answer.stdout.decode().strip().partition(" ")
@@ -184,32 +188,72 @@ def _running_setup(engine: ContainerEngine, name: str) -> str | None:
     return None
 
 
-def _start(engine: ContainerEngine, plan: ContainerPlan, base: str, note: Callable[[str], None]) -> None:
+def _start(
+    engine: ContainerEngine,
+    plan: ContainerPlan,
+    top: Path,
+    settings: Settings,
+    note: Callable[[str], None],
+    *,
+    needs_tools: bool,
+) -> None:
+    """Start the container unless it runs. Commands that need no tools use it however it was set up."""
+    running = _running_setup(engine, plan.name)
+    if running is not None and not needs_tools:
+        return
+    choice_file = find_choice_file(plan.name, top)
+    choice = read_choice(choice_file).overridden(settings)
+    paths = _git("-C", str(top), "ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0")
+    wanted = WantedTools(choice.base, choice.packages, find_project_packages(top, paths))
     files = build_context()
     # Agents update themselves. Their versions are left out, or that would lock a user out of a running job.
-    setup = sha256(repr((image_tag(files, base), plan.mounts)).encode()).hexdigest()[:12]
-    if (running := _running_setup(engine, plan.name)) is None:
-        image = provide_image(engine, files, base, note)
-        engine.call("rm", plan.name)  # left by a reboot
-        ports = _free_ports()
-        started = engine.call(
-            *("run", "--detach", "--rm", f"--name={plan.name}", f"--label={_LABEL}={setup}"),
-            f"--hostname={plan.name}",  # it is a part of the workers' names in their consumer groups
-            "--pids-limit=-1",  # podman allows 2,048 threads, which a few agents and a JVM exceed
-            *engine.user_options(os.getuid(), os.getgid()),
-            *engine.sandbox_options,
-            *(f"--volume={mount}" for mount in plan.mounts),
-            *(f"--publish=127.0.0.1:{port}:{port}" for port in ports),
-            f"--env=CONVOY_PUBLISHED_PORTS={','.join(map(str, ports))}",
-            image,
+    setup = _digest((image_tag(files, choice.base), choice.packages, plan.mounts))
+    label = f"{setup}-{_digest(wanted)}"
+    if running is None:
+        image = provide_image(engine, files, choice.base, note)
+        tools = f"{plan.name}-tools:{TOOLS}"
+        try:
+            provide_tools(engine, image, tools, wanted)
+        except Unavailable as error:
+            if needs_tools:
+                raise
+            note(f"Warning: {error}")
+            label = setup
+        else:
+            save_choice(choice_file, choice)  # only now, so that a misspelled name is not remembered
+        _run_container(engine, plan, image, [f"--label={_LABEL}={label}", f"--volume={tools}:ro"])
+    elif not running.startswith(setup):
+        reason = f"{plan.name} runs with another version of codeconvoy, or another base, packages or mounts"
+        raise BadInput("container", reason, "When its jobs have ended, stop it with `convoy container down`")
+    elif running != label:
+        note(
+            "Warning: the project names other tools than the running container has. "
+            "To get them, run `convoy container down` when its jobs have ended."
         )
-        if started.status:
-            reason = f"{engine.program} can't start it: {last_line(started)}"
-            remedy = "Correct that. On a Mac, a path that it can't find must be shared with the engine's VM"
-            raise Unavailable("Container", reason, remedy)
-    elif running != setup:
-        reason = f"{plan.name} runs with another version of codeconvoy, another base or other mounts"
-        raise BadInput("container", reason, "Stop it, and its jobs, with `convoy container down`")
+
+
+def _digest(value: object) -> str:
+    return sha256(repr(value).encode()).hexdigest()[:12]
+
+
+def _run_container(engine: ContainerEngine, plan: ContainerPlan, image: str, options: Sequence[str]) -> None:
+    engine.call("rm", plan.name)  # left by a reboot
+    ports = _free_ports()
+    started = engine.call(
+        *("run", "--detach", "--rm", f"--name={plan.name}", *options),
+        f"--hostname={plan.name}",  # it is a part of the workers' names in their consumer groups
+        "--pids-limit=-1",  # podman allows 2,048 threads, which a few agents and a JVM exceed
+        *engine.user_options(os.getuid(), os.getgid()),
+        *engine.sandbox_options,
+        *(f"--volume={mount}" for mount in plan.mounts),
+        *(f"--publish=127.0.0.1:{port}:{port}" for port in ports),
+        f"--env=CONVOY_PUBLISHED_PORTS={','.join(map(str, ports))}",
+        image,
+    )
+    if started.status:
+        reason = f"{engine.program} can't start it: {last_line(started)}"
+        remedy = "Correct that. On a Mac, a path that it can't find must be shared with the engine's VM"
+        raise Unavailable("Container", reason, remedy)
 
 
 def _free_ports() -> list[int]:

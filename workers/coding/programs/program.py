@@ -19,6 +19,7 @@ from codeconvoy.workers.coding.programs.subscriptions import (
     vendor_servers,
 )
 from codeconvoy.workers.llm.clouds.cloud import Cloud, Platform, cloud_of
+from codeconvoy.workers.operating_system import is_in_container
 from codeconvoy.workers.presets.presets import Preset, preset_of, presets
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.sandbox.toolchains.programs import (
@@ -127,6 +128,8 @@ class AgentProgram:
 
 
 def install_remedy(preset: Preset) -> str:
+    if is_in_container():
+        return "Install it in an image of your own, and name that in CONVOY_CONTAINER_BASE"
     if commands := [f"`{command}`" for command in (preset.installer, preset.install) if command]:
         return f"Run {' or '.join(commands)} where its worker runs"
     return "Install it, or give its path"

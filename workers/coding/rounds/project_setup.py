@@ -38,6 +38,7 @@ from codeconvoy.workers.coding.wording.settings_format import (
     settings_message,
 )
 from codeconvoy.workers.ecosystems.repository import UNKNOWN_COMMANDS, detect_layout
+from codeconvoy.workers.operating_system import advise_installing
 from codeconvoy.workers.runtime.projection.job_search import earlier_setup
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
@@ -220,5 +221,8 @@ def _why_impossible(notes: TrialNotes) -> str:
     lines = ["the agent has found no test that can run here", *notes.not_covered]
     if notes.missing_programs:
         lines[0] += f", since the machine lacks {', '.join(notes.missing_programs)}"
-        lines.append("Remedy: Install what is missing, or add it to CONVOY_SANDBOX_PATHS, and try again")
+        remedy = advise_installing(
+            "Install what is missing, or add it to CONVOY_SANDBOX_PATHS, and try again"
+        )
+        lines.append(f"Remedy: {remedy}")
     return "\n".join(lines)

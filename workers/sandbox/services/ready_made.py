@@ -9,7 +9,7 @@ from urllib.parse import quote, unquote, urlsplit
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.services import Services, ServiceSpec
-from codeconvoy.workers.operating_system import MYSQL_SOCKET_INSIDE
+from codeconvoy.workers.operating_system import MYSQL_SOCKET_INSIDE, advise_installing, is_in_container
 
 MAX_SERVICES = 8
 MAX_SERVICE_CHARS = 8_000
@@ -43,7 +43,7 @@ bin=$(dirname "$(readlink -f "$postgres")")
 """
 """Shell code that finds PostgreSQL's server, which Debian and Red Hat keep off the PATH."""
 _POSTGRES = f"""{_FIND_POSTGRES}\
-[ "$postgres" ] || {{ echo "PostgreSQL's server is not installed: apt-get install postgresql"; exit 127; }}
+[ "$postgres" ] || {{ echo "PostgreSQL's server is not installed:" %(remedy)s; exit 127; }}
 data=$(mktemp -d)
 "$bin/initdb" -D "$data" -U postgres -A trust -E UTF8 --no-sync >/dev/null || exit
 printf '%%s\\n' %(setup)s |
@@ -55,7 +55,7 @@ exec "$bin/postgres" -D "$data" -h 127.0.0.1 -p %(port)d -k /tmp -F -c full_page
 _POSTGRES_READY = f'{_FIND_POSTGRES}"$bin/pg_isready" -q -h 127.0.0.1 -p %(port)d 2>/dev/null'
 _MARIADB = """\
 server=$(PATH=$PATH:/usr/sbin:/usr/libexec; command -v mariadbd) ||
-  { echo "MariaDB's server is not installed: apt-get install mariadb-server"; exit 127; }
+  { echo "MariaDB's server is not installed: apt-get install mariadb-server%(where)s"; exit 127; }
 folder=$(mktemp -d)
 set -- --no-defaults --datadir="$folder/data" --skip-name-resolve --innodb-use-native-aio=0 \\
   --innodb-log-file-size=16M --innodb-buffer-pool-size=32M --innodb-doublewrite=0 \\
@@ -166,7 +166,8 @@ def _postgres(variables: Mapping[str, str], shared: Assignments) -> ServiceSpec:
         ),
         *(f"CREATE DATABASE {_identifier(name)}" for name in sorted(filter(None, databases - {"postgres"}))),
     ]
-    values = {"port": port, "setup": shlex.join(setup)}
+    remedy = advise_installing("apt-get install postgresql", "postgresql")
+    values = {"port": port, "setup": shlex.join(setup), "remedy": shlex.quote(remedy)}
     return ServiceSpec(
         start=_POSTGRES % values,
         ready=_POSTGRES_READY % values,
@@ -195,6 +196,7 @@ def _mariadb(variables: Mapping[str, str], shared: Assignments) -> ServiceSpec:
     setup = [f"CREATE DATABASE IF NOT EXISTS `{name}`;" for name in sorted({database, *named})]
     socket = f"/tmp/mysql-{port}.sock"
     values = {"port": port, "setup": shlex.join(setup), "socket": socket, "link": MYSQL_SOCKET_INSIDE}
+    values["where"] = ", in an image that CONVOY_CONTAINER_BASE names" if is_in_container() else ""
     return ServiceSpec(
         start=_MARIADB % values,
         ready=_MARIADB_READY % values,

@@ -36,6 +36,13 @@ elif command == "build":
         (here / "gate").read_text()
     image.write_text(rest[rest.index("-t") + 1])
     (here / "agents").write_text(pathlib.Path(rest[-1], "agents.txt").read_text())
+    for secret in (one.partition("src=")[2] for one in rest if one.startswith("--secret")):
+        (here / "secret").write_text(pathlib.Path(secret).read_text())
+    files = (one.read_text() for one in pathlib.Path(rest[-1]).iterdir() if one.is_file())
+    (here / "context").write_text("".join(files))
+elif command == "run" and "--detach" not in rest:
+    (here / "request").write_text(request := sys.stdin.read())
+    sys.exit("misspelled" in request)
 elif command == "run":
     container.write_text(next(one for one in rest if one.startswith("--label")).split("=")[-1])
 elif command == "container":
@@ -85,17 +92,57 @@ def test_commands_share_a_container_until_it_is_stopped(machine):
     for key in ("sk-first", "sk-second"):
         stdout, _, status = run(machine, "run", "--goal=$(id) 'x'", ANTHROPIC_API_KEY=key)
         assert (stdout, status) == (f"run|--goal=$(id) 'x'|{key}|command\tme@example.com\n", 7)
-    [_], [started] = calls(machine, "build"), calls(machine, "run")
+    [_], [installed, started] = calls(machine, "build"), calls(machine, "run")
+    [tools] = (one for one in installed if one.startswith(("--volume", "--env")))
+    assert f"{tools}:ro" in started
     assert f"--volume={machine}/my shop:{machine}/my shop" in started
     assert {one.split(":")[0] for one in started if "--publish" in one} == {"--publish=127.0.0.1"}
     assert "--env=ANTHROPIC_API_KEY" in calls(machine, "exec")[0]
     assert "sk-" not in (machine / "calls").read_text()
 
-    _, stderr, status = run(machine, "jobs", CONVOY_CONTAINER_BASE="golang")
+    assert run(machine, "status", CONVOY_CONTAINER_BASE="golang")[1:] == ("", 7)
+    _, stderr, status = run(machine, "run", CONVOY_CONTAINER_BASE="golang")
     assert status == 2
     assert "convoy container down" in stderr
     assert run(machine, "down", CONVOY_CONTAINER_BASE="golang")[2] == 0
     assert not (machine / "container").exists()
+
+
+@pytest.mark.extended
+def test_a_choice_that_has_worked_is_remembered(machine):
+    run(machine, "init", CONVOY_CONTAINER_BASE="golang", CONVOY_CONTAINER_PACKAGES="jq, just=1")
+    assert run(machine, "run")[1:] == ("", 7)  # a second terminal
+    (machine / "my shop/go.mod").write_text("go 1.24\n")
+    _, stderr, status = run(machine, "run")
+    assert ("other tools" in stderr, status) == (True, 7)
+
+    (machine / "container").unlink()
+    assert run(machine, "run", CONVOY_CONTAINER_PACKAGES="misspelled")[0] == ""
+    assert run(machine, "status", CONVOY_CONTAINER_PACKAGES="misspelled")[2] == 7
+    (machine / "container").unlink()
+    run(machine, "status")
+    wanted, _ = json.loads((machine / "request").read_text())
+    assert (wanted["base"], wanted["of_user"]) == ("golang", ["jq", "just=1"])
+    assert [package["name"] for package in wanted["of_project"]] == ["go"]
+    assert len(calls(machine, "build")) == 1
+
+
+@pytest.mark.extended
+def test_the_build_gets_certificates_and_mirrors_but_keeps_no_login(machine):
+    pem = "-----BEGIN {0}-----\n{1}\n-----END {0}-----\n"
+    (machine / "ca.pem").write_text(pem.format("CERTIFICATE", "QUJD") + pem.format("PRIVATE KEY", "hush"))
+    (machine / ".npmrc").write_text("registry=https://m.test/npm/\n//m.test/npm/:_authToken=hush\n")
+    (machine / ".condarc").write_text(f"channel_alias: https://m.test/conda\nssl_verify: {machine}/ca.pem\n")
+    run(machine, "jobs", PIP_INDEX_URL="https://a:hush%40@m.test/simple", HTTPS_PROXY="http://a:hush@p.test")
+    assert set((machine / "secret").read_text().split()) == {
+        "MAMBA_CHANNEL_ALIAS=https://m.test/conda",
+        "PIP_INDEX_URL=https://a:hush%40@m.test/simple",
+        "npm_config_registry=https://m.test/npm/",
+        "npm_config_//m.test/npm/:_authToken=hush",
+    }
+    assert "--build-arg=https_proxy" in calls(machine, "build")[0]
+    assert "QUJD" in (machine / "context").read_text()
+    assert "hush" not in (machine / "context").read_text() + (machine / "calls").read_text()
 
 
 @pytest.mark.extended
@@ -145,7 +192,7 @@ def test_two_commands_at_once_build_and_start_once(machine):
         assert "Waiting for another command" in second.stderr.readline()
     for process in (first, second):
         assert process.communicate(timeout=WAIT_SECONDS)[0].startswith("jobs|")
-    assert len(calls(machine, "build")) == len(calls(machine, "run")) == 1
+    assert len(calls(machine, "build")) == sum("--detach" in one for one in calls(machine, "run")) == 1
 
 
 @pytest.mark.extended

@@ -1,0 +1,51 @@
+"""Remembers the base and the further packages that the user has chosen for a clone.
+
+They run beside the user's keys, so the file is in the user's home, where no container can write.
+"""
+
+import os
+from pathlib import Path
+
+import msgspec
+
+from codeconvoy.orchestrator.fleet.settings import DEFAULT_CONTAINER_BASE, Settings
+from codeconvoy.schemas.errors import BadInput
+
+
+class ContainerChoice(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The last values of CONVOY_CONTAINER_BASE and CONVOY_CONTAINER_PACKAGES."""
+
+    base: str = DEFAULT_CONTAINER_BASE
+    packages: tuple[str, ...] = ()
+
+    def overridden(self, settings: Settings) -> "ContainerChoice":
+        base = settings.container_base if "container_base" in settings.model_fields_set else self.base
+        packages = settings.container_packages or self.packages
+        return ContainerChoice(base, tuple(package for package in packages if package != "none"))
+
+
+def find_choice_file(name: str, top: Path) -> Path | None:
+    """Return the file for a container; None if the working tree contains it, as one of dotfiles may."""
+    path = Path(os.path.realpath(Path.home() / ".local/state/codeconvoy" / f"{name}.json"))
+    return None if path.is_relative_to(top) or Path.home().resolve().is_relative_to(top) else path
+
+
+def read_choice(path: Path | None) -> ContainerChoice:
+    if path is None or not os.path.exists(path):
+        return ContainerChoice()
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=ContainerChoice)
+    except (OSError, msgspec.DecodeError) as error:
+        raise BadInput(str(path), str(error), "Delete it, and choose the base and packages again") from error
+
+
+def save_choice(path: Path | None, choice: ContainerChoice) -> None:
+    if path is None or choice == read_choice(path):
+        return
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        partial = path.with_suffix(".partial")
+        partial.write_bytes(msgspec.json.encode(choice))
+        partial.replace(path)
+    except OSError as error:
+        raise BadInput(str(path), str(error), "Make its folder writable") from error

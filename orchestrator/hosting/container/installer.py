@@ -1,0 +1,155 @@
+"""Has micromamba install a clone's tools on their volume. It runs in a container of its own.
+
+That container has neither the user's keys nor the repository. The request arrives on stdin.
+"""
+
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import msgspec
+
+from codeconvoy.orchestrator.hosting.container.downloads import DownloadSettings
+from codeconvoy.workers.ecosystems.tool_packages import ToolPackage
+from codeconvoy.workers.ecosystems.tool_settings import read_existing
+
+TOOLS = "/opt/tools"
+INSTALL_SECONDS = 3_600
+_ADDED_TO_PATH = (f"{TOOLS}/env/bin", "/opt/node/bin")
+_SYSTEM_CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt"
+
+
+class WantedTools(msgspec.Struct, frozen=True):
+    """Everything that decides what the volume holds."""
+
+    base: str
+    of_user: tuple[str, ...]
+    of_project: tuple[ToolPackage, ...]
+
+
+class _Installed(msgspec.Struct, frozen=True):
+    """The record of a complete installation."""
+
+    wanted: WantedTools
+    warnings: list[str]
+
+
+def choose_versions(
+    required: Sequence[str], packages: Sequence[ToolPackage], can_solve: Callable[[Sequence[str]], bool]
+) -> tuple[list[str], list[str]]:
+    """Return what to install, and warnings. Each package gets its best version that suits those before it."""
+    replaced = {re.split("[<>=]", spec)[0] for spec in required}
+    packages = [package for package in packages if package.name not in replaced]
+    best = [*required, *(package.name + package.suitable[0] for package in packages)]
+    if can_solve(best) or not can_solve(required):  # micromamba explains the latter when it installs
+        return best, []
+    specs = list(required)
+    warnings = []
+    for package in packages:
+        lack = f"Warning: conda-forge has no {package.name}{package.suitable[-1]} for this container"
+        for version in (*package.suitable, *package.substitutes):
+            if can_solve([*specs, package.name + version]):
+                specs.append(package.name + version)
+                if version not in package.suitable:
+                    warnings.append(f"{lack}, so it has the newest {specs[-1]} that fits.")
+                break
+        else:
+            warnings.append(f"{lack}, so it is left out.")
+    return specs, warnings
+
+
+def install(wanted: WantedTools, downloads: DownloadSettings, volume: Path) -> list[str]:
+    """Install the tools unless the volume has them, and return the warnings about their versions.
+
+    Raises:
+        subprocess.SubprocessError: micromamba has failed.
+    """
+    record = volume / "installed.json"
+    with suppress(FileNotFoundError, msgspec.DecodeError):
+        installed = msgspec.json.decode(record.read_bytes(), type=_Installed)
+        if installed.wanted == wanted:
+            return installed.warnings
+    of_base = ":".join(folder for folder in os.get_exec_path() if folder not in _ADDED_TO_PATH)
+    missing = [package for package in wanted.of_project if not shutil.which(package.program, path=of_base)]
+    with TemporaryDirectory() as scratch:
+        micromamba = _Micromamba(Path(scratch), downloads)
+        specs, warnings = choose_versions(wanted.of_user, missing, micromamba.can_solve)
+        if specs:
+            sys.stderr.write(f"Installing from conda-forge: {shlex.join(specs)}\n")
+            micromamba.download(specs)  # if this fails, the old tools stay
+        record.unlink(missing_ok=True)
+        shutil.rmtree(volume / "env", ignore_errors=True)
+        if specs:
+            micromamba.create(volume / "env", specs)
+    record.write_bytes(msgspec.json.encode(_Installed(wanted, warnings)))
+    return warnings
+
+
+class _Micromamba:
+    """Runs micromamba with conda-forge as its only channel."""
+
+    def __init__(self, scratch: Path, downloads: DownloadSettings) -> None:
+        bundle = scratch / "certificates.pem"
+        bundle.write_text("".join(read_existing(_SYSTEM_CERTIFICATES)) + downloads.certificates)
+        self._unused_prefix = scratch / "env"
+        self._environment = {
+            **downloads.mirrors,
+            **downloads.proxies,
+            "PATH": os.environ["PATH"],
+            "HOME": str(scratch),
+            "MAMBA_ROOT_PREFIX": str(scratch / "root"),
+            "MAMBA_SSL_VERIFY": str(bundle),
+        }
+
+    def can_solve(self, specs: Sequence[str]) -> bool:
+        if not specs:
+            return True
+        try:
+            self._run(self._unused_prefix, "--dry-run", *specs)
+        except subprocess.CalledProcessError:
+            # This package always exists, so the call raises if the cause was the network.
+            self._run(self._unused_prefix, "--dry-run", "ca-certificates")
+            return False
+        return True
+
+    def download(self, specs: Sequence[str]) -> None:
+        self._run(self._unused_prefix, "--download-only", *specs)
+
+    def create(self, prefix: Path, specs: Sequence[str]) -> None:
+        self._run(prefix, "--always-copy", *specs)
+
+    def _run(self, prefix: Path, *arguments: str) -> None:
+        argv = [
+            "micromamba",
+            "create",
+            "--yes",
+            "--no-rc",
+            "-c",
+            "conda-forge",
+            "-p",
+            str(prefix),
+            *arguments,
+        ]
+        subprocess.run(argv, env=self._environment, capture_output=True, timeout=INSTALL_SECONDS, check=True)
+
+
+def main() -> None:
+    request = msgspec.json.decode(sys.stdin.buffer.read(), type=tuple[WantedTools, DownloadSettings])
+    try:
+        for warning in install(*request, Path(TOOLS)):
+            sys.stderr.write(f"{warning}\n")
+    except subprocess.CalledProcessError as error:
+        sys.exit((error.stderr or error.stdout).decode(errors="replace"))
+    except (OSError, subprocess.TimeoutExpired) as error:
+        sys.exit(str(error))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,109 @@
+"""Which packages a container gets, and how they reach its volume."""
+
+import os
+import subprocess
+
+import pytest
+
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.hosting.container.choice import ContainerChoice, find_choice_file
+from codeconvoy.orchestrator.hosting.container.downloads import DownloadSettings
+from codeconvoy.orchestrator.hosting.container.installer import WantedTools, choose_versions, install
+from codeconvoy.orchestrator.hosting.container.tools import find_project_packages
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.ecosystems.missing_tools import MissingTool
+from codeconvoy.workers.ecosystems.tool_packages import ToolPackage, pin_package
+
+PROJECTS = {
+    "": {"package.json": "{", "convoy.toml": "["},
+    "python>=3.12,=3.13 uv": {"pyproject.toml": '[project]\nrequires-python = ">=3.12"'},
+    "python=3.12.4 uv": {"requirements.txt": "", ".python-version": "# ours\n3.12.4\n"},
+    "python>=3.9,=3,=3.13 uv poetry": {"pyproject.toml": '[tool.poetry.dependencies]\npython = "^3.9"'},
+    "nodejs=22 pnpm=10.18.0": {"package.json": '{"packageManager": "pnpm@10.18.0+sha1.a"}', ".nvmrc": "v22"},
+    "nodejs>=20,<23,=22 yarn=1": {
+        "package.json": '{"engines": {"node": "18.x || >=20 <23"}}',
+        "yarn.lock": "",
+    },
+    "nodejs=20.1.0 pnpm=8": {
+        ".tool-versions": "nodejs 20.1.0\nother 1",
+        "web/package.json": '{"scripts": {"test": "jest"}}',
+        "web/pnpm-lock.yaml": "lockfileVersion: '6.0'",
+        "examples/a/Cargo.toml": "",
+    },
+    "nodejs=24": {"package.json": '{"packageManager": "other@1"}', ".nvmrc": "24 -c other; $(id)"},
+    "go>=1.24.2": {"go.mod": "go 1.22\ntoolchain go1.24.2"},
+    "rust": {"Cargo.toml": ""},
+    "rust=1.85": {"Cargo.toml": "", "rust-toolchain.toml": '[toolchain]\nchannel = "1.85"'},
+    "openjdk=21 maven=3": {"pom.xml": "<maven.compiler.release>21</maven.compiler.release>"},
+    "openjdk=11": {"build.gradle": "", "gradlew": "", "mise.toml": '[tools]\njava = "temurin-11.0.2"'},
+    "postgresql=16 pgvector": {"compose.yaml": "services: {db: {image: 'pgvector/pgvector:0.8.0-pg16'}}"},
+    "postgresql": {"api/convoy.toml": '[services.db]\npreset = "postgres"'},
+}
+MICROMAMBA = """#!/bin/sh
+case "$*" in
+*offline*|*ca-certificates*) exit 1 ;;
+*--download-only*broken*) exit 1 ;;
+*--always-copy*) mkdir "$7"; prefix=$7; shift 8; echo "$@" > "$prefix/has" ;;
+esac
+"""
+
+
+@pytest.mark.parametrize("expected", PROJECTS)
+def test_a_project_names_its_tools(tmp_path, expected):
+    for path, text in PROJECTS[expected].items():
+        (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / path).write_text(text)
+    packages = find_project_packages(tmp_path, PROJECTS[expected])
+    assert choose_versions((), packages, lambda specs: True) == (expected.split(), [])
+
+
+def test_a_missing_version_is_replaced_with_a_warning_and_the_users_own_wins():
+    packages = [pin_package(name, name, "22.1.0") for name in ("nodejs", "pnpm", "bun")]
+    packages.append(ToolPackage("python", "python", (">=3.14,=3.13", ">=3.14")))
+    existing = {"pnpm=9", "pnpm", "nodejs=22", "nodejs", "python>=3.14"}
+    specs, (replaced, left_out) = choose_versions(["pnpm=9"], packages, existing.issuperset)
+    assert specs == ["pnpm=9", "nodejs=22", "python>=3.14"]
+    assert "nodejs=22.1.0" in replaced
+    assert "bun" in left_out
+
+
+def test_tools_stay_until_others_have_been_downloaded(tmp_path, monkeypatch):
+    (tmp_path / "micromamba").write_text(MICROMAMBA)
+    (tmp_path / "micromamba").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+
+    def provide(name):
+        packages = (ToolPackage(name, name), ToolPackage("of-the-base", "sh"))
+        install(WantedTools("debian", (), packages), DownloadSettings({}, {}, ""), tmp_path)
+        return (tmp_path / "env/has").read_text()
+
+    assert [provide("first"), provide("second")] == ["first\n", "second\n"]
+    for name in ("offline", "broken"):
+        with pytest.raises(subprocess.CalledProcessError):
+            provide(name)
+    (tmp_path / "micromamba").unlink()
+    assert provide("second") == "second\n"
+
+
+@pytest.mark.parametrize("package", ["other::jq", "--channel=other", "https://a.test/jq.conda"])
+def test_only_packages_of_conda_forge_can_be_added(package):
+    with pytest.raises(BadInput, match="CONVOY_CONTAINER_PACKAGES"):
+        load_settings(container_packages=package)
+
+
+def test_a_choice_can_be_taken_back():
+    settings = load_settings(container_base=ContainerChoice().base, container_packages="none")
+    assert ContainerChoice("golang", ("jq",)).overridden(settings) == ContainerChoice()
+
+
+def test_no_choice_is_read_from_a_repository(tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    assert find_choice_file("shop", tmp_path / "shop").is_relative_to(tmp_path)
+    assert find_choice_file("dotfiles", tmp_path) is None
+
+
+def test_the_remedy_in_a_container_does_not_name_the_users_path(monkeypatch):
+    monkeypatch.setenv("IN_CONVOY_CONTAINER", "1")
+    for tool in (MissingTool("just"), MissingTool("Go", "1.30")):
+        assert "CONVOY_CONTAINER_PACKAGES" in tool.remedy
+        assert "PATH" not in tool.remedy

@@ -2,7 +2,8 @@
 
 To add one, write a module like `go`, list it in `catalog.ECOSYSTEMS`, and give it a row in
 docs/reference/project.md. Begin with `detectors`, `manifests` and `prepare_steps`. If `others` knows its
-tools, move those entries over, and take its manifest out of `unsupported_manifests`.
+tools, move those entries over, and take its manifest out of `unsupported_manifests`. For
+`convoy container`, name its packages in `tool_packages`.
 """
 
 import posixpath

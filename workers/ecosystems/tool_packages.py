@@ -36,6 +36,10 @@ class ToolPackage:
     """What is installed, with a warning, if conda-forge has no suitable version."""
 
 
+def strip_version(spec: str) -> str:
+    return re.split("[<>=]", spec)[0]
+
+
 def pin_package(name: str, program: str, version: str) -> ToolPackage:
     """Return a package in the version with which a text begins; without one, in any version."""
     if (match := _PIN.search(version)) is None:

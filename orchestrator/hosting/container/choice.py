@@ -10,18 +10,22 @@ import msgspec
 
 from codeconvoy.orchestrator.fleet.settings import DEFAULT_CONTAINER_BASE, Settings
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.ecosystems.tool_packages import strip_version
 
 
 class ContainerChoice(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The last values of CONVOY_CONTAINER_BASE and CONVOY_CONTAINER_PACKAGES."""
+    """The last value of CONVOY_CONTAINER_BASE, and all that CONVOY_CONTAINER_PACKAGES has added."""
 
     base: str = DEFAULT_CONTAINER_BASE
     packages: tuple[str, ...] = ()
 
     def overridden(self, settings: Settings) -> "ContainerChoice":
         base = settings.container_base if "container_base" in settings.model_fields_set else self.base
-        packages = settings.container_packages or self.packages
-        return ContainerChoice(base, tuple(package for package in packages if package != "none"))
+        kept = () if "none" in settings.container_packages else self.packages
+        specs = {
+            strip_version(spec): spec for spec in (*kept, *settings.container_packages) if spec != "none"
+        }
+        return ContainerChoice(base, tuple(specs.values()))
 
 
 def find_choice_file(name: str, top: Path) -> Path | None:

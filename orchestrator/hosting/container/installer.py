@@ -4,7 +4,6 @@ That container has neither the user's keys nor the repository. The request arriv
 """
 
 import os
-import re
 import shlex
 import shutil
 import subprocess
@@ -17,7 +16,7 @@ from tempfile import TemporaryDirectory
 import msgspec
 
 from codeconvoy.orchestrator.hosting.container.downloads import DownloadSettings
-from codeconvoy.workers.ecosystems.tool_packages import ToolPackage
+from codeconvoy.workers.ecosystems.tool_packages import ToolPackage, strip_version
 from codeconvoy.workers.ecosystems.tool_settings import read_existing
 
 TOOLS = "/opt/tools"
@@ -45,7 +44,7 @@ def choose_versions(
     required: Sequence[str], packages: Sequence[ToolPackage], can_solve: Callable[[Sequence[str]], bool]
 ) -> tuple[list[str], list[str]]:
     """Return what to install, and warnings. Each package gets its best version that suits those before it."""
-    replaced = {re.split("[<>=]", spec)[0] for spec in required}
+    replaced = set(map(strip_version, required))
     packages = [package for package in packages if package.name not in replaced]
     best = [*required, *(package.name + package.suitable[0] for package in packages)]
     if can_solve(best) or not can_solve(required):  # micromamba explains the latter when it installs

@@ -91,7 +91,11 @@ def test_only_packages_of_conda_forge_can_be_added(package):
         load_settings(container_packages=package)
 
 
-def test_a_choice_can_be_taken_back():
+def test_a_choice_can_be_extended_and_taken_back():
+    extended = ContainerChoice("golang", ("jq", "just=1")).overridden(
+        load_settings(container_packages="just=2")
+    )
+    assert extended == ContainerChoice("golang", ("jq", "just=2"))
     settings = load_settings(container_base=ContainerChoice().base, container_packages="none")
     assert ContainerChoice("golang", ("jq",)).overridden(settings) == ContainerChoice()
 

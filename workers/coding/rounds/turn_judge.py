@@ -26,6 +26,7 @@ from codeconvoy.workers.coding.rounds.judgement import (
 )
 from codeconvoy.workers.coding.rounds.others_work import Reconciled
 from codeconvoy.workers.coding.rounds.output_file import attach_output
+from codeconvoy.workers.coding.rounds.report_pictures import ReportPictures
 from codeconvoy.workers.coding.rounds.reporting import report_after
 from codeconvoy.workers.coding.rounds.round_state import READ_SECONDS, RoundState
 from codeconvoy.workers.coding.rounds.turn_ending import TurnEnding
@@ -53,8 +54,9 @@ def _answer_in(text: str) -> str:
 class TurnJudge:
     """Decides after each turn of a round whether the agent is done."""
 
-    def __init__(self, state: RoundState, hooks: AgentHooks | None) -> None:
+    def __init__(self, state: RoundState, hooks: AgentHooks | None, pictures: ReportPictures) -> None:
         self._state = state
+        self._pictures = pictures
         self._run = state.run
         self._task = state.run.task
         self._checkout = state.run.checkout
@@ -69,6 +71,7 @@ class TurnJudge:
 
     async def judge(self, ended: Ended) -> Reconciled | Asked | Objection:
         """Return the edits that can be proposed, a question for the user, or what the agent must correct."""
+        await self._pictures.take((ended.progress.answer, *ended.progress.last_texts))
         collected = await self._checkout.collect()
         said = ended.progress.last_messages
         if self._run.has_started and ended is not self._reported:

@@ -1,6 +1,7 @@
 """Detects whether this process runs in a sandbox, in our container, or on macOS or Windows."""
 
 import os
+import shutil
 import sys
 
 from codeconvoy.schemas.errors import Unavailable
@@ -22,6 +23,14 @@ def is_in_sandbox() -> bool:
 def is_in_container() -> bool:
     """Return whether this process runs in the image of `convoy container`."""
     return bool(os.environ.get("IN_CONVOY_CONTAINER"))
+
+
+def needs_container() -> bool:
+    """Return whether `convoy container` is this machine's only way to a sandbox. This starts no program."""
+    system: str = sys.platform
+    if system == "linux":
+        return not (shutil.which("bwrap") or is_in_container())
+    return system != "win32"
 
 
 def container_remedy() -> str:

@@ -24,7 +24,7 @@ from codeconvoy.schemas.topics import DEFAULT_PARTITIONS, DEFAULT_PREFIX
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin
 from codeconvoy.workers.git.allowed import AllowedPlaces, check_repository_pattern
 from codeconvoy.workers.git.identity_settings import IdentitySettings
-from codeconvoy.workers.git.linked_worktrees import main_worktree
+from codeconvoy.workers.git.linked_worktrees import common_directory, main_worktree
 from codeconvoy.workers.llm.prompt_retention import KEEP_MEGABYTES, KEEP_SECONDS
 from codeconvoy.workers.operating_system import is_in_container
 from codeconvoy.workers.roles.bounds import MAX_QUEUED_JOBS, JobBounds
@@ -58,7 +58,8 @@ def find_root(directory: Path) -> Path:
 def find_outer_root(directory: Path) -> Path:
     """Return the top of the user's own working tree, also from within a worktree of `convoy open`."""
     root = find_root(directory)
-    if root.parts[-3:-1] == (DATA_NAME, WORKTREES):
+    is_opened = root.parts[-3:-1] == (DATA_NAME, WORKTREES)
+    if is_opened and common_directory(root) == common_directory(root.parents[2]):
         return root.parents[2]
     return root
 

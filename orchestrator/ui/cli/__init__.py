@@ -18,6 +18,7 @@ import typer
 from codeconvoy.orchestrator.fleet.garbage_collector import loading_modules
 from codeconvoy.orchestrator.fleet.logs import kafka_client
 from codeconvoy.orchestrator.ui.cli.command_table import COMMANDS
+from codeconvoy.orchestrator.ui.cli.forwarding import forward_to_container
 from codeconvoy.orchestrator.ui.cli.root_command import RootCommand
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.workers.git.user_directory import working_in
@@ -122,6 +123,8 @@ def main() -> None:
     a traceback of any other shows holds no secrets."""
     set_up_output()
     try:
+        if (status := forward_to_container(sys.argv[1:])) is not None:
+            sys.exit(status)
         with loading_modules():
             app = make_app(commands_for(sys.argv[1:]))
         with working_in(Path()):

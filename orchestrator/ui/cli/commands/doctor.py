@@ -42,7 +42,8 @@ def doctor(
 ) -> None:
     """Check that this machine has everything that a fleet needs.
 
-    Each problem is listed with its remedy. The exit code is 1 if something is broken.
+    Each problem is listed with its remedy. The exit code is 1 if something is broken, such as a sandbox that
+    your agent or check needs on this machine.
 
     ```sh
     convoy doctor

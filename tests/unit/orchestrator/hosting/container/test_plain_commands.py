@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-import sys
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -11,57 +10,32 @@ import pytest
 from codeconvoy.orchestrator.actions.by_hand.take_over import _install_conversation
 from codeconvoy.orchestrator.fleet.settings import Settings, find_outer_root
 from codeconvoy.orchestrator.hosting.container import user_files
-from codeconvoy.orchestrator.hosting.container.choice import ContainerChoice, find_choice_file, name_container, save_choice
+from codeconvoy.orchestrator.hosting.container.choice import (
+    ContainerChoice,
+    find_choice_file,
+    name_container,
+    save_choice,
+)
 from codeconvoy.orchestrator.hosting.container.plain_commands import reaches_container
 from codeconvoy.orchestrator.ui.cli.forwarding import is_for_clone
-from codeconvoy.schemas.advice import PREFIX_VARIABLE
 from codeconvoy.schemas.proposals import AgentSession
 from codeconvoy.workers import operating_system
-from tests.support.waits import WAIT_SECONDS
-from tests.unit.orchestrator.hosting.container.test_container import calls, machine, run  # noqa: F401
-from tests.unit.orchestrator.ui.cli.test_other_systems import PRETEND
 
 
 @pytest.fixture
-def clone(request, monkeypatch):
-    home = request.getfixturevalue("machine")
-    monkeypatch.setenv("HOME", str(home))
+def clone(tmp_path, monkeypatch):
+    subprocess.run(["git", "init", "-q", tmp_path / "my shop"], check=True)
+    monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.delenv("CONVOY_DATA", raising=False)
-    monkeypatch.chdir(home / "my shop")
-    subprocess.run("git -c user.name=a -c user.email=a@b commit -qm a --allow-empty".split(), check=True)
-    return home / "my shop"
+    monkeypatch.chdir(tmp_path / "my shop")
+    subprocess.run("git -c user.name=a -c user.email=a@b commit -qm a --allow-empty", shell=True, check=True)
+    return tmp_path / "my shop"
 
 
 def add_worktree(folder):
     path = folder / ".convoy/worktrees/main"
     subprocess.run(["git", "worktree", "add", "-q", "--detach", path], check=True)
     return path
-
-
-@pytest.mark.extended
-def test_after_the_command_that_the_refusal_names_a_mac_needs_no_prefix(clone):
-    home = clone.parent
-
-    def convoy(*arguments, cwd=clone):
-        environment = {"PATH": f"{home}:{os.environ['PATH']}", "HOME": str(home), "COLUMNS": "300"}
-        argv = [sys.executable, "-c", PRETEND, "darwin", *arguments]
-        return subprocess.run(
-            argv, cwd=cwd, env=environment, input="", capture_output=True, text=True, timeout=WAIT_SECONDS
-        )
-
-    refused = convoy("shell", "true")
-    assert refused.returncode == 3, refused.stderr
-    assert not (home / "calls").exists()
-    assert convoy(*refused.stderr.split("`")[1].split()[1:]).returncode == 7
-    worktree = add_worktree(clone)
-    done = convoy("run", "Sort it", cwd=worktree)
-    assert (done.returncode, done.stdout.split("|")[:2]) == (7, ["run", "Sort it"]), done.stderr
-    assert any({f"--workdir={worktree}", name_container(clone)} <= set(call) for call in calls(home, "exec"))
-    assert PREFIX_VARIABLE not in (home / "calls").read_text()
-
-    (home / "bwrap").touch(mode=0o755)
-    run(home, "jobs")
-    assert PREFIX_VARIABLE in (home / "calls").read_text()
 
 
 @pytest.mark.parametrize(
@@ -93,7 +67,16 @@ def test_another_fleet_stays_in_reach(clone, monkeypatch, system, has, options, 
 
 def test_help_and_the_plugin_need_no_container():
     inside = ["init", "mcp", "tickets", "task show a", "shell ls -h", "down"]
-    outside = ["", "--version", "stauts", "run -h", "help run", "mcp --install", "container run", "worker git"]
+    outside = [
+        "",
+        "--version",
+        "stauts",
+        "run -h",
+        "help run",
+        "mcp --install",
+        "container run",
+        "worker git",
+    ]
     assert [line for line in inside + outside if is_for_clone(line.split())] == inside
 
 

@@ -4,6 +4,8 @@ They run beside the user's keys, so the file is in the user's home, where no con
 """
 
 import os
+import re
+from hashlib import sha256
 from pathlib import Path
 
 import msgspec
@@ -28,6 +30,11 @@ class ContainerChoice(msgspec.Struct, frozen=True, omit_defaults=True):
         return ContainerChoice(base, tuple(specs.values()))
 
 
+def name_container(top: Path) -> str:
+    slug = re.sub(r"[^a-z0-9]+", "-", top.name.lower())[:30].strip("-")
+    return f"convoy-{slug}-{sha256(bytes(top)).hexdigest()[:8]}"
+
+
 def find_choice_file(name: str, top: Path) -> Path | None:
     """Return the file for a container; None if the working tree contains it, as one of dotfiles may."""
     path = Path(os.path.realpath(Path.home() / ".local/state/codeconvoy" / f"{name}.json"))
@@ -44,7 +51,8 @@ def read_choice(path: Path | None) -> ContainerChoice:
 
 
 def save_choice(path: Path | None, choice: ContainerChoice) -> None:
-    if path is None or choice == read_choice(path):
+    """Write the file, even with the defaults: it also records that the clone is set up."""
+    if path is None:
         return
     try:
         path.parent.mkdir(parents=True, exist_ok=True)

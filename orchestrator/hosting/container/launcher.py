@@ -13,26 +13,33 @@ import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from hashlib import sha256
 from pathlib import Path
 
 from codeconvoy.orchestrator.fleet.file_locks import lock
-from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.hosting.container.choice import find_choice_file, read_choice, save_choice
+from codeconvoy.orchestrator.fleet.settings import WORKTREES, Settings, find_outer_root
+from codeconvoy.orchestrator.hosting.container.choice import (
+    find_choice_file,
+    name_container,
+    read_choice,
+    save_choice,
+)
 from codeconvoy.orchestrator.hosting.container.engine import ContainerEngine, find_engine, last_line
 from codeconvoy.orchestrator.hosting.container.image import build_context, image_tag, provide_image
 from codeconvoy.orchestrator.hosting.container.installer import TOOLS, WantedTools
+from codeconvoy.orchestrator.hosting.container.plain_commands import reaches_container
 from codeconvoy.orchestrator.hosting.container.tools import find_project_packages, provide_tools
 from codeconvoy.orchestrator.hosting.container.user_files import UserFiles, find_user_files
+from codeconvoy.schemas.advice import PREFIX_VARIABLE
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.git.command import read_config
 from codeconvoy.workers.git.identity import choose_identity
 from codeconvoy.workers.run_program import run_program
 
-BOARDS = 8
-"""Boards that can run at once. Ports can only be published when a container starts."""
+PORTS = 16
+"""The number of boards and previews that can run at once. Ports can only be published when a container starts."""
 _LABEL = "codeconvoy.setup"
 _GIT_SECONDS = 60.0
 _POLL_SECONDS = 0.2
@@ -74,8 +81,7 @@ def plan_container(
     Raises:
         BadInput: a path can't be mounted.
     """
-    slug = re.sub(r"[^a-z0-9]+", "-", top.name.lower())[:30].strip("-")
-    name = f"convoy-{slug}-{sha256(bytes(top)).hexdigest()[:8]}"
+    name = name_container(top)
     written = [top] if git_directory.is_relative_to(top) else [top, git_directory]
     read: dict[Path, Path] = {}
     for target, source in sorted(files.sources.items()):
@@ -117,6 +123,8 @@ def run_in_container(arguments: Sequence[str], settings: Settings, note: Callabl
     if len(places) != 2:
         raise BadInput("container", f"{Path.cwd()} is not in a git repository", "Run it in your project")
     top, git_directory = map(Path, places)
+    if top.parent.name == WORKTREES:
+        top = find_outer_root(top)
     arguments = list(_with_real_paths(arguments, top))
     git = {entry.key: entry.value for entry in read_config(None, directory=top)}
     plan = plan_container(top, git_directory, find_user_files(settings, os.environ, git), os.environ, git)
@@ -130,6 +138,8 @@ def run_in_container(arguments: Sequence[str], settings: Settings, note: Callabl
         _start(engine, plan, top, settings, note, needs_tools=arguments[0] in _NEEDING_TOOLS)
     if engine.memory_warning and arguments[0] in _STARTING_AGENTS:
         note(engine.memory_warning)
+    if not reaches_container(settings):
+        plan = replace(plan, variables={**plan.variables, PREFIX_VARIABLE: "1"})
     return _execute(engine, plan, arguments)
 
 
@@ -259,7 +269,7 @@ def _run_container(engine: ContainerEngine, plan: ContainerPlan, image: str, opt
 def _free_ports() -> list[int]:
     """Return ports that are free now. They are not held, since the engine may be unable to share them."""
     with ExitStack() as stack:
-        listeners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(BOARDS)]
+        listeners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(PORTS)]
         return [listener.getsockname()[1] for listener in listeners]
 
 

@@ -10,12 +10,15 @@ from pathlib import Path
 import pytest
 
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.hosting.container.choice import name_container
 from codeconvoy.orchestrator.hosting.container.engine import ContainerEngine
 from codeconvoy.orchestrator.hosting.container.image import build_context, image_tag
 from codeconvoy.orchestrator.hosting.container.launcher import DATA, plan_container
 from codeconvoy.orchestrator.hosting.container.user_files import HOME, UserFiles, find_user_files
 from codeconvoy.orchestrator.ui.board.listening import listening
+from codeconvoy.schemas.advice import PREFIX_VARIABLE
 from codeconvoy.schemas.errors import BadInput
+from tests.support.fakes.other_systems import PRETEND
 from tests.support.pages import ROOT
 from tests.support.waits import WAIT_SECONDS
 
@@ -205,6 +208,38 @@ def test_paths_are_resolved_and_must_be_in_the_repository(machine):
         assert status == 2
         assert "only your repository" in stderr
     assert run(machine, "run", f"{machine}/link/job.yaml")[0].startswith(f"run|{machine}/my shop/job.yaml|")
+
+
+@pytest.mark.extended
+def test_after_the_command_that_the_refusal_names_a_mac_needs_no_prefix(machine):
+    clone = machine / "my shop"
+    worktree = clone / ".convoy/worktrees/main"
+    script = (
+        f"git -c user.name=a -c user.email=a@b commit -qm a --allow-empty; git worktree add -d '{worktree}'"
+    )
+    subprocess.run(script, shell=True, cwd=clone, check=True)
+
+    def convoy(*arguments, cwd=clone):
+        environment = {"PATH": f"{machine}:{os.environ['PATH']}", "HOME": str(machine), "COLUMNS": "300"}
+        argv = [sys.executable, "-c", PRETEND, "darwin", *arguments]
+        return subprocess.run(
+            argv, cwd=cwd, env=environment, input="", capture_output=True, text=True, timeout=WAIT_SECONDS
+        )
+
+    refused = convoy("shell", "true")
+    assert refused.returncode == 3, refused.stderr
+    assert not (machine / "calls").exists()
+    assert convoy(*refused.stderr.split("`")[1].split()[1:]).returncode == 7
+    done = convoy("run", "Sort it", cwd=worktree)
+    assert (done.returncode, done.stdout.split("|")[:2]) == (7, ["run", "Sort it"]), done.stderr
+    assert any(
+        {f"--workdir={worktree}", name_container(clone)} <= set(call) for call in calls(machine, "exec")
+    )
+    assert PREFIX_VARIABLE not in (machine / "calls").read_text()
+
+    (machine / "bwrap").touch(mode=0o755)
+    run(machine, "jobs")
+    assert PREFIX_VARIABLE in (machine / "calls").read_text()
 
 
 @pytest.mark.extended

@@ -39,7 +39,7 @@ from codeconvoy.workers.git.identity import choose_identity
 from codeconvoy.workers.run_program import run_program
 
 PORTS = 16
-"""The number of boards and previews that can run at once. Ports can only be published when a container starts."""
+"""Boards and previews that can run at once. Ports can only be published when a container starts."""
 _LABEL = "codeconvoy.setup"
 _GIT_SECONDS = 60.0
 _POLL_SECONDS = 0.2

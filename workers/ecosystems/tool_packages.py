@@ -82,7 +82,7 @@ class _Folder:
 
     def search(self, pattern: str, *names: str) -> str:
         """Return the pattern's group from the nearest of these files that has it."""
-        for folder in (self.path, *PurePosixPath(self.path).parents):
+        for folder in (self.path, *map(str, PurePosixPath(self.path).parents)):
             for name in names:
                 text = self.repository.text(posixpath.normpath(posixpath.join(folder, name)))
                 if match := re.search(pattern, text, re.MULTILINE):

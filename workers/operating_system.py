@@ -1,6 +1,7 @@
-"""Detects whether this process runs in a sandbox, or on macOS or Windows, which have none."""
+"""Detects whether this process runs in a sandbox, in our container, or on macOS or Windows."""
 
 import os
+import shutil
 import sys
 
 from codeconvoy.schemas.errors import Unavailable
@@ -19,6 +20,29 @@ def is_in_sandbox() -> bool:
         return False
 
 
+def is_in_container() -> bool:
+    """Return whether this process runs in the image of `convoy container`."""
+    return bool(os.environ.get("IN_CONVOY_CONTAINER"))
+
+
+def needs_container() -> bool:
+    """Return whether `convoy container` is this machine's only way to a sandbox. This starts no program."""
+    system: str = sys.platform
+    if system == "linux":
+        return not (shutil.which("bwrap") or is_in_container())
+    return system != "win32"
+
+
+def advise_installing(usual: str, package: str = "NAME") -> str:
+    """Return the remedy for a missing tool. In the container, the user's own programs can't help."""
+    if not is_in_container():
+        return usual
+    return (
+        "Add it to the container from conda-forge: run `convoy container down`, and try again with "
+        f"CONVOY_CONTAINER_PACKAGES={package}. CONVOY_CONTAINER_BASE names another image"
+    )
+
+
 def container_remedy() -> str:
     """Return how to run a local fleet on this system; empty on Linux."""
     system: str = sys.platform  # so that mypy checks the other branches
@@ -26,7 +50,7 @@ def container_remedy() -> str:
         return ""
     if system == "win32":
         return "Run convoy in WSL 2 (`convoy container …` works there too) or in a dev container"
-    return "Put `container` before the command, as in `convoy container run …`; it needs podman or Docker"
+    return "Run `convoy container doctor` once in your clone, and try again; it needs podman or Docker"
 
 
 def require_linux(what: str) -> None:

@@ -24,8 +24,9 @@ from codeconvoy.schemas.topics import DEFAULT_PARTITIONS, DEFAULT_PREFIX
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin
 from codeconvoy.workers.git.allowed import AllowedPlaces, check_repository_pattern
 from codeconvoy.workers.git.identity_settings import IdentitySettings
-from codeconvoy.workers.git.linked_worktrees import main_worktree
+from codeconvoy.workers.git.linked_worktrees import common_directory, main_worktree
 from codeconvoy.workers.llm.prompt_retention import KEEP_MEGABYTES, KEEP_SECONDS
+from codeconvoy.workers.operating_system import is_in_container
 from codeconvoy.workers.roles.bounds import MAX_QUEUED_JOBS, JobBounds
 from codeconvoy.workers.roles.pools import PoolMap, parse_rule
 from codeconvoy.workers.roles.worker_settings import SandboxSettings, WorkerSettings
@@ -34,6 +35,7 @@ from codeconvoy.workers.sandbox.limits import CHECK_MEMORY_MEGABYTES, OVERLAY_FI
 from codeconvoy.workers.sandbox.toolchains.shared_files import split_entry
 
 ENV_PREFIX = "CONVOY_"
+DEFAULT_CONTAINER_BASE = "debian:12-slim"
 DATA_NAME = ".convoy"
 WORKTREES = "worktrees"
 """The folder of the fleet's directory that holds the worktrees of `convoy open`."""
@@ -52,6 +54,15 @@ def find_root(directory: Path) -> Path:
     # A fleet's directory only poses as a repository.
     folders = (folder for folder in (directory, *directory.parents) if folder.name != DATA_NAME)
     return next((folder for folder in folders if os.path.exists(folder / ".git")), directory)
+
+
+def find_outer_root(directory: Path) -> Path:
+    """Return the top of the user's own working tree, also from within a worktree of `convoy open`."""
+    root = find_root(directory)
+    is_opened = root.parts[-3:-1] == (DATA_NAME, WORKTREES)
+    if is_opened and common_directory(root) == common_directory(root.parents[2]):
+        return root.parents[2]
+    return root
 
 
 def find_data(directory: Path | None = None) -> Path:
@@ -78,14 +89,7 @@ def find_worktrees(data: Path) -> Path:
     """
     if not is_in_container():
         return data.resolve() / WORKTREES
-    root = find_root(Path.cwd())
-    if root.parts[-3:-1] == (DATA_NAME, WORKTREES):
-        return root.parent
-    return root / DATA_NAME / WORKTREES
-
-
-def is_in_container() -> bool:
-    return bool(os.environ.get("IN_CONVOY_CONTAINER"))
+    return find_outer_root(Path.cwd()) / DATA_NAME / WORKTREES
 
 
 def hosts_of(kafka: str, redis: str) -> tuple[str, ...]:
@@ -118,6 +122,12 @@ def _split_at(separators: str) -> BeforeValidator:
         return value
 
     return BeforeValidator(split)
+
+
+def _check_package(text: str) -> str:
+    if not re.fullmatch(r"\w[\w.-]*(?:[<>=]=?\d[\w.*]*)?", text, re.ASCII):
+        raise ValueError("name packages of conda-forge, such as jq or nodejs=24")
+    return text
 
 
 def _check_shown_path(text: str) -> str:
@@ -205,8 +215,12 @@ class Settings(BaseSettings):
     """The address on which /metrics and /healthz are served; in a container 0.0.0.0."""
     board_token: SecretStr | None = None
     """The token that the board asks for; if unset, a random one, which a local fleet keeps."""
-    container_base: Annotated[str, Field(pattern=r"\A\w\S*\z")] = "debian:12-slim"
+    container_base: Annotated[str, Field(pattern=r"\A\w\S*\z")] = DEFAULT_CONTAINER_BASE
     """The image on which `convoy container` builds its own."""
+    container_packages: Annotated[
+        tuple[Annotated[str, AfterValidator(_check_package)], ...], NoDecode, _split_at(", ")
+    ] = ()
+    """Further packages of conda-forge for `convoy container`; `none` forgets the remembered ones."""
     published_ports: Annotated[
         tuple[Annotated[int, Field(ge=1, le=65_535)], ...], NoDecode, _split_at(",")
     ] = ()

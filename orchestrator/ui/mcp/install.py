@@ -10,10 +10,12 @@ import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from codeconvoy.orchestrator.fleet.settings import ENV_PREFIX, Settings
+from codeconvoy.orchestrator.fleet.addresses import has_fleet
+from codeconvoy.orchestrator.fleet.settings import ENV_PREFIX, Settings, load_settings
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
 from codeconvoy.workers.coding.programs.configured_accounts import OAUTH_TOKEN, OWN_OAUTH_TOKEN
+from codeconvoy.workers.operating_system import container_remedy
 from codeconvoy.workers.run_program import run_program
 
 SHIPPED = Path(__file__).with_name("plugin")
@@ -56,10 +58,11 @@ def install_plugin() -> Iterator[str]:
 
 def _write_plugin() -> Path:
     folder = Path(os.environ.get("XDG_DATA_HOME") or Path.home() / ".local" / "share", "codeconvoy", "plugin")
+    in_container = ["container"] if container_remedy() and not has_fleet(load_settings()) else []
     servers = json.loads((SHIPPED / ".mcp.json").read_bytes())
     server = servers["mcpServers"]["convoy"]
     server["command"] = sys.executable
-    server["args"] = ["-P", "-m", "codeconvoy.orchestrator", "mcp"]
+    server["args"] = ["-P", "-m", "codeconvoy.orchestrator", *in_container, "mcp"]
     server["env_vars"] = sorted({*server["env_vars"], *_variable_names(os.environ)})
     try:
         shutil.copytree(SHIPPED, folder, dirs_exist_ok=True, copy_function=shutil.copyfile)

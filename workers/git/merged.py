@@ -1,28 +1,25 @@
 """Finds out whether a branch has been merged into another one, or could be."""
 
 import os
-from collections.abc import Collection
 
 import pygit2
 
 from codeconvoy.workers.git.incoming import contains, walk
-from codeconvoy.workers.git.trailers import text_of
 from codeconvoy.workers.git.trees import changed_files, entry_at, is_utf8
 from codeconvoy.workers.git.trial_merges import merge_commits, merge_trees
 
 
-def is_merged(repo: pygit2.Repository, branch: str, ref: str, tasks: Collection[str] = ()) -> bool:
+def is_merged(repo: pygit2.Repository, branch: str, ref: str) -> bool:
     """Return whether a branch was merged, squashed or rebased into a ref, also if it was edited or reverted
     since.
 
     A squash leaves no parent to follow. It is known by its content: merging the branch into that commit would
-    change nothing. If it was edited before it was committed, it is known by the trailers in its message.
+    change nothing.
 
     Args:
         repo: holds both commits.
         branch: the tip of the branch.
         ref: the tip of the ref.
-        tasks: the ids of all tasks whose work the branch holds; empty if it also holds other work.
     """
     if contains(repo, ref, branch):
         return True
@@ -31,12 +28,8 @@ def is_merged(repo: pygit2.Repository, branch: str, ref: str, tasks: Collection[
         return False
     changed = changed_files(repo, str(fork), branch)
     before = {path: old for path, (old, _) in changed.items() if is_utf8(path)}
-    unnamed = set(tasks)
     tried = set()
     for commit in walk(repo, ref, [branch]):
-        unnamed -= {line.strip().removeprefix("Convoy-Task: ") for line in text_of(commit).split("\n")}
-        if tasks and not unnamed:
-            return True
         # Merging is slow. Only a commit in which all of the branch's files have changed can hold its work.
         if any(entry_at(repo, str(commit.id), path) == old for path, old in before.items()):
             continue

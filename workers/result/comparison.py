@@ -226,7 +226,7 @@ def _rewritten_away(
     for tip in former_heads:
         if tip in repo:
             walker.push(pygit2.Oid(hex=tip))
-    changes = _named_changes(walker)
+    changes = named_changes(walker)
     return {commit.id for commit in commits if _is_among(commit, changes)}
 
 
@@ -234,7 +234,7 @@ def names_task(commit: pygit2.Commit) -> bool:
     return _TASK.search(trailers.text_of(commit)) is not None
 
 
-def _named_changes(commits: Iterable[pygit2.Commit]) -> set[_NamedChange]:
+def named_changes(commits: Iterable[pygit2.Commit]) -> set[_NamedChange]:
     changes: set[_NamedChange] = set()
     for text in map(trailers.text_of, commits):
         tasks = _TASK.findall(text)
@@ -390,7 +390,7 @@ class _Branch:
 
     @cached_property
     def _changes(self) -> set[_NamedChange]:
-        return _named_changes(self._commits)
+        return named_changes(self._commits)
 
     @cached_property
     def _by_authorship(self) -> dict[tuple[bytes, int, bytes], list[pygit2.Commit]]:

@@ -5,7 +5,7 @@
     projection  the fields in Redis, byte for byte
     contents    the bytes of every file
     undone      whether a change took back concurrent work without a notice
-    commits     those on the workspace's branch
+    commits     those on the workspace's branch, unless people have merged or discarded them
     gates       whether only checked snapshots were green and published
     jobs        whether they have ended with the right status, and no task has started before its needs
     approvals   whether each change under `accept` is what its reviewers approved
@@ -49,6 +49,7 @@ from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
 from codeconvoy.workers.runtime.projection import job_layout as job_states
 from codeconvoy.workers.runtime.projection.fields import change_field, change_in
 from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
+from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.projector import (
     RESULTS,
     WORKSPACES,
@@ -57,6 +58,7 @@ from codeconvoy.workers.runtime.projection.projector import (
 )
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces
 from codeconvoy.workers.runtime.projection.record_reader import RecordReader
+from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
 from codeconvoy.workers.runtime.projection.workspace_layout import head_field, head_in
 from codeconvoy.workers.runtime.store.partition_state import OFFSET, MemoryStore, StateStore
 from codeconvoy.workers.runtime.store.reads import batches
@@ -132,6 +134,7 @@ class _Audit:
         self._changes_by_job: dict[str, list[tuple[str, Change]]] = {}
         """The changes of each job, with their workspaces: a job may move to another one."""
         self._records = RecordReader(reader, sources.codec, sources.topics)
+        self._stored_jobs = StoredJobs(StoredFields(sources.store(JOBS)), sources.topics.partitions)
 
     def _passed(self, more: int) -> None:
         self._done += more
@@ -196,7 +199,9 @@ class _Audit:
             await self._contents(name, changes)
             files = FileReader(self.sources.workspaces, self.sources.cache)
             await audit_undone(self.report, files, name, changes, partial(self._proposed, name))
-            await audit_commits(self.report, self.sources.workspaces, name, changes, self.sources.cache)
+            await audit_commits(
+                self.report, self.sources.workspaces, self._stored_jobs, name, changes, self.sources.cache
+            )
 
     async def _note_forgotten(self, number: int, end: int) -> None:
         marks = await self.log.marks()

@@ -6,27 +6,28 @@ from pathlib import Path
 
 import pygit2
 
+from codeconvoy.orchestrator.admin.audit.missing_work import is_lost
 from codeconvoy.orchestrator.admin.audit.report import Check, Report
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.results import Published
+from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.attributes import Attributes
 from codeconvoy.workers.git.contents import changed_since, read_contents
 from codeconvoy.workers.git.incoming import Lineage, contains, walk
-from codeconvoy.workers.git.merged import is_merged
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import Source, open_source
 from codeconvoy.workers.git.trailers import included_in
 from codeconvoy.workers.git.trees import files_of, is_utf8
 from codeconvoy.workers.result.identity import read_followed
-from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces, WorkspaceView
+from codeconvoy.workers.result.ledger import ResultLedger
+from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, SeenFile, Workspaces, WorkspaceView
 from codeconvoy.workers.tasks.git_work.workspace_access import files_after
 
 
 async def audit_commits(
-    report: Report, workspaces: Workspaces, name: str, changes: Sequence[Change], cache: Path
+    report: Report, workspaces: Workspaces, jobs: Jobs, name: str, changes: Sequence[Change], cache: Path
 ) -> None:
     """Compare what a workspace has published with its changes up to there.
 
@@ -37,20 +38,20 @@ async def audit_commits(
         return
     published = view.published
     lineage = Lineage(name, view.base.commit, changes, published)
-    others = [await workspaces.view(other) for other in await workspaces.names()]
-    is_replaced = any(other is not None and other.base.follows == name for other in others)
     try:
-        if is_replaced and not await asyncio.to_thread(_is_on_branch, view.base.repository, published, cache):
-            return
-        source = await asyncio.to_thread(open_source, view.base.repository, view.base.commit, cache)
-        numbers = await asyncio.to_thread(_commits, report, source, lineage, published.commit)
+        source = await asyncio.to_thread(_open_target, view.base, cache)
         tip = await asyncio.to_thread(branch_tip, source, published.branch)
-        is_there = tip is not None and contains(source.repo, tip, published.commit)
-        if not is_there and not await asyncio.to_thread(_is_kept, view, lineage, published, cache):
-            what = (
-                f"branch {published.branch!a} does not contain {published.commit[:12]}, which was published"
-            )
-            report.add(Check.LOST, name, what)
+        if tip is None or not contains(source.repo, tip, published.commit):
+            if await _is_replaced(workspaces, name):
+                return
+            pulls = await jobs.pull_requests([name] if view.has_pull_request else [])
+            if await asyncio.to_thread(is_lost, source, ResultLedger(view, changes), tip, pulls.get(name)):
+                commit = published.commit[:12]
+                what = f"branch {published.branch!a} does not contain {commit}, which was published"
+                report.add(Check.LOST, name, what)
+            if published.commit not in source.repo:
+                return
+        numbers = await asyncio.to_thread(_commits, report, source, lineage, published.commit)
         report.commits += len(numbers)
         for number in sorted(set(range(published.rewritten + 1, published.change + 1)) - set(numbers)):
             taken = changes[number - 1].commit if number <= len(changes) else ""
@@ -68,32 +69,20 @@ async def audit_commits(
         report.add(Check.LOST, f"{name}:{path}", what)
 
 
-def _is_on_branch(repository: str, published: Published, cache: Path) -> bool:
-    source = _open_ref(repository, f"refs/heads/{published.branch}", cache)
-    return source is not None and contains(source.repo, source.commit, published.commit)
+async def _is_replaced(workspaces: Workspaces, name: str) -> bool:
+    others = [await workspaces.view(other) for other in await workspaces.names()]
+    return any(other is not None and other.base.follows == name for other in others)
 
 
-def _is_kept(view: WorkspaceView, lineage: Lineage, published: Published, cache: Path) -> bool:
-    """Return whether people have merged, squashed, amended or rebased the published work."""
-    # A feature branch may itself have been merged and deleted, so HEAD counts, too.
-    for ref in (f"refs/heads/{published.branch}", view.base.ref, "HEAD"):
-        if (source := _open_ref(view.base.repository, ref, cache)) is not None:
-            _, held = lineage.newest_in(source.repo, source.commit)
-            tasks = {
-                change.task_id for change in lineage.changes[held : published.change] if not change.commit
-            }
-            if is_merged(source.repo, published.commit, source.commit, tasks):
-                return True
-    return False
-
-
-def _open_ref(repository: str, ref: str, cache: Path) -> Source | None:
-    try:
-        return open_source(repository, ref, cache)
-    except BadInput as error:
-        if error.field != "ref":
-            raise
-        return None
+def _open_target(base: Base, cache: Path) -> Source:
+    """Open a repository at the branch that a result is for, or at `HEAD` if that branch is gone."""
+    for ref in (base.ref, "HEAD"):
+        try:
+            return open_source(base.repository, ref, cache)
+        except BadInput as error:
+            if error.field != "ref":
+                raise
+    return open_source(base.repository, base.commit, cache)
 
 
 def _commits(report: Report, source: Source, lineage: Lineage, tip: str) -> Sequence[int]:

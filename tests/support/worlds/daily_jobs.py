@@ -93,11 +93,12 @@ class DailyJobs:
         assert job.status is JobStatus.FAILED, job.reason
         return job.reason
 
-    def audit(self) -> Report:
+    def audit(self, cache: Path | None = None) -> Report:
         fleet = self.fleet
         self.wait(fleet.settle())
+        cache = cache or fleet.cache
         return self.wait(
-            audit(Sources(fleet.bus, CODEC, fleet.topics, fleet.store, fleet.workspaces(), fleet.cache))
+            audit(Sources(fleet.bus, CODEC, fleet.topics, fleet.store, fleet.workspaces(), cache))
         )
 
 

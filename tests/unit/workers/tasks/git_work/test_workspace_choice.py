@@ -239,11 +239,12 @@ def test_cancelling_ends_the_wait_for_a_checked_out_branch_and_keeps_the_work(re
         ("merge --squash out; commit -m Squashed; branch -D out", True),
         ("rebase main out", True),
         ("switch out; mv two better; commit --amend --no-edit", True),
-        ("cherry-pick out; branch -D out", False),
-        ("branch -D out", False),
+        ("cherry-pick out; branch -D out", True),
+        ("branch -D out", True),
+        ("branch -f out out~", False),
     ],
 )
-def test_the_audit_finds_work_that_people_have_merged_or_rewritten(repo, jobs, commands, is_clean):
+def test_the_audit_finds_work_that_people_have_merged_rewritten_or_discarded(repo, jobs, commands, is_clean):
     for name in ("one", "two"):
         jobs.run(name, branch="out")
     commit(repo, {"theirs": b"person"})

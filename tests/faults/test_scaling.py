@@ -1,6 +1,7 @@
 """Workers join and stop, and Redis fails over, while Codex works. See `cluster` for the checks at the end."""
 
 import signal
+import threading
 from pathlib import Path
 
 import pytest
@@ -48,3 +49,29 @@ def test_scaling_and_a_failover_cost_no_work(kafka: str, tmp_path: Path) -> None
         assert here.find_faults() == []
         assert sum(here.model.interruptions.values()) == SLOTS, "their conversations were continued"
         assert third.runs
+
+
+def test_replacing_a_worker_with_default_settings_pays_for_no_call_twice(kafka: str, tmp_path: Path) -> None:
+    may_reply = threading.Event()
+    with cluster(kafka, tmp_path, "codex") as here:
+
+        def think_long(asked):
+            said = here.model(asked)
+            may_reply.wait(WAIT_SECONDS)
+            return said
+
+        here.vendor.model = think_long
+        del here.fleet.environment["CONVOY_GRACE_SECONDS"]
+        old = here.launch("codex/1")
+        here.submit({"task": STEPS})
+        until(here.model.steps, here.fleet.logs)
+
+        old.signal(signal.SIGTERM)
+        here.launch("codex/2")
+        until(lambda: "pausing the agents" in old.log() or not old.runs, old.log)
+        here.model.is_finishing = True
+        assert old.terminate(during=may_reply.set) == 0
+
+        assert here.find_faults() == []
+        assert here.model.answered == {("task", 0): 1, ("task", 1): 1}
+        assert here.model.interruptions == {"task": 1}, "the new worker has made the second call"

@@ -262,6 +262,23 @@ def test_agents_at_once_never_overshoot_their_budget(place: Place, api: str) -> 
         assert highest > 32_000
 
 
+def test_winding_down_holds_back_only_an_agent_that_can_resume(place: Place) -> None:
+    async def test() -> None:
+        async with place.client("messages") as reviewer:
+            assert place.pause.wind_down() == 0
+            assert (await reviewer.ask("review")).is_success
+        place.can_resume = True
+        async with place.client("messages") as author:
+            assert place.pause.wind_down() == 0, "it may work without the proxy"
+            held = asyncio.create_task(author.ask("edit"))
+            await until_true(lambda: place.pause.wind_down() == 1)
+            await author.calls.close()
+            assert not (await held).is_success
+        assert len(place.server.asked) == 1
+
+    run(place, test)
+
+
 def test_a_pause_lets_a_reply_arrive_and_holds_the_next_request_back(place: Place) -> None:
     answer = threading.Event()
     place.server.model = lambda asked: str(answer.wait(WAIT_SECONDS))

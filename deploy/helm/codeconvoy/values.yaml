@@ -44,7 +44,7 @@ promptFiles: {}
 defaults:
   replicas: 1
   # How long running tasks may take to finish when their pod is stopped. The pod gets a minute more.
-  graceSeconds: 60
+  graceSeconds: 120
   resources:
     requests: { cpu: 100m, memory: 256Mi }
     limits: { memory: 2Gi }

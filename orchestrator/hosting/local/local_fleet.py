@@ -29,7 +29,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
-from codeconvoy.workers.runtime.engine.handler import GRACE_SECONDS
+from codeconvoy.workers.runtime.engine.handler import QUICK_GRACE_SECONDS
 from codeconvoy.workers.runtime.projection.job_projector import JOBS
 from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
 from codeconvoy.workers.runtime.store.partition_state import load_live_marks
@@ -86,7 +86,7 @@ def child_environment(
         "CONVOY_PARTITIONS": str(connection.partitions),
         "CONVOY_METRICS_HOST": "127.0.0.1",
         # The whole fleet stops, and its user waits for that.
-        "CONVOY_GRACE_SECONDS": str(min(settings.grace_seconds, GRACE_SECONDS)),
+        "CONVOY_GRACE_SECONDS": str(min(settings.grace_seconds, QUICK_GRACE_SECONDS)),
     }
 
 

@@ -78,6 +78,8 @@ if TYPE_CHECKING:
 
 SERVICE_SLOTS: Mapping[str, int] = {GIT_ROLE: 4, MERGE_ROLE: 32, RUNNER_ROLE: 4}
 """Tasks of a service role in flight in one worker. Merges mostly wait for their answers."""
+MAX_WIND_DOWN_SECONDS = 120.0
+"""How long before the end of its grace period a worker begins to pause agents, at most."""
 MAX_PAUSE_SECONDS = 30.0
 """How long a worker waits after its grace period for agents to come to their next model request."""
 RESTART_SECONDS = (0.5, 10.0)
@@ -294,12 +296,15 @@ class ComponentMaker:
         loans = RedisLoans(fleet.redis, fleet.redis_prefix, context.group)
         topic = fleet.topics.tasks(queue)
         grace = fleet.settings.grace_seconds
-        # On its user's own machine the whole fleet stops, and that user waits for it.
-        pause_seconds = 0.0 if fleet.settings.own_machine else min(grace, MAX_PAUSE_SECONDS)
         reserve = slots if role in SERVICE_SLOTS else 0
-        limits = PoolLimits(
-            slots=slots, reserve_slots=reserve, grace_seconds=grace, pause_seconds=pause_seconds
-        )
+        limits = PoolLimits(slots=slots, reserve_slots=reserve, grace_seconds=grace)
+        # On its user's own machine the whole fleet stops, and that user waits for it.
+        if not fleet.settings.own_machine:
+            limits = replace(
+                limits,
+                wind_down_seconds=min(grace / 2, MAX_WIND_DOWN_SECONDS),
+                pause_seconds=min(grace, MAX_PAUSE_SECONDS),
+            )
         if role in SERVICE_ROLES:
             # Unless it fails there, a workspace stays with its worker, which has caches and the gate's runs.
             limits = replace(limits, slow_seconds=math.inf)
@@ -318,6 +323,7 @@ class ComponentMaker:
                 loans,
                 partial(find_full_disk, fleet.settings.folders),
                 programs,
+                pause.wind_down,
             )
 
         return partial(_restarting, queue, make, health, fleet.redact)

@@ -9,7 +9,7 @@ import logging
 from collections.abc import Iterator
 from types import CoroutineType
 
-from codeconvoy.workers.runtime.engine.handler import GRACE_SECONDS
+from codeconvoy.workers.runtime.engine.handler import QUICK_GRACE_SECONDS
 
 SLOW_SECONDS = 15.0
 """After this time in a drain, the process logs what it waits for."""
@@ -31,8 +31,8 @@ def begin_drain(stop: asyncio.Event, slow: float = SLOW_SECONDS, longest: float 
 
 
 def begin_graceful_drain(stop: asyncio.Event, grace_seconds: float) -> None:
-    """Begin a drain whose limits are extended by a grace period that is longer than the default."""
-    more = max(0.0, grace_seconds - GRACE_SECONDS)
+    """Begin a drain whose limits are extended by the grace period. They already allow for a quick one."""
+    more = max(0.0, grace_seconds - QUICK_GRACE_SECONDS)
     begin_drain(stop, SLOW_SECONDS + more, LONGEST_SECONDS + more)
 
 

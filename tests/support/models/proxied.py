@@ -75,6 +75,7 @@ class Place:
     budget: Budget = field(default_factory=Budget)
     log: Log = field(default_factory=Log)
     options: dict[str, str] = field(default_factory=lambda: {"price_in": "3", "price_out": "15"})
+    can_resume: bool = False
     has_internet: bool = False
     seconds: float = 3_600.0
     pause: Pause = field(default_factory=Pause)
@@ -112,7 +113,13 @@ class Place:
         )
         try:
             async with (
-                proxy.open(Origin("w", "j", task, 1, self.budget), path, self.seconds, self.report) as calls,
+                proxy.open(
+                    Origin("w", "j", task, 1, self.budget),
+                    path,
+                    self.seconds,
+                    self.report,
+                    can_resume=self.can_resume,
+                ) as calls,
                 http,
             ):
                 yield Client(api, http, calls)

@@ -290,6 +290,8 @@ class ProcessFleet:
             "CONVOY_ROLES": str(directory / "roles.toml"),
             "CONVOY_DATA": str(directory / "data"),
             "CONVOY_CACHE": str(directory / "cache"),
+            # Tests stop workers whose tasks they hold back, and want those tasks handed over.
+            "CONVOY_GRACE_SECONDS": "5",
         }
         inherited = {name: value for name, value in os.environ.items() if not _FOREIGN.match(name)}
         self.environment = {**inherited, **own, **(environment or {})}

@@ -123,7 +123,7 @@ def readme_fleet(directory, kafka, redis_url, work):
         shell = subprocess.Popen(
             ["sh", "-c", f"{fleet.localise(commands)}trap '' TERM; wait"],
             cwd=fleet.repo,
-            env=fleet.environment,
+            env={**fleet.environment, "CONVOY_GRACE_SECONDS": "5"},  # a test may leave agents at work
             stdout=output,
             stderr=output,
             start_new_session=True,

@@ -126,6 +126,11 @@ class AgentProgram:
     is_personal: bool = True
     """On its user's own machine, the agent gets that user's instructions and preferences."""
 
+    @property
+    def can_resume(self) -> bool:
+        """Whether a later run continues its conversation."""
+        return bool(self.preset.resume) and not self.starts_over
+
 
 def install_remedy(preset: Preset) -> str:
     if is_in_container():

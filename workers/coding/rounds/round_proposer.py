@@ -66,9 +66,7 @@ class RoundProposer:
     def _confirms_merges(self) -> bool:
         """Whether the agent may be asked to confirm a merge. That needs a resumable conversation."""
         program = self._run.program
-        has_conversation = (
-            bool(self._run.conversation.session_id and program.preset.resume) and not program.starts_over
-        )
+        has_conversation = bool(self._run.conversation.session_id) and program.can_resume
         return has_conversation and len(self._state.work.confirmations) < MAX_CONFIRMATIONS
 
     async def _offset_of_base(self, change: FileChange) -> int:

@@ -103,10 +103,12 @@ class AgentCalls:
         pause: Pause | None = None,
         *,
         has_internet: bool = False,
+        can_resume: bool = False,
     ) -> None:
         """The arguments are those of `ModelProxy` and its `open`."""
         self._has_internet = has_internet or models.has_internet
         self._pause = pause or Pause()
+        self._can_resume = can_resume
         self._closing = asyncio.Event()
         self._held_at: list[float] = []
         """The arrival time of each request that the pause holds back."""
@@ -151,13 +153,17 @@ class AgentCalls:
         """Why the agent waits for its model; empty if it does not."""
         return self._models.redact(self._waits.cause)
 
+    def is_held(self) -> bool:
+        """Return whether the pause has held back a request."""
+        return bool(self._held_at)
+
     def is_paused(self) -> bool:
         """Return whether the agent can be stopped without wasting a reply."""
         if self.in_flight > len(self._held_at):
             return False
         if self.spent is None:
             return True
-        return bool(self._held_at) and time.monotonic() - self._held_at[-1] >= FLUSH_SECONDS
+        return self.is_held() and time.monotonic() - self._held_at[-1] >= FLUSH_SECONDS
 
     async def note_own_failure(self, failure: str, limit_ends: int) -> None:
         """Set `failure` if an agent that calls its vendor directly has reported a usage limit."""
@@ -215,7 +221,7 @@ class AgentCalls:
             if self.failure is not None:
                 raise self.failure
             body = await http.read()
-            if self._pause.is_on:
+            if self._pause.holds_back(can_resume=self._can_resume):
                 self._held_at.append(time.monotonic())
                 await self._closing.wait()
                 raise Unavailable("worker", "it is stopping", "Another worker continues the task")

@@ -58,6 +58,7 @@ class ModelProxy:
         report: Report | None = None,
         *,
         has_internet: bool = False,
+        can_resume: bool = False,
     ) -> AsyncIterator[AgentCalls]:
         """Serve the agent of one task while the context is open.
 
@@ -67,13 +68,22 @@ class ModelProxy:
             seconds: the time that the task has. A reply may take all of it.
             report: called with the cause if a request has waited in vain.
             has_internet: whether this agent may use the server's web tools, even if others may not.
+            can_resume: whether another worker can continue this agent's conversation.
 
         Raises:
             OSError: the socket can't be created.
         """
         from aiohttp import web
 
-        calls = AgentCalls(self._models, origin, seconds, report, self._pause, has_internet=has_internet)
+        calls = AgentCalls(
+            self._models,
+            origin,
+            seconds,
+            report,
+            self._pause,
+            has_internet=has_internet,
+            can_resume=can_resume,
+        )
         app = web.Application(client_max_size=MAX_BODY_BYTES)
         app.router.add_route("*", "/{path:.*}", calls.answer)
         runner = web.AppRunner(app, access_log=None, shutdown_timeout=CLOSE_SECONDS)
@@ -81,7 +91,7 @@ class ModelProxy:
         listening = _bound(path)
         try:
             await web.SockSite(runner, listening).start()
-            with self._pause.including(calls.is_paused):
+            with self._pause.including(calls):
                 yield calls
         finally:
             await calls.close()

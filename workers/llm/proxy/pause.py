@@ -3,27 +3,51 @@
 When an agent sends a request, its conversation holds all earlier replies and the results of their tools.
 """
 
-from collections.abc import Callable, Iterator
+import logging
+from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Protocol
+
+logger = logging.getLogger(__name__)
+
+
+class PausableAgent(Protocol):
+    """The model calls of one agent."""
+
+    def is_paused(self) -> bool: ...
+
+    def is_held(self) -> bool: ...
 
 
 class Pause:
     """The pause of all agents of a worker. It never ends: the worker stops next."""
 
     def __init__(self) -> None:
-        self.is_on = False
-        self._agents: list[Callable[[], bool]] = []
+        self._is_on = False
+        self._is_winding_down = False
+        self._agents: list[PausableAgent] = []
 
     @contextmanager
-    def including(self, is_paused: Callable[[], bool]) -> Iterator[None]:
+    def including(self, agent: PausableAgent) -> Iterator[None]:
         """Include an agent while the context is open."""
-        self._agents.append(is_paused)
+        self._agents.append(agent)
         try:
             yield
         finally:
-            self._agents.remove(is_paused)
+            self._agents.remove(agent)
+
+    def holds_back(self, *, can_resume: bool) -> bool:
+        """Return whether an agent's next request has to wait for the handover."""
+        return self._is_on or (self._is_winding_down and can_resume)
+
+    def wind_down(self) -> int:
+        """Hold back the agents whose conversations another worker can resume. Return how many now wait."""
+        if self._agents and not self._is_winding_down:
+            logger.info("pausing the agents that another worker can continue")
+        self._is_winding_down = True
+        return sum(1 for agent in self._agents if agent.is_held() and agent.is_paused())
 
     def hold(self) -> bool:
         """Hold back all further requests. Return whether every agent can be stopped now."""
-        self.is_on = True
-        return all(is_paused() for is_paused in self._agents)
+        self._is_on = True
+        return all(agent.is_paused() for agent in self._agents)

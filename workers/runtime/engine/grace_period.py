@@ -1,4 +1,12 @@
-"""Lets the running tasks of a pool engine finish after a request to stop."""
+"""Lets the running tasks of a pool engine finish after a request to stop.
+
+1. All tasks go on.
+2. For the last `wind_down_seconds`, tasks that another worker can continue start no model call, so that even
+   a long call ends in time. The others go on, since all their calls would be repeated.
+3. After the period, no agent starts a call, and those in flight get `pause_seconds` more.
+
+The wait ends as soon as every task has ended or paused.
+"""
 
 import asyncio
 import logging
@@ -21,6 +29,8 @@ class GracePeriod:
     """Shortens the period to `drain_seconds` once it is set."""
     pause: Callable[[], bool]
     """Returns whether running tasks can be cancelled without waste. It is polled after the period."""
+    wind_down: Callable[[], int]
+    """Pauses the tasks that another worker can continue, and returns how many have paused. It is polled."""
     report_health: Callable[[], None]
 
     async def wait(self, ends: float) -> None:
@@ -29,8 +39,12 @@ class GracePeriod:
         clock = asyncio.get_running_loop().time
         if self.lanes.running:
             logger.info("waiting up to %.0f s for %d running tasks", ends - clock(), self.lanes.running)
-        await self._wait_for_tasks(ends, self.hurry.is_set)
-        await self._wait_for_tasks(min(ends, clock() + limits.drain_seconds), lambda: False)
+        await self._wait_for_tasks(ends - limits.wind_down_seconds, self.hurry.is_set)
+        await self._wait_for_tasks(
+            ends, lambda: self.hurry.is_set() or self.wind_down() >= self.lanes.running
+        )
+        if self.hurry.is_set():
+            await self._wait_for_tasks(min(ends, clock() + limits.drain_seconds), lambda: False)
         await self._wait_for_tasks(
             clock() + limits.pause_seconds, lambda: self.hurry.is_set() or self.pause()
         )

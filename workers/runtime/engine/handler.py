@@ -7,7 +7,10 @@ from typing import Protocol
 from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 
-GRACE_SECONDS = 5
+GRACE_SECONDS = 120
+"""The default grace period of a deployed worker. The chart and the compose file wait a minute longer."""
+QUICK_GRACE_SECONDS = 5
+"""The grace period if a user waits for the end."""
 OUTAGE_ERRORS = (Unavailable, BusError)
 """The errors of a handler if a service that every task needs is unavailable. The task is not at fault."""
 
@@ -72,8 +75,10 @@ class PoolLimits:
     retry_limit_seconds: float = 30.0
     look_seconds: float = 2.0
     """The interval between two checks of the lag and of skipped records."""
-    grace_seconds: float = GRACE_SECONDS
+    grace_seconds: float = QUICK_GRACE_SECONDS
     """How long leased tasks may take to end after the engine was asked to stop."""
+    wind_down_seconds: float = 0.0
+    """The last seconds of the grace period, in which tasks pause if another worker can continue them."""
     pause_seconds: float = 0.0
     """The seconds after the grace period for tasks to reach a point at which cancelling wastes nothing."""
     settle_seconds: float = 0.25

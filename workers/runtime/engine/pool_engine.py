@@ -69,8 +69,9 @@ class PoolEngine:
         loans: Loans | None = None,
         find_fault: Callable[[], object] = lambda: None,
         own_programs: Callable[[], str] = str,
+        wind_down: Callable[[], int] = lambda: 0,
     ) -> None:
-        """`hurry` and `pause` are those of the `GracePeriod`. Without `loans`, it shares no tasks.
+        """`hurry`, `pause` and `wind_down` are for the `GracePeriod`. Without `loans`, it shares no tasks.
 
         `find_fault` is that of `Sickness`. `own_programs` returns the digest for `WorkerStatus.programs`.
         """
@@ -120,6 +121,7 @@ class PoolEngine:
             limits=limits,
             hurry=hurry or asyncio.Event(),
             pause=pause,
+            wind_down=wind_down,
             report_health=partial(self._report_health, progressed=True),
         )
         self._sharing = loans and Sharing(

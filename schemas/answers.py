@@ -93,3 +93,5 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """See `Void.ceiling`."""
     is_early: bool = False
     """See `CheckFailed.is_early`."""
+    group_usd: float = 0.0
+    """See `Void.group_usd`."""

@@ -72,7 +72,7 @@ class Ceilings(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 def name_group_budget(group: str) -> str:
-    """Return the words for a group's budget. Keep them: they identify it in the reasons of stored jobs."""
+    """Return the words for a group's budget. Keep them: they identify it in the reasons of old logs."""
     return f"the budget of group {group}"
 
 

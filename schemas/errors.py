@@ -298,11 +298,19 @@ class OverBudget(AgentError):
     """The rest of the job's budget can never cover the next model call."""
 
     def __init__(
-        self, reason: str, *, retryable: bool = False, is_answer: bool = False, ceiling: str = ""
+        self,
+        reason: str,
+        *,
+        retryable: bool = False,
+        is_answer: bool = False,
+        ceiling: str = "",
+        group_usd: float = 0.0,
     ) -> None:
         super().__init__(reason, retryable=retryable, is_answer=is_answer)
         self.ceiling = ceiling
         """The operator's setting that has refused the call; empty if a budget has."""
+        self.group_usd = group_usd
+        """The amount of the group's budget, if that has refused the call."""
 
 
 class Unencodable(ConvoyError):

@@ -56,6 +56,8 @@ def as_spec(raw: object) -> JobSpec:
         checked = {**checked, "pull_request": {} if wanted else None}
     elif isinstance(wanted, dict) and isinstance(wanted.get("ci"), bool):
         checked = {**checked, "pull_request": {**wanted, "ci": {} if wanted["ci"] else None}}
+    if isinstance(usd := checked.get("budget"), int | float | str):  # a text gets the error for a number
+        checked = {**checked, "budget": {"usd": usd}}
     if "given" not in checked:
         checked = _with_overrides(checked)
     if checked.get("until"):

@@ -458,6 +458,8 @@ class GroupChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """Further rules, which finished work has to follow, too. `at` does not apply to them."""
     history: GroupHistory | None = None
     """The new totals of the finished tickets. The fleet writes them."""
+    wakes_group: bool = False
+    """The fleet has to look at the group, since the new limits may let stopped work continue."""
 
 
 class TargetChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TargetChanged"):

@@ -348,6 +348,8 @@ class GroupSpec(_Spec, frozen=True, kw_only=True):
     """The number of targets after which the others wait for a person's approval; 0: they don't wait."""
     rules: tuple[str, ...] = ()
     """Rules for the agents of all jobs that start from now on."""
+    asked_usd: float | None = None
+    """The `--budget` with which `convoy tickets` was last started; 0: none. Only that command sets it."""
 
 
 class UncommittedSettings(_Spec, frozen=True, kw_only=True):

@@ -361,6 +361,8 @@ class Void(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvo
     """The operator's setting because of which the round `is_over_budget`; empty if a budget is the cause."""
     failed_turns: int = 0
     """See `Worked.failed_turns`."""
+    group_usd: float = 0.0
+    """The amount of the group's budget, if the round `is_over_budget` because of that."""
 
 
 class Close(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Close"):

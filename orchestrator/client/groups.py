@@ -23,6 +23,7 @@ from codeconvoy.orchestrator.views.groups.applied_targets import read_applied_ta
 from codeconvoy.orchestrator.views.pull_requests.pull_status import ended_urls, read_group_pulls
 from codeconvoy.schemas.commands import RuleCommand
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.group.budget import decide_budget
 from codeconvoy.schemas.group.command import ci_of
 from codeconvoy.schemas.group.life import plan_group
 from codeconvoy.schemas.group.record import (
@@ -163,11 +164,20 @@ class GroupSteering:
 
     async def change(self, **fields: Any) -> GroupSpec:
         group = await self.read()
-        changed = replace(group.spec, **fields)
+        return await self._set_limits(group, replace(group.spec, **fields))
+
+    async def restate_intake(self, limits: Mapping[str, Any]) -> GroupSpec:
+        """Record the limits with which `convoy tickets` has started, and return those that now apply."""
+        group = await self.read()
+        asked_usd = limits.get("usd", 0.0)
+        fields = {**limits, "usd": decide_budget(group, asked_usd), "asked_usd": asked_usd}
+        return await self._set_limits(group, replace(group.spec, **fields))
+
+    async def _set_limits(self, group: JobGroup, changed: GroupSpec) -> GroupSpec:
         check_group(changed)
         if changed != group.spec:
             latest = max(group.members, key=lambda member: member.stated_at)
-            fact = GroupChanged(group=changed, at=group.stated_at + 1)
+            fact = GroupChanged(group=changed, at=group.stated_at + 1, wakes_group=True)
             await write_fact(self.fleet, latest.job_id, fact, uuid.uuid4().hex)
         return changed
 

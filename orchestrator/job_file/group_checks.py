@@ -18,6 +18,8 @@ def group_problems(group: GroupSpec) -> Iterator[BadInput]:
     for name, least in (("usd", 0), ("max_targets", 1), ("max_pull_requests", 0), ("pilot", 0)):
         if not least <= (value := getattr(group, name)) <= _MAX_NUMBER:
             yield BadInput(f"group.{name}", f"{value} is out of range", f"Use {least} to {_MAX_NUMBER:,}")
+    if group.asked_usd is not None and not 0 <= group.asked_usd <= _MAX_NUMBER:
+        yield BadInput("group.asked_usd", f"{group.asked_usd} is out of range", "Leave it out")
     if any(not rule.strip() or "\0" in rule for rule in group.rules):
         yield BadInput("group.rules", "a rule is empty, or has a NUL character", "Correct it")
     try:

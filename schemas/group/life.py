@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import NamedTuple
 
+from codeconvoy.schemas.group.budget import is_funded_again
 from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup, MemberPull, rule_digest
 from codeconvoy.schemas.group.states import TargetState
 from codeconvoy.schemas.group_records import StartCause, TargetRequest
@@ -285,7 +286,9 @@ def _cause_of_next_job(
         return StartCause.INSTRUCT
     elif target.is_outdated or (request is TargetRequest.RETRY and _lacks_publication(target, pulls)):
         return StartCause.APPLY
-    return StartCause.UPDATE if request is TargetRequest.UPDATE and target.has_changes else None
+    if request is TargetRequest.UPDATE and target.has_changes:
+        return StartCause.UPDATE
+    return _continuation_of(target) if is_funded_again(group, target) else None
 
 
 def _cause_of_new_start(group: JobGroup, target: GroupTarget) -> StartCause | None:

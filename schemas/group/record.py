@@ -131,6 +131,10 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     ci: CiSpec | None = None
     merge_switch: CiSpec | None = None
     obstacles: Obstacles = Obstacles()
+    admitted_at_usd: float = 0.0
+    """For an ended job, the group's budget when it was admitted."""
+    refused_at_usd: float = 0.0
+    """The group's budget when that stopped it. Old logs have 0."""
 
     @property
     def has_left(self) -> bool:
@@ -260,6 +264,8 @@ def member_of(job: JobState) -> GroupMember | None:
         member,
         failure=failure_of(job),
         obstacles=find_obstacles(job),
+        admitted_at_usd=membership.usd,
+        refused_at_usd=job.closing.group_usd,
         is_unpushed=is_unpushed,
         is_published_later=is_pushed_since and link is not None and not link.is_draft,
         note="" if pull else note[:REASON_CHARS],
@@ -608,8 +614,9 @@ class JobGroup:
         """The limits that were stated last. Leaving out the budget or a rule does not lift it."""
         stated = [one.group for one in sorted(self._holders, key=lambda one: one.stated_at) if one.group]
         usd = next((group.usd for group in reversed(stated) if group.usd), 0.0)
+        asked_usd = next((group.asked_usd for group in reversed(stated) if group.asked_usd is not None), None)
         rules = dict.fromkeys((*(rule for group in stated for rule in group.rules), *self.told))
-        return msgspec.structs.replace(stated[-1], usd=usd, rules=tuple(rules))
+        return msgspec.structs.replace(stated[-1], usd=usd, rules=tuple(rules), asked_usd=asked_usd)
 
     @cached_property
     def told(self) -> Sequence[str]:

@@ -308,7 +308,7 @@ def _on_not_landed(step: Step, state: TaskState, answer: Answer) -> None:
         # The answer's own reason is cut, and the remote's last lines often name the rule.
         answer = msgspec.structs.replace(answer, reason=f"{refusal.reason}. {refusal.remedy}")
     if answer.is_over_budget:
-        end_by_budget(step, answer.reason, answer.ceiling)
+        end_by_budget(step, answer.reason, answer.ceiling, answer.group_usd)
     is_conflict = answer.kind is AnswerKind.SENT_BACK and not answer.stale
     if is_conflict and state.merge is None:
         step.count(conflicts=1)

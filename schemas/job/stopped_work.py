@@ -56,7 +56,8 @@ def find_obstacles(job: JobState, continued: Collection[str] = ()) -> Obstacles:
     author = _author_to_repair(job)
     group = job.membership.group.name if job.membership.group else ""
     is_spent = job.status is JobStatus.BUDGET_EXHAUSTED and not job.closing.ceiling
-    is_group_spent = is_spent and name_group_budget(group) in job.reason
+    # Old logs name the group's budget only in the reason.
+    is_group_spent = is_spent and (job.closing.group_usd > 0 or name_group_budget(group) in job.reason)
     return Obstacles(
         asking_goals=tuple(state.task.goal_id for state in asked if not state.blocker),
         blocked_goals=tuple(state.task.goal_id for state in asked if state.blocker),

@@ -217,6 +217,7 @@ def _void(workspace: Workspace, void: Void) -> Answer:
         is_retryable=void.is_retryable,
         is_over_budget=void.is_over_budget,
         ceiling=void.ceiling[:MAX_REASON_CHARS],
+        group_usd=void.group_usd,
         refusal=void.refusal,
         check_cause=void.check_cause[:MAX_REASON_CHARS],
         failed_tests=void.failed_tests,

@@ -85,7 +85,7 @@ class MigrationFleet:
             return
         if self.spent + JOB_USD > self.group.spec.usd:
             self.events["spent budget"] += 1
-            job.stop_at("group budget")
+            job.stop_at("group budget", self.group.spec.usd)
             return
         repository = job.repository
         # A campaign hands the problems of a blocked agent out again, so only a follow-up ends like that.

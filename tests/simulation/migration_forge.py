@@ -189,12 +189,12 @@ class ModelJob:
             self.show(finished_goals=self.continued_goals)
         self.end(status, reason)
 
-    def stop_at(self, obstacle):
+    def stop_at(self, obstacle, group_usd=1):
         self.publish(JobStatus.FAILED)
         if obstacle == "blocked":
             self.state = stop_with_question(self.state, is_blocker=True)
         else:
-            self.state = stop_at_cap(self.state, obstacle)
+            self.state = stop_at_cap(self.state, obstacle, group_usd)
         self.show()
 
     def end(self, status, reason=""):

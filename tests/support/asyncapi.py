@@ -180,6 +180,8 @@ def _schemas() -> dict[str, Any]:
         if "properties" in schema:
             for field, doc in field_docs(cls).items():
                 schema["properties"][field] = {"description": doc, **schema["properties"][field]}
+    budget = found["JobSpec"]["properties"]["budget"]  # a number stands for its `usd`
+    budget["anyOf"] = [{"$ref": budget.pop("$ref")}, {"type": "number"}]
     # msgspec writes OpenAPI's form of a discriminator, which AsyncAPI refuses.
     del found["PersonNeeded"]["properties"]["replies"]["items"]["discriminator"]
     return dict(sorted(found.items()))

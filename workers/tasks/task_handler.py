@@ -407,7 +407,7 @@ class TaskHandler(Handler):
                 payload, paths=paths, to_confirm=isinstance(error, MergeNotConfirmed)
             )
         if isinstance(error, OverBudget) and isinstance(payload, Void):
-            return msgspec.structs.replace(payload, ceiling=error.ceiling)
+            return msgspec.structs.replace(payload, ceiling=error.ceiling, group_usd=error.group_usd)
         if isinstance(error, CheckStillFails) and isinstance(payload, Void):
             tests = FailedTests.of(error.failed_tests, clean)
             return msgspec.structs.replace(payload, check_cause=clean(error.cause), failed_tests=tests)

@@ -144,7 +144,7 @@ class FleetTickets(TicketLog):
     async def start(self, issue: TicketIssue, goal: IssueGoal) -> None:
         progress = self._note_unopened(issue, issue.progress, goal.files)
         spec = self._plan.job_of(replace(issue, progress=progress), goal)
-        if group := (await self.read(())).group:  # a user may have raised its budget meanwhile
+        if group := (await self.read(())).group:  # a user may have changed its budget meanwhile
             spec = replace(spec, group=group.spec)
         await self._submit(spec, f"ticket-{spec.workspace}")
 

@@ -27,6 +27,7 @@ from codeconvoy.orchestrator.ui.cli.common import print_note, stdout
 from codeconvoy.orchestrator.ui.cli.connecting import stored_fleet, terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.intake_monitor import IntakeMonitor
 from codeconvoy.orchestrator.ui.cli.run_group import group_limits
+from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.group.command import ci_of
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
@@ -53,7 +54,7 @@ class TicketsCommand:
         self._trusted = options.get("trust") or ()
         self._is_dry_run = is_dry_run
         self._control = replace(terminal_control(cache(print_note)), is_watched=False)
-        group = GroupSpec(**self._limits)
+        group = GroupSpec(**self._limits, asked_usd=self._limits.get("usd", 0.0))
         self._plan = plan_intake(self._control, repositories, group, options, is_dry_run=is_dry_run)
         self._news = LRUCache[str, str](_REMEMBERED_LINES)
         self._problems: Mapping[str, str] = {}
@@ -83,7 +84,7 @@ class TicketsCommand:
             steering = self._steering(fleet)
             if group := await steering.find():
                 await steering.switch_merging(group, self._plan.wanted_specs(group))
-                await steering.change(**self._limits)
+                self._report_kept_budget(await steering.restate_intake(self._limits))
                 if is_own_fleet and await steering.request_reports():  # it has missed what happened meanwhile
                     print_note("Looking at the pull requests…")
                     for pull in (await steering.read()).pulls:
@@ -115,11 +116,23 @@ class TicketsCommand:
             report = with_fleet(work)
         self._end(report, f"See: {self._status_command}" if report.backlog.group else "")
 
+    def _report_kept_budget(self, group: GroupSpec) -> None:
+        if group.asked_usd and group.asked_usd != group.usd:
+            print_note(
+                f"The group keeps its budget of {dollars(group.usd)}, since a restart undoes no change. "
+                "To set another, start with a different --budget, or run: "
+                f"convoy retry {self._group_argument} --budget DOLLARS"
+            )
+
     @property
     def _status_command(self) -> str:
+        return f"convoy status {self._group_argument}"
+
+    @property
+    def _group_argument(self) -> str:
         owner = self._plan.owner
         prefix = "" if owner == current_owner() else f"{owner}/"
-        return shlex.join(("convoy", "status", prefix + self._plan.group.name))
+        return shlex.quote(prefix + self._plan.group.name)
 
     async def _check_labels(self) -> None:
         async with OpenForges(self._plan.host) as forges:

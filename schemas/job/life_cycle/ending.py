@@ -79,10 +79,10 @@ def on_cancel_requested(step: Step, request: CancelRequested) -> None:
     give_up(step, JobStatus.CANCELLED, full_reason)
 
 
-def end_by_budget(step: Step, reason: str, ceiling: str = "") -> None:
+def end_by_budget(step: Step, reason: str, ceiling: str = "", group_usd: float = 0.0) -> None:
     """End the job once its tasks in flight have ended. No person is waited for."""
-    if ceiling and step.job.ends_as is None:
-        step.change(closing=step.job.closing.updated(ceiling=ceiling))
+    if step.job.ends_as is None:
+        step.change(closing=step.job.closing.updated(ceiling=ceiling, group_usd=group_usd))
     step.ends(JobStatus.BUDGET_EXHAUSTED, reason)
     _void(step, reason, [state for state in step.tasks.values() if state.status is TaskStatus.HUMAN])
 

@@ -9,15 +9,15 @@ from codeconvoy.schemas.job.state_parts.features import NEVER, Membership
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.user_rules import check_rules
 from codeconvoy.schemas.job_facts import GroupChanged, JobAdmitted, JobStatus, JobSubmitted, TargetChanged
+from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import new_rule
 from codeconvoy.schemas.ticket_records import IssueProgress
 
 
 def join_group(step: Step, fact: JobSubmitted) -> None:
-    stated_at = 0 if step.spec.purpose.is_continuation or fact.cause else step.timestamp
     membership = Membership(
         group=step.spec.group,
-        stated_at=stated_at,
+        stated_at=0 if _copies_limits(step.spec, fact) else step.timestamp,
         is_waiting=True,
         chooses_workspace=fact.chooses_workspace,
         cause=fact.cause,
@@ -25,6 +25,12 @@ def join_group(step: Step, fact: JobSubmitted) -> None:
         version=0 if step.spec.purpose.is_continuation else fact.version,
     )
     step.change(membership=membership, deadline=NEVER)
+
+
+def _copies_limits(spec: JobSpec, fact: JobSubmitted) -> bool:
+    """A copy of the group's limits must not undo a change that was made while its job was on the way."""
+    is_from_intake = spec.issue is not None and spec.group is not None and spec.group.asked_usd is not None
+    return is_from_intake or spec.purpose.is_continuation or fact.cause is not None
 
 
 def join_queue(step: Step, fact: JobSubmitted) -> None:
@@ -53,6 +59,8 @@ def on_group_changed(step: Step, fact: GroupChanged) -> None:
     membership = step.job.membership
     if membership.group and membership.group.name == fact.group.name and fact.at > membership.stated_at:
         step.change(membership=membership.updated(group=fact.group, stated_at=fact.at))
+    if membership.group and fact.wakes_group:
+        _note_change(step)
     if membership.group and fact.unusable is not None:
         step.change(membership=step.job.membership.updated(unusable=fact.unusable))
     if membership.group and fact.pull_request is not None:

@@ -246,6 +246,8 @@ class Closing(Part, frozen=True, kw_only=True):
     """The parts of the job's reason that follow the summary of its goals. None if it has no summary."""
     ceiling: str = ""
     """The operator's setting at whose limit the job ends, if any."""
+    group_usd: float = 0.0
+    """The amount of the group's budget, if the job ends at that. Old logs have 0."""
 
 
 # Parts of a task ----------------------------------------------------------------------------------

@@ -19,14 +19,14 @@ CEILING = "CONVOY_CEILING_JOB_USD"
 CAPS = ("ceiling", "budget", "group budget")
 
 
-def stop_at_cap(job, cap):
+def stop_at_cap(job, cap, group_usd=1):
     """End a job with the worker's real refusal."""
     group = job.membership.group.name
     origin = Origin(
-        "w", job.job_id, "t", 1, Budget(usd=1), ceilings=Ceilings(job_usd=1), group=group, group_usd=1
+        "w", job.job_id, "t", 1, Budget(usd=1), ceilings=Ceilings(job_usd=1), group=group, group_usd=group_usd
     )
     refusal = scopes_of(origin, 0)[CAPS.index(cap)].over_budget("used up")
-    closing = job.closing.updated(ceiling=refusal.ceiling)
+    closing = job.closing.updated(ceiling=refusal.ceiling, group_usd=refusal.group_usd)
     return replace(job, status=JobStatus.BUDGET_EXHAUSTED, reason=str(refusal), closing=closing)
 
 

@@ -45,7 +45,10 @@ class Scope:
     """The operator's setting, if the cap is a ceiling. No budget lifts that."""
 
     def over_budget(self, state: str) -> OverBudget:
-        return OverBudget(f"{self.title} is {state}. {self.remedy}", ceiling=self.ceiling)
+        group_usd = self.budget.usd if self.group else 0.0
+        return OverBudget(
+            f"{self.title} is {state}. {self.remedy}", ceiling=self.ceiling, group_usd=group_usd
+        )
 
 
 def day_of(timestamp: int) -> int:

@@ -1005,6 +1005,13 @@ components:
           items:
             type: string
           default: []
+        asked_usd:
+          description: 'The `--budget` with which `convoy tickets` was last started; 0: none. Only that command
+            sets it.'
+          anyOf:
+          - type: number
+          - type: 'null'
+          default: null
       required:
       - name
       additionalProperties: false
@@ -1302,12 +1309,14 @@ components:
           type: integer
           default: 7200
         budget:
-          $ref: '#/components/schemas/Budget'
           default:
             usd: 0.0
             tokens: 0
             seconds: 0
             task_usd: 0.0
+          anyOf:
+          - $ref: '#/components/schemas/Budget'
+          - type: number
         priority:
           description: A worker's next free slot goes to the waiting task with the highest priority.
           type: integer

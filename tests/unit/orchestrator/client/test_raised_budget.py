@@ -34,7 +34,8 @@ def write(context):
 
 def test_each_raise_continues_the_stopped_ticket_once_and_no_failed_one(jobs):
     jobs.write = write
-    fleet = dataclasses.replace(jobs.fleet.connect(), redis=AsyncMock(lock=lambda *_, **__: AsyncMock()))
+    redis = AsyncMock(lock=lambda *_, **__: AsyncMock(), get=AsyncMock(return_value=None))
+    fleet = dataclasses.replace(jobs.fleet.connect(), redis=redis)
     steering = GroupSteering(fleet, "ann", "backlog")
 
     def submit(ticket, usd):

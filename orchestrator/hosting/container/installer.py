@@ -16,6 +16,7 @@ from tempfile import TemporaryDirectory
 import msgspec
 
 from codeconvoy.orchestrator.hosting.container.downloads import DownloadSettings
+from codeconvoy.orchestrator.hosting.container.java_trust import write_trust_store
 from codeconvoy.workers.ecosystems.tool_packages import ToolPackage, strip_version
 from codeconvoy.workers.ecosystems.tool_settings import read_existing
 
@@ -91,12 +92,16 @@ def install(wanted: WantedTools, downloads: DownloadSettings, volume: Path) -> l
     return warnings
 
 
+def _join_certificates(downloads: DownloadSettings) -> str:
+    return "".join(read_existing(_SYSTEM_CERTIFICATES)) + downloads.certificates
+
+
 class _Micromamba:
     """Runs micromamba with conda-forge as its only channel."""
 
     def __init__(self, scratch: Path, downloads: DownloadSettings) -> None:
         bundle = scratch / "certificates.pem"
-        bundle.write_text("".join(read_existing(_SYSTEM_CERTIFICATES)) + downloads.certificates)
+        bundle.write_text(_join_certificates(downloads))
         self._unused_prefix = scratch / "env"
         self._environment = {
             **downloads.mirrors,
@@ -140,13 +145,16 @@ class _Micromamba:
 
 
 def main() -> None:
-    request = msgspec.json.decode(sys.stdin.buffer.read(), type=tuple[WantedTools, DownloadSettings])
+    wanted, downloads = msgspec.json.decode(
+        sys.stdin.buffer.read(), type=tuple[WantedTools, DownloadSettings]
+    )
     try:
-        for warning in install(*request, Path(TOOLS)):
+        for warning in install(wanted, downloads, Path(TOOLS)):
             sys.stderr.write(f"{warning}\n")
+        write_trust_store(Path(TOOLS, "env"), _join_certificates(downloads) if downloads.certificates else "")
     except subprocess.CalledProcessError as error:
         sys.exit((error.stderr or error.stdout).decode(errors="replace"))
-    except (OSError, subprocess.TimeoutExpired) as error:
+    except (OSError, ValueError, subprocess.TimeoutExpired) as error:
         sys.exit(str(error))
 
 

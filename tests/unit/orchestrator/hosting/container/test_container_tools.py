@@ -4,11 +4,14 @@ import os
 import subprocess
 
 import pytest
+import trustme
+from cryptography.hazmat.primitives.serialization import Encoding, pkcs12
 
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.container.choice import ContainerChoice, find_choice_file
 from codeconvoy.orchestrator.hosting.container.downloads import DownloadSettings
 from codeconvoy.orchestrator.hosting.container.installer import WantedTools, choose_versions, install
+from codeconvoy.orchestrator.hosting.container.java_trust import write_trust_store
 from codeconvoy.orchestrator.hosting.container.tools import find_project_packages
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.ecosystems.missing_tools import MissingTool
@@ -89,6 +92,17 @@ def test_tools_stay_until_others_have_been_downloaded(tmp_path, monkeypatch):
 def test_only_packages_of_conda_forge_can_be_added(package):
     with pytest.raises(BadInput, match="CONVOY_CONTAINER_PACKAGES"):
         load_settings(container_packages=package)
+
+
+def test_java_trusts_the_users_authorities_while_they_are_named(tmp_path):
+    store = tmp_path / "lib/jvm/lib/security/jssecacerts"
+    store.parent.mkdir(parents=True)
+    authority = trustme.CA().cert_pem.bytes()
+    write_trust_store(tmp_path, authority.decode())
+    [entry] = pkcs12.load_pkcs12(store.read_bytes(), None).additional_certs
+    assert entry.certificate.public_bytes(Encoding.PEM) == authority
+    write_trust_store(tmp_path, "")
+    assert not store.exists()
 
 
 def test_a_choice_can_be_extended_and_taken_back():

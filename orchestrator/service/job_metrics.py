@@ -19,6 +19,7 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import used_share
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.life_cycle.preflight import is_preflight
+from codeconvoy.schemas.job.life_cycle.submission_replies import was_refused
 from codeconvoy.schemas.job.state import (
     MERGE_ROLE,
     RUNNER_ROLE,
@@ -179,7 +180,7 @@ class JobMetrics(Collector, Observer[JobState]):
     # Counters -----------------------------------------------------------------------------------
 
     def _count(self, before: JobState, after: JobState) -> None:
-        if after is before:
+        if after is before or was_refused(after):  # `SubmissionMetrics` counts that, and it is no failed work
             return
         self._owners.count(before, after)
         for was, now in after.tasks.changed_since(before.tasks).values():

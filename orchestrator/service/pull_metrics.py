@@ -1,20 +1,26 @@
-"""The Prometheus gauge of open pull requests. Only the process that polls them counts them."""
+"""The Prometheus gauges of open pull requests. Only the process that polls them counts them."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from prometheus_client import CollectorRegistry, Gauge
 
 from codeconvoy.schemas.pull_records import PullStage
+from codeconvoy.schemas.pull_request.merge_waits import measure_turn
 from codeconvoy.schemas.pull_request.record import PullRecord
 
 
 class PullMetrics:
     """One process's count of pull requests."""
 
-    def __init__(self, registry: CollectorRegistry) -> None:
+    def __init__(self, registry: CollectorRegistry, now: Callable[[], int]) -> None:
+        self._now = now
         text = "Open pull requests, by what they wait for"
         self._gauge = Gauge("convoy_pull_requests", text, ["stage"], registry=registry)
+        text = "Open pull requests that the fleet is not allowed to read or change"
+        self._refused = Gauge("convoy_refused_pull_requests", text, registry=registry)
+        text = "The longest time for which a pull request has had its turn in a merge queue"
+        self._wait = Gauge("convoy_merge_queue_wait_seconds", text, registry=registry)
         self.count(())
 
     def count(self, records: Sequence[PullRecord]) -> None:
@@ -22,3 +28,5 @@ class PullMetrics:
         for stage in PullStage:
             if not stage.has_ended:
                 self._gauge.labels(stage).set(counts[stage])
+        self._refused.set(len([record for record in records if record.report.is_refused]))
+        self._wait.set(max((measure_turn(record, self._now()) for record in records), default=0) / 1000)

@@ -1,7 +1,8 @@
 """The Prometheus metrics of one group's tickets. Its intake renews them with each poll."""
 
+import math
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from cachetools import LRUCache
 from prometheus_client import CollectorRegistry, Gauge, Histogram
@@ -10,6 +11,7 @@ from prometheus_client import Counter as CounterMetric
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.ticket.seen import TicketRecord
 from codeconvoy.schemas.ticket.status import TicketPhase, phase_of, phase_of_state
+from codeconvoy.schemas.ticket.waits import TicketWait, decide_wait
 
 _MINUTES = (1, 2, 5, 10, 20, 30, 60, 120, 240, 480, 1_440, 4_320, 10_080)
 _REMEMBERED_PULLS = 10_000
@@ -37,10 +39,31 @@ class TicketMetrics:
         polls = CounterMetric("convoy_ticket_polls", text, ["group", "outcome"], registry=registry)
         self._complete = polls.labels(group, "complete")
         self._incomplete = polls.labels(group, "incomplete")
+        text = "1 if the last poll has failed: since the forge has refused access, or for another cause"
+        failed = Gauge("convoy_ticket_poll_failed", text, ["group", "cause"], registry=registry)
+        self._refused = failed.labels(group, "access")
+        self._failed = failed.labels(group, "other")
+        text = "Unfinished tickets, by what they wait for"
+        self._waiting = Gauge("convoy_tickets_waiting", text, ["group", "waits_for"], registry=registry)
+        text = "Dollars that the group has spent, including its finished tickets"
+        self._cost = Gauge("convoy_tickets_cost_usd", text, ["group"], registry=registry)
+        text = "The group's budget in dollars; NaN: it has none"
+        self._budget = Gauge("convoy_tickets_budget_usd", text, ["group"], registry=registry)
 
-    def count_poll(self, *, has_problems: bool) -> None:
+    def count_poll(self, *, has_problems: bool, is_refused: bool, has_failed: bool) -> None:
         polls = self._incomplete if has_problems else self._complete
         polls.inc()
+        self._refused.set(is_refused)
+        self._failed.set(has_failed and not is_refused)
+
+    def count_waits(self, records: Iterable[TicketRecord], checked_jobs: Collection[str]) -> None:
+        counts = Counter(decide_wait(record, checked_jobs) for record in records)
+        for wait in TicketWait:
+            self._waiting.labels(self._group, wait).set(counts[wait])
+
+    def count_cost(self, usd: float, budget_usd: float) -> None:
+        self._cost.labels(self._group).set(usd)
+        self._budget.labels(self._group).set(budget_usd or math.nan)
 
     def count_tickets(self, records: Iterable[TicketRecord], earlier: Mapping[str, int]) -> None:
         """Set the gauges. `earlier` has the tickets that have left the working set, by state."""

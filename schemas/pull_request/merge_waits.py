@@ -21,6 +21,18 @@ def awaits_queue(record: PullRecord, now: int) -> bool:
     return is_under_way and now < record.last_report.at + STALL_MS
 
 
+def measure_turn(record: PullRecord, now: int) -> int:
+    """Return the milliseconds for which a pull request has had its turn to be tested and merged; else 0.
+
+    A queued one outside the chain may wait behind a related one that needs another approval.
+    """
+    report = record.report
+    entry = report.memory.entry
+    if not report.is_queued or entry is None or not entry.joined_at:
+        return 0
+    return max(0, now - entry.joined_at)
+
+
 def has_seen(report: PullReport, acceptance: PullAcceptance) -> bool:
     """Return whether a report takes a `convoy pr merge` into account."""
     return any(one.key == acceptance.key for one in report.memory.acceptances)

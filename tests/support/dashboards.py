@@ -37,7 +37,7 @@ def _dashboard(title: str, panels: Mapping[str, str]) -> str:
         .uid(f"codeconvoy-{title.split()[-1]}")
         .tags(["codeconvoy"])
         .refresh("30s")
-        .time("now-6h", "now")
+        .time("now-14d" if title == "the backlog" else "now-6h", "now")
         .with_variable(DatasourceVariable("datasource").type("prometheus"))
     )
     for label in FILTERS:
@@ -97,7 +97,7 @@ def _panel(title: str, query: str) -> timeseries.Panel:
 
 def _unit(query: str) -> str:
     """As the name of the metric says."""
-    if "_usd_" in query:
+    if "_usd" in query:
         return "currencyUSD"
     if "_ratio" in query:
         return "percentunit"

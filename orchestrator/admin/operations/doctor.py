@@ -1,4 +1,4 @@
-"""Finds what keeps a fleet from working here: broker, Redis, roles, programs and settings.
+"""Finds what keeps a fleet from working here: broker, Redis, roles, forges, programs and settings.
 
 Every finding that is not good has a remedy. Keys are never shown, only whether they are there.
 """
@@ -18,6 +18,7 @@ from pathlib import Path
 
 from codeconvoy.orchestrator.admin.operations.broker_health import diagnose_broker
 from codeconvoy.orchestrator.admin.operations.doctor_findings import Finding, Grade, bad, good
+from codeconvoy.orchestrator.admin.operations.forge_health import diagnose_forges
 from codeconvoy.orchestrator.admin.operations.model_health import (
     call_models,
     diagnose_models,
@@ -141,6 +142,7 @@ async def examine(
             settings, environment, connection, calls_models, on_note, agents, processes
         )
     ]
+    findings += await diagnose_forges(environment)
     findings.append(_versions())
     is_client = connection is not None and is_deployed(settings) and not processes
     is_needed = partial(_needs_sandbox, settings, environment, processes, agents, has_commands)

@@ -123,6 +123,10 @@ class PollReport:
     """The number of open issues with the label."""
     problems: dict[str, str] = field(default_factory=dict)
     """The repositories and issues that are left for the next poll, with the reasons."""
+    has_failed: bool = False
+    """A whole repository is left out, not only single issues."""
+    is_refused: bool = False
+    """The forge has refused the token, or the token lacks a right."""
 
 
 @dataclass(kw_only=True)
@@ -171,6 +175,7 @@ class _Poll:
                 issues = await self._list_issues(repository)
                 listed |= {f"{repository}#{issue.number}": issue for issue in issues}
         intake.polls += 1
+        self._report.has_failed = bool(self._report.problems)
         self._report.issues = len([issue for issue in listed.values() if issue.is_open])
         intake.readings = {
             name: one for name, one in intake.readings.items() if one.issue == listed.get(name)
@@ -208,8 +213,15 @@ class _Poll:
             raise
         except (BadInput, Unavailable) as error:
             self._report.problems[name] = f"{error.reason}. {error.remedy}"
+            if isinstance(error, ForgeRefusal) and self._blames_token(name, error):
+                self._report.is_refused = True
         except ConvoyError as error:
             self._report.problems[name] = str(error)
+
+    def _blames_token(self, name: str, refusal: ForgeRefusal) -> bool:
+        if refusal.status == HTTPStatus.NOT_FOUND:  # a single issue may have been deleted
+            return name in self._intake.repositories
+        return refusal.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 
     async def _read_log(self) -> None:
         if self._intake.log is not None:

@@ -28,6 +28,7 @@ from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WOR
 from codeconvoy.orchestrator.hosting.processes.redis_metrics import RedisMetrics
 from codeconvoy.orchestrator.service.ceiling_watch import CeilingMetrics, CeilingWatch
 from codeconvoy.orchestrator.service.deleted_jobs import DeletedJobs
+from codeconvoy.orchestrator.service.expected_intakes import ExpectedIntakes
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.orchestrator.service.job_queue import JobQueue, QueueMetrics
 from codeconvoy.orchestrator.service.open_jobs import OpenJobs
@@ -144,11 +145,15 @@ class ComponentMaker:
 
     @cached_property
     def _pulls(self) -> PullMetrics:
-        return PullMetrics(self._registry)
+        return PullMetrics(self._registry, self._fleet.now)
 
     @cached_property
     def _submissions(self) -> SubmissionMetrics:
         return SubmissionMetrics(self._registry, self._fleet.topics)
+
+    @cached_property
+    def _intakes(self) -> ExpectedIntakes:
+        return ExpectedIntakes(self._registry)
 
     @cached_property
     def _job_queue(self) -> JobQueue:
@@ -186,6 +191,7 @@ class ComponentMaker:
                 loops.append(partial(run_until_stopped, self._ceiling_watch.run))
                 loops.append(partial(run_until_stopped, partial(publish_pools, self._fleet)))
                 loops.append(partial(run_until_stopped, self._job_queue.run))
+                loops.append(partial(run_until_stopped, partial(self._intakes.watch, self._fleet)))
             return partial(run_all, loops)
 
         return Component(kind, FOLDS[kind], healths, start)

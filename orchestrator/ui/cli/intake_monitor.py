@@ -1,16 +1,19 @@
 """The metrics and the health that `convoy tickets` serves while it polls."""
 
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import closing, contextmanager
 
-from prometheus_client import CollectorRegistry, ProcessCollector, disable_created_metrics
+from prometheus_client import CollectorRegistry, Gauge, ProcessCollector, disable_created_metrics
 
+from codeconvoy.orchestrator.client.tickets.backlog import TicketBacklog
 from codeconvoy.orchestrator.client.tickets.intake import PollReport
 from codeconvoy.orchestrator.hosting.processes.status_server import StatusServer
 from codeconvoy.orchestrator.service.ticket_metrics import TicketMetrics
 from codeconvoy.orchestrator.ui.cli.common import print_note
+from codeconvoy.schemas.ticket.waits import is_being_checked
 from codeconvoy.workers.runtime.engine.health import Health
+from codeconvoy.workers.runtime.projection.protocol import Jobs
 
 HANGING_POLL_SECONDS = 1_800.0
 """A first poll may start hundreds of tickets, and wait for rate limits."""
@@ -21,11 +24,14 @@ class IntakeMonitor:
 
     name = "tickets"
 
-    def __init__(self, group: str, interval: int, now: int) -> None:
+    def __init__(self, owner: str, group: str, interval: int, now: int) -> None:
         self.registry = CollectorRegistry()
         self._metrics = TicketMetrics(self.registry, group, now)
         self._health = Health(time.monotonic, turn_limit=interval + HANGING_POLL_SECONDS)
         self.healths = {self.name: self._health}
+        text = "1 while the polls of `convoy tickets` end, and 0 if one hangs"
+        up = Gauge("convoy_ticket_intake_up", text, ["owner", "group"], registry=self.registry)
+        up.labels(owner, group).set_function(lambda: not self.is_hanging)
 
     @property
     def is_hanging(self) -> bool:
@@ -34,14 +40,20 @@ class IntakeMonitor:
     def problems(self) -> tuple[str, ...]:
         return self._health.problems()
 
-    def record(self, report: PollReport) -> None:
+    def record(self, report: PollReport, checked_jobs: Collection[str] = ()) -> None:
         backlog = report.backlog
         if backlog.group is not None:
             self._metrics.count_tickets(backlog.records.values(), backlog.group.earlier_tickets)
             self._metrics.time_pulls(backlog.records.values(), backlog.pulls)
+            self._metrics.count_waits(backlog.records.values(), checked_jobs)
+            self._metrics.count_cost(backlog.group.shown_usd, backlog.group.spec.usd)
         elif not report.problems:  # a failed poll has no group either
             self._metrics.count_tickets((), {})
-        self._metrics.count_poll(has_problems=bool(report.problems))
+            self._metrics.count_waits((), ())
+            self._metrics.count_cost(0, 0)
+        self._metrics.count_poll(
+            has_problems=bool(report.problems), is_refused=report.is_refused, has_failed=report.has_failed
+        )
         self._health.turned(progressed=True, behind=False)
 
     @contextmanager
@@ -54,3 +66,9 @@ class IntakeMonitor:
         with closing(StatusServer(self.registry, [self], host, port)) as server:
             print_note(f"Serving metrics and health at http://{host}:{server.port}")
             yield
+
+
+async def find_checked_jobs(jobs: Jobs, backlog: TicketBacklog) -> set[str]:
+    """Return the ids of the tickets' jobs that wait for the check. A group's record does not show that."""
+    running = [record.target.current.job_id for record in backlog.records.values() if record.step.is_running]
+    return {job.job_id for job in await jobs.load(running) if is_being_checked(job)}

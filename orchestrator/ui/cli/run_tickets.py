@@ -18,17 +18,21 @@ from codeconvoy.orchestrator.client.tickets.fleet_log import FleetTickets
 from codeconvoy.orchestrator.client.tickets.forges import OpenForges
 from codeconvoy.orchestrator.client.tickets.intake import Intake, PollReport
 from codeconvoy.orchestrator.client.tickets.plan import plan_intake
+from codeconvoy.orchestrator.fleet.addresses import is_deployed
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, report_costs, report_merging
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed, check_merge_allowed
+from codeconvoy.orchestrator.service.expected_intakes import expect_intake
 from codeconvoy.orchestrator.ui.cli.common import print_note, stdout
 from codeconvoy.orchestrator.ui.cli.connecting import stored_fleet, terminal_control, with_fleet
-from codeconvoy.orchestrator.ui.cli.intake_monitor import IntakeMonitor
+from codeconvoy.orchestrator.ui.cli.intake_monitor import IntakeMonitor, find_checked_jobs
 from codeconvoy.orchestrator.ui.cli.run_group import group_limits
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.group.command import ci_of
+from codeconvoy.schemas.group.record import NAME
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.schemas.options.table import JobOptions
 
@@ -69,8 +73,7 @@ class TicketsCommand:
 
     def run(self, interval: int, metrics_port: int | None, *, is_once: bool) -> None:
         settings = self._control.settings
-        if metrics_port is None and settings.metrics_port:
-            metrics_port = settings.metrics_port
+        metrics_port = _choose_port(metrics_port, settings)
         specs = [preview.spec for preview in self._plan.previews.values()]
 
         async def work(fleet: Fleet) -> PollReport:
@@ -91,9 +94,11 @@ class TicketsCommand:
                             break
             async with self._intake(fleet) as intake:
                 if not is_once:
-                    monitor = IntakeMonitor(self._plan.group.name, interval, fleet.now())
+                    monitor = IntakeMonitor(self._plan.owner, self._plan.group.name, interval, fleet.now())
                     with monitor.serving(settings.metrics_host, metrics_port):
-                        await self._keep_polling(intake, interval, monitor)
+                        await self._keep_polling(
+                            fleet, intake, interval, monitor, has_metrics=metrics_port is not None
+                        )
                 report = await intake.poll()
                 while is_own_fleet and report.backlog.is_busy(fleet.now()):  # it stops with this command
                     await _await_rest(intake, fleet, interval)
@@ -149,18 +154,27 @@ class TicketsCommand:
                 is_dry_run=self._is_dry_run,
             )
 
-    async def _keep_polling(self, intake: Intake, interval: int, monitor: IntakeMonitor) -> None:
+    async def _keep_polling(
+        self, fleet: Fleet, intake: Intake, interval: int, monitor: IntakeMonitor, *, has_metrics: bool
+    ) -> None:
         print_note(
             f"Polling {', '.join(intake.repositories)} for the label {self._label!r} every {interval} s. "
             f"For the table: {self._status_command}"
         )
+        jobs = fleet.jobs()
         while True:
+            checked_jobs = set[str]()
             try:
                 report = await intake.poll()
+                if has_metrics:
+                    await expect_intake(fleet, self._plan.owner, self._plan.group.name)
+                    checked_jobs = await find_checked_jobs(jobs, report.backlog)
             except (ConvoyError, RedisError, OSError) as error:
-                report = PollReport(problems={"the poll has failed, and will be repeated": str(error)})
+                report = PollReport(
+                    problems={"the poll has failed, and will be repeated": str(error)}, has_failed=True
+                )
             self._print_problems(report)
-            monitor.record(report)
+            monitor.record(report, checked_jobs)
             await asyncio.sleep(interval)
 
     def _print_news(self, name: str, line: str) -> None:
@@ -181,6 +195,20 @@ class TicketsCommand:
         )
         if report.problems:
             raise typer.Exit(1)
+
+
+def announce_intake(group: str, metrics_port: int | None, options: JobOptions) -> None:
+    """Let a deployed fleet expect this intake before it asks the forge, so that a failed start is noticed."""
+    settings = load_settings()
+    if _choose_port(metrics_port, settings) is not None and is_deployed(settings) and NAME.fullmatch(group):
+        owner = options.get("owner") or current_owner()
+        with_fleet(lambda fleet: expect_intake(fleet, owner, group), prepares=True)
+
+
+def _choose_port(given: int | None, settings: Settings) -> int | None:
+    if given is None:
+        return settings.metrics_port or None
+    return given
 
 
 async def _await_rest(intake: Intake, fleet: Fleet, seconds: int) -> None:

@@ -120,6 +120,12 @@ def refuse(step: Step, refusal: Refusal) -> None:
         step.change(submissions=step.job.submissions.updated(refusal=refusal))
 
 
+def was_refused(job: JobState) -> bool:
+    """Return whether a job's submitter has got a refusal. One that waits for its turn is accepted at once."""
+    has_waited = job.membership.group is not None or job.membership.queued_at > 0
+    return job.refusal is not None and not has_waited
+
+
 def refusal_of(job: JobState) -> Refusal | None:
     """Return why a job could not begin; None if it has begun, or may do so yet."""
     if job.refusal is not None:

@@ -257,6 +257,20 @@ def test_the_alerts_are_those_of_the_file_for_this_fleet_only(tmp_path):
 
 
 @pytest.mark.prometheus
+def test_an_intake_whose_pod_never_starts_raises_one_alert(tmp_path):
+    rules = render(tmp_path, REQUIRED, MONITORED, TICKETS)["PrometheusRule"]["convoy"]["spec"]
+    labels = f'{{{OURS},owner="tickets",group="backlog"}}'
+    firing = 'count(ALERTS{alertstate="firing",alertname="ConvoyIntakeMissing",group="backlog"})'
+    evaluate(
+        tmp_path,
+        rules,
+        ({}, firing, [1]),
+        ({f"convoy_ticket_intake_expected{labels}": 1}, firing, [1]),
+        ({f"convoy_ticket_intake_up{labels}": 1}, firing, []),
+    )
+
+
+@pytest.mark.prometheus
 def test_keda_counts_the_tasks_that_workers_can_take(tmp_path):
     objects = render(tmp_path, REQUIRED, MONITORED, {"workers": {"codex": SCALED}})
     query = objects["ScaledObject"]["convoy-codex"]["spec"]["triggers"][0]["metadata"]["query"]

@@ -13,11 +13,12 @@ from redis.asyncio import Redis
 from codeconvoy.orchestrator.hosting.processes.redis_metrics import RedisMetrics
 from codeconvoy.orchestrator.hosting.processes.status_server import StatusServer
 from codeconvoy.orchestrator.service.ceiling_watch import CeilingMetrics
+from codeconvoy.orchestrator.service.expected_intakes import ExpectedIntakes
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.orchestrator.service.job_queue import QueueMetrics
 from codeconvoy.orchestrator.service.pull_metrics import PullMetrics
 from codeconvoy.orchestrator.service.submission_metrics import SubmissionMetrics
-from codeconvoy.orchestrator.service.ticket_metrics import TicketMetrics
+from codeconvoy.orchestrator.ui.cli.intake_monitor import IntakeMonitor
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.detector.gate_metrics import GateMetrics
@@ -31,7 +32,22 @@ from tests.support.servers.prometheus import RULES, alerts, promtool
 
 PAGE = ROOT / "docs" / "reference" / "metrics.md"
 RUNBOOK = ROOT / "docs" / "guides" / "runbook.md"
+INTAKE = 'convoy_ticket_intake_up{owner="ann",group="backlog"}'
+REFUSED = 'convoy_ticket_poll_failed{group="backlog",cause="access"}'
+FAILED = 'convoy_ticket_poll_failed{group="backlog",cause="other"}'
+WORKING = 'convoy_tickets{group="backlog",state="working"}'
+GIT = 'convoy_agents{role="git",state="working"}'
 HEALTHY = {
+    'convoy_ticket_intake_expected{owner="ann",group="backlog"}': "1x60",
+    INTAKE: "1x40 stale _x5 1x10",
+    REFUSED: "0x43 1 1 0x15",
+    FAILED: "0x30 1x20 0x10",
+    WORKING: "1x60",
+    GIT: "0x60",
+    'convoy_tickets_waiting{group="backlog",waits_for="budget"}': "3x60",
+    'convoy_tickets_waiting{group="backlog",waits_for="person"}': "9x60",
+    "convoy_refused_pull_requests": "0x60",
+    "convoy_merge_queue_wait_seconds": "0+60x60",
     'convoy_worker_sick{role="runner",host="build-1"}': "1x9 0x50",
     'convoy_healthy{component="orchestrator"}': "1x60",
     'convoy_healthy{component="projector"}': "1x60",
@@ -81,7 +97,24 @@ FAULTS: Mapping[str, Mapping[str, str]] = {
     "ConvoyBrokerLost": {'convoy_broker_reachable{component="git"}': "1x40 0x20"},
     "ConvoyRedisNearlyFull": {"convoy_redis_memory_used_ratio": "0.5+0.01x60"},
     "ConvoyMixedVersions": {'convoy_build_info{version="b",instance="third"}': "1x60"},
+    "ConvoyForgeRefusesToken": {REFUSED: "1x60", "convoy_refused_pull_requests": "4x60"},
+    "ConvoyIntakeMissing": {INTAKE: "1 1 stale"},
+    "ConvoyTicketPollsFailing": {FAILED: "1x60"},
+    "ConvoyBacklogOutOfBudget": {WORKING: "0x60"},
+    "ConvoyMergeQueueStalled": {"convoy_merge_queue_wait_seconds": "7000+60x60"},
 }
+OTHER_STOPS = {
+    "an intake that was never scraped": ("ConvoyIntakeMissing", {INTAKE: "_x60"}),
+    "a hanging intake": ("ConvoyIntakeMissing", {INTAKE: "0x60"}),
+    "only the git worker's token": ("ConvoyForgeRefusesToken", {"convoy_refused_pull_requests": "4x60"}),
+    "a backlog without a git worker": ("ConvoyRoleWithoutWorkers", {INTAKE: "1x60", GIT: "0 stale"}),
+    "polls without a broker": ("ConvoyBrokerLost", {**FAULTS["ConvoyBrokerLost"], FAILED: "1x60"}),
+    "a queue and tasks without a runner": (
+        "ConvoyRoleWithoutWorkers",
+        {**FAULTS["ConvoyMergeQueueStalled"], 'convoy_open_tasks{role="runner",status="queued"}': "1x60"},
+    ),
+}
+"""Further ways in which a backlog stops, each with its only alert."""
 OLD_RELEASE = {'convoy_healthy{component="git",instance="third"}': "1x60"}
 HANGING = {'convoy_healthy{component="projector"}': "1 1 0x58"}
 
@@ -89,11 +122,11 @@ HANGING = {'convoy_healthy{component="projector"}': "1 1 0x58"}
 @pytest.fixture(scope="module")
 def exposed() -> str:
     """What a process with all components would serve at /metrics."""
-    registry = CollectorRegistry()
+    registry = IntakeMonitor("ann", "backlog", 60, 0).registry
     Families(registry)
     GateMetrics(registry)
-    PullMetrics(registry)
-    TicketMetrics(registry, "backlog", 0)
+    PullMetrics(registry, lambda: 0)
+    ExpectedIntakes(registry)
     CeilingMetrics(registry)
     QueueMetrics(registry)
     RedisMetrics(registry)
@@ -167,6 +200,7 @@ def test_each_alert_fires_for_its_fault_and_is_silent_without_one(tmp_path: Path
     assert set(FAULTS) == set(alerts())
     cases = [case("healthy", {}, firing=[])]
     cases += [case(name, fault, firing=[name]) for name, fault in FAULTS.items()]
+    cases += [case(title, fault, firing=[name]) for title, (name, fault) in OTHER_STOPS.items()]
     cases.append(case("a hanging component", HANGING, firing=["ConvoyComponentMissing"]))
     cases.append(case("an old release", OLD_RELEASE, firing=["ConvoyMixedVersions"]))
     named = {"expr": 'count by (host) (ALERTS{alertstate="firing"})', "eval_time": "45m"}

@@ -49,13 +49,15 @@ groups:
           runbook: docs/guides/runbook.md#a-component-is-missing
 
       - alert: ConvoyRoleWithoutWorkers
+        # A backlog needs a git worker even without a task: it starts tickets, and merges pull requests.
         expr: >
-          sum by (role) (convoy_open_tasks{status=~"dispatched|last_call|merging|queued"}) > 0
+          (sum by (role) (convoy_open_tasks{status=~"dispatched|last_call|merging|queued"}) > 0
+          or label_replace(max(convoy_ticket_intake_up), "role", "git", "", ""))
           unless on (role) convoy_agents
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} tasks wait for {{ $labels.role }}, which has no worker"
+          summary: "Work waits for {{ $labels.role }}, which has no worker"
           runbook: docs/guides/runbook.md#a-role-has-no-workers
 
       - alert: ConvoyProjectionBehind
@@ -138,3 +140,57 @@ groups:
         annotations:
           summary: "The fleet's processes run {{ $value }} different builds"
           runbook: docs/guides/runbook.md#versions-are-mixed
+
+      - alert: ConvoyForgeRefusesToken
+        expr: max(convoy_ticket_poll_failed{cause="access"}) > 0 or sum(convoy_refused_pull_requests) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: The forge refuses the fleet's access to issues or pull requests
+          runbook: docs/guides/runbook.md#the-forge-refuses-the-token
+
+      - alert: ConvoyIntakeMissing
+        expr: >
+          max by (owner, group) (convoy_ticket_intake_expected)
+          unless on (owner, group) convoy_ticket_intake_up == 1
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "`convoy tickets` of {{ $labels.owner }}/{{ $labels.group }} is down, hangs, or is not scraped"
+          runbook: docs/guides/runbook.md#the-intake-is-missing
+
+      - alert: ConvoyTicketPollsFailing
+        # A poll also needs the broker, an orchestrator and a projector, which have alerts of their own.
+        expr: >
+          min by (group) (convoy_ticket_poll_failed{cause="other"}) > 0
+          and on () convoy_healthy{component="orchestrator"} == 1
+          and on () convoy_healthy{component="projector"} == 1
+          unless on () convoy_broker_reachable == 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The issues of {{ $labels.group }} could not be polled for 30 minutes"
+          runbook: docs/guides/runbook.md#polls-of-issues-fail
+
+      - alert: ConvoyBacklogOutOfBudget
+        # Tickets at work may leave enough for the next one.
+        expr: >
+          max by (group) (convoy_tickets_waiting{waits_for="budget"} > 0
+          unless on (instance, group) convoy_tickets{state="working"} > 0)
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} tickets of {{ $labels.group }} wait for a higher budget"
+          runbook: docs/guides/runbook.md#a-backlog-is-out-of-budget
+
+      - alert: ConvoyMergeQueueStalled
+        # If tasks wait for a missing runner too, ConvoyRoleWithoutWorkers names the cause.
+        expr: >
+          max(convoy_merge_queue_wait_seconds) > 7200
+          unless on () (convoy_open_tasks{role=~"runner([.].+)?",status=~"dispatched|queued"} > 0
+          unless on (role) convoy_agents)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: An accepted pull request has had its turn for two hours, and is not merged
+          runbook: docs/guides/runbook.md#a-merge-queue-has-stalled

@@ -4,6 +4,11 @@
 {{- $groups := (.Files.Get "files/alerts.yml" | fromYaml).groups }}
 {{- range $groups }}
   {{- range .rules }}
+    {{- /* A pod that never starts can't sign in with the fleet, but the chart knows that it should run. */}}
+    {{- if and (eq .alert "ConvoyIntakeMissing") ($.Values.tickets).repositories }}
+      {{- $own := printf "convoy_ticket_intake_up{owner=%q,group=%q}" $.Values.tickets.owner $.Values.tickets.group }}
+      {{- $_ := set . "expr" (printf "%s or max by (owner, group) (absent(%s))" (trim .expr) $own) }}
+    {{- end }}
     {{- $marked := regexReplaceAll `(convoy_\w+)(\{([^}]*)\})?` .expr "${1}{<fleet>,${3}}" }}
     {{- $_ := set . "expr" ($marked | replace ",}" "}" | replace "<fleet>" $series | trim) }}
     {{- $_ := set .labels "fleet" (printf "%s/%s" $.Release.Namespace $.Release.Name) }}

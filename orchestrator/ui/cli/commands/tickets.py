@@ -68,10 +68,13 @@ def tickets(
     convoy tickets acme/shop acme/api --label convoy --name backlog --ci --budget 300 --max-prs 5
     ```
     """
-    from codeconvoy.orchestrator.ui.cli.run_tickets import TicketsCommand  # the forges are slow to import
+    # The forges are slow to import.
+    from codeconvoy.orchestrator.ui.cli.run_tickets import TicketsCommand, announce_intake
 
     if metrics_port is not None and (is_once or is_dry_run):
         raise BadInput("--metrics-port", "a single poll serves no metrics", "Leave it out")
+    if not (is_once or is_dry_run):
+        announce_intake(name, metrics_port, options)
     given = {"name": name, "budget": budget, "max_targets": max_targets, "max_prs": max_prs}
     command = TicketsCommand(repositories, label, given, options, is_dry_run=is_dry_run)
     if is_dry_run:

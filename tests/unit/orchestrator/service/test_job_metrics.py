@@ -2,6 +2,7 @@
 
 import asyncio
 
+import pytest
 from prometheus_client import CollectorRegistry
 
 from codeconvoy.orchestrator.service import owner_metrics
@@ -10,8 +11,8 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobFinished, JobStatus
-from codeconvoy.schemas.job_spec import Budget, Pipeline
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobAdmitted, JobFinished, JobStatus
+from codeconvoy.schemas.job_spec import Budget, GroupSpec, Pipeline
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork
 from tests.support.worlds.campaign_world import CampaignWorld, problems_in
@@ -172,3 +173,16 @@ def test_a_new_owner_replaces_the_one_that_has_been_idle_for_a_day(monkeypatch):
         asyncio.run(of.metrics.stored({PARTITION: {JOB: (JobState(job_id=JOB), job)}}))
     named = [name for name in ("ann", "bob", "cy", "di") if of("owner_cost_usd_total", owner=name) == 0]
     assert named == ["ann", "cy"]
+
+
+@pytest.mark.parametrize(("group", "failed"), [(None, 0), (GroupSpec(name="backlog"), 1)])
+def test_a_job_that_can_not_begin_has_failed_only_if_it_was_accepted(group, failed) -> None:
+    world = JobWorld(spec(group=group))
+    if group:
+        world.say(JobAdmitted())
+    world.imports()
+    assert world.state.status is JobStatus.FAILED
+    of = Watched(world)
+    of.store()
+    assert of("job_seconds_count", status="failed") == failed
+    assert of("owner_jobs_total", owner=owner_metrics.NO_OWNER, status="failed") == failed

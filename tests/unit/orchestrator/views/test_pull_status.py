@@ -29,8 +29,16 @@ from codeconvoy.schemas.group_records import TargetRequest
 from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import JobStatus, PullLinked, PullReported
 from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, PullRequestSpec
-from codeconvoy.schemas.pull_records import PullObservation, PullReport, PullRequestState, PullStage, Upkeep
+from codeconvoy.schemas.pull_records import (
+    PullMemory,
+    PullObservation,
+    PullReport,
+    PullRequestState,
+    PullStage,
+    Upkeep,
+)
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
+from codeconvoy.schemas.queue_records import PullEntry
 from codeconvoy.schemas.results import PullRequestLink
 from tests.support.samples.git_repos import commit, repository
 from tests.support.worlds.daily_jobs import daily_jobs
@@ -132,10 +140,24 @@ def test_pull_requests_are_counted_only_while_a_process_polls_them(monkeypatch, 
     fleet = Mock(**{"redis.lock.return_value": AsyncMock(**{"acquire.return_value": has_lease})})
     with pytest.raises(asyncio.CancelledError):
         asyncio.run(
-            poller.PullPoller(fleet, Mock(open_records=open_records), PullMetrics(registry).count).run()
+            poller.PullPoller(
+                fleet, Mock(open_records=open_records), PullMetrics(registry, now_ms).count
+            ).run()
         )
     scrape()
     assert counts[1:] == expected
+
+
+@pytest.mark.parametrize(
+    ("stage", "joined_at", "seconds"), [("merge", 2_000, 7), ("merge", 0, 0), ("person", 2_000, 0)]
+)
+def test_only_a_turn_that_needs_no_person_counts_as_a_wait_of_the_queue(stage, joined_at, seconds):
+    registry = CollectorRegistry()
+    memory = PullMemory(entry=PullEntry(number=1, base="main", joined_at=joined_at))
+    accepted = reported(stage, is_queued=stage == "merge", memory=memory)
+    PullMetrics(registry, lambda: 9_000).count([accepted, reported("unknown", is_refused=True)])
+    assert registry.get_sample_value("convoy_merge_queue_wait_seconds") == seconds
+    assert registry.get_sample_value("convoy_refused_pull_requests") == 1
 
 
 @pytest.fixture

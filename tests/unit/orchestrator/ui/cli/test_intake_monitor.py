@@ -14,9 +14,10 @@ from codeconvoy.orchestrator.ui.cli.intake_monitor import IntakeMonitor, find_ch
 from codeconvoy.schemas.errors import Outage
 from codeconvoy.schemas.group.record import GroupMember, JobGroup, MemberPull
 from codeconvoy.schemas.group_records import GroupHistory
+from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec
-from codeconvoy.schemas.pull_records import PullNotes, PullReport, PullStage
+from codeconvoy.schemas.pull_records import PullReport, PullStage
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.schemas.ticket.waits import TicketWait

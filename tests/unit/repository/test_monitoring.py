@@ -108,7 +108,7 @@ OTHER_STOPS = {
     "a hanging intake": ("ConvoyIntakeMissing", {INTAKE: "0x60"}),
     "only the git worker's token": ("ConvoyForgeRefusesToken", {"convoy_refused_pull_requests": "4x60"}),
     "a backlog without a git worker": ("ConvoyRoleWithoutWorkers", {INTAKE: "1x60", GIT: "0 stale"}),
-    "polls without a broker": ("ConvoyBrokerLost", {**FAULTS["ConvoyBrokerLost"], FAILED: "1x60"}),
+    "polls without a broker": ("ConvoyBrokerLost", {"convoy_broker_reachable": "0x60", FAILED: "1x60"}),
     "a queue and tasks without a runner": (
         "ConvoyRoleWithoutWorkers",
         {**FAULTS["ConvoyMergeQueueStalled"], 'convoy_open_tasks{role="runner",status="queued"}': "1x60"},

@@ -161,11 +161,12 @@ groups:
 
       - alert: ConvoyTicketPollsFailing
         # A poll also needs the broker, an orchestrator and a projector, which have alerts of their own.
+        # A short outage of those must not begin the 30 minutes again.
         expr: >
           min by (group) (convoy_ticket_poll_failed{cause="other"}) > 0
-          and on () convoy_healthy{component="orchestrator"} == 1
-          and on () convoy_healthy{component="projector"} == 1
-          unless on () convoy_broker_reachable == 0
+          and on () max_over_time(convoy_healthy{component="orchestrator"}[5m]) == 1
+          and on () max_over_time(convoy_healthy{component="projector"}[5m]) == 1
+          unless on () max_over_time(convoy_broker_reachable[5m]) == 0
         for: 30m
         labels: { severity: warning }
         annotations:

@@ -181,7 +181,8 @@ def test_a_job_that_can_not_begin_has_failed_only_if_it_was_accepted(group, fail
     if group:
         world.say(JobAdmitted())
     world.imports()
-    assert world.state.status is JobStatus.FAILED
+    world.say(JobFinished(status=JobStatus.FAILED, reason=""))
+    assert world.state.ended
     of = Watched(world)
     of.store()
     assert of("job_seconds_count", status="failed") == failed

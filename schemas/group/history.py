@@ -8,11 +8,13 @@ A ticket returns if it gets a new job, or if one of its jobs changes.
 """
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
+
+from msgspec.structs import replace
 
 from codeconvoy.schemas.budget import total
 from codeconvoy.schemas.group.life import TargetStep
-from codeconvoy.schemas.group.record import GroupTarget, JobGroup
+from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup
 from codeconvoy.schemas.group.states import TargetState
 from codeconvoy.schemas.group_records import FinishMark, GroupHistory
 from codeconvoy.schemas.job_facts import GroupChanged, TargetChanged
@@ -21,6 +23,8 @@ from codeconvoy.schemas.pull_request.record import PullRecord
 RECENT_TICKETS = 10
 """The number of finished tickets that stay, so that screens show what has just happened."""
 _TICKETS_PER_FACT = 100
+_NO_REVISION = "none"
+"""Keeps a marked job in the working set. Only the job of a ticket could return to it."""
 
 
 def is_finished(target: GroupTarget, step: TargetStep) -> bool:
@@ -49,9 +53,39 @@ def plan_history(
     return {holder.job_id: GroupChanged(group=holder.group, at=0, history=_extended(group, leaving, steps))}
 
 
-def plan_handover(group: JobGroup) -> GroupChanged:
-    """Return the fact after which one job holds the limits and the history of its whole group."""
-    return GroupChanged(group=group.spec, at=group.stated_at + 1, history=group.history)
+def plan_handover(
+    group: JobGroup, steps: Mapping[str, TargetStep], erased: Set[str], heir: GroupMember
+) -> Iterator[Mapping[str, GroupChanged | TargetChanged]]:
+    """Yield the facts after which `heir` holds the group's limits, and the costs of the jobs to be erased.
+
+    Each step's facts are written before the next step's. The group's total is the same after any of them.
+    """
+    present = [job for job in group.members if job.job_id in erased and not job.has_left]
+    finished = [
+        target
+        for name, target in group.targets.items()
+        if is_finished(target, steps[name])
+        and all(job.job_id in erased for job in target.jobs)
+        and not all(job.has_left for job in target.jobs)
+    ]
+    history = _extended(group, finished, steps)
+    # Work without an outcome adds its cost, and is counted under no new state.
+    others = [job for job in present if job.job_id not in history.marks]
+    spent = total(history.spent, (job.ledger.total for job in others if group.mark_of(job) is None))
+    marks = {job.job_id: due for job in group.members if (due := group.mark_of(job)) and due != job.finished}
+    marks |= history.marks
+    for job in others:
+        state = group.counted_state(group.targets[job.target])
+        marks[job.job_id] = FinishMark(
+            number=history.number, state=state, revision=job.revision or _NO_REVISION
+        )
+    history = replace(history, spent=spent, marks=marks)
+    yield {heir.job_id: GroupChanged(group=heir.group, at=0, history=history)}
+    if marks:
+        yield {job_id: TargetChanged(finished=mark) for job_id, mark in marks.items()}
+        # A key that is used again gives the same id, and the new job's cost must not pass for counted.
+        history = replace(history, number=history.number + 1, marks={})
+        yield {heir.job_id: GroupChanged(group=heir.group, at=0, history=history)}
 
 
 def _last_news(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> int:
@@ -71,7 +105,7 @@ def _extended(
     return GroupHistory(
         number=number,
         counts=dict(counts),
-        spent=total(before.spent, (job.ledger.total for job in jobs if job.finished is None)),
+        spent=total(before.spent, (job.ledger.total for job in jobs if group.mark_of(job) is None)),
         marks={
             job.job_id: FinishMark(number=number, state=steps[job.target].state, revision=job.revision)
             for job in jobs

@@ -124,7 +124,7 @@ def next_action(seen: SeenIssue, record: TicketRecord | None) -> TicketAction | 
         if comment != seen.comment(comment.key):
             return DeleteComment(comment.id)
     if record is None:
-        return _first_action(seen)
+        return _first_action(seen) or _decline_erased(seen)
     rules: Sequence[Callable[[SeenIssue, TicketRecord], TicketAction | None]] = (
         _withdraw,
         _decline_late,
@@ -229,10 +229,28 @@ def _decline_late(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
     reason = "the ticket has ended. For more work, open a new issue with the label"
     if phase_of(record) is not TicketPhase.MERGED:
         reason = "the ticket has ended. To continue, reopen the issue if it is closed, and add the label anew"
-    needs_answer = last.id > seen.last_old_comment and not last.is_bot and last.verb is not Verb.STOP
-    if needs_answer and not _is_answered(seen, last):
+    if _needs_late_answer(seen, last):
         return IssueNotice(NoticeKind.DECLINED, last.id, reason)
     return RecordProgress(IssueProgress(comment=last.id))
+
+
+def _decline_erased(seen: SeenIssue) -> IssueNotice | None:
+    """Answer the last command on an issue whose jobs are deleted, unless another group has taken it over."""
+    if seen.erased is None or seen.shown_event > seen.erased.event or not seen.commands:
+        return None
+    last = seen.commands[-1]
+    if last.id <= seen.erased.comment or not _needs_late_answer(seen, last):
+        return None
+    reason = (
+        "the fleet has deleted its data about this ticket. "
+        "To start again, reopen the issue if it is closed, remove the label, and add it anew"
+    )
+    return IssueNotice(NoticeKind.DECLINED, last.id, reason)
+
+
+def _needs_late_answer(seen: SeenIssue, command: IssueCommand) -> bool:
+    is_wish = command.id > seen.last_old_comment and not command.is_bot and command.verb is not Verb.STOP
+    return is_wish and not _is_answered(seen, command)
 
 
 def _is_answered(seen: SeenIssue, command: IssueCommand) -> bool:

@@ -11,7 +11,7 @@ from codeconvoy.schemas.group.record import GroupTarget
 from codeconvoy.schemas.messages import AgentQuestion
 from codeconvoy.schemas.next_step import NextStep, StepKind
 from codeconvoy.schemas.pull_records import PullRequestState, PullStage
-from codeconvoy.schemas.ticket_records import TicketIssue
+from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
 
 _NO_STEP = NextStep(StepKind.NOTHING)
 
@@ -91,6 +91,8 @@ class SeenIssue:
     """The issues and pull requests that a blocked agent has mentioned."""
     pull_state: PullRequestState | None = None
     """The state of its pull request, which is read before a drop, a new label or a command is followed."""
+    erased: IssueProgress | None = None
+    """How far the group had followed it, if `convoy forget` or `prune` has erased its jobs."""
 
     @property
     def shown_event(self) -> int:

@@ -1241,6 +1241,7 @@ class Pruning(Shape):
     records: dict[str, int] = "The number of deleted records, by topic."
     kept: list[KeptWorkspace] = "The workspaces that are still needed."
     held_back: list[HeldRecords] = "The records that stay behind a needed one."
+    given_up: list[str] = "The branch and the repository of each pending result that `--give-up` takes."
 
 
 class Erasure(Shape):

@@ -15,6 +15,7 @@ from functools import cached_property, partial
 
 from codeconvoy.orchestrator.admin.audit.refold import Refold
 from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
+from codeconvoy.orchestrator.admin.operations.group_handover import find_heir, hand_on_group, read_groups
 from codeconvoy.orchestrator.fleet.client_records import write, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
@@ -24,17 +25,16 @@ from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.submissions import SUBMISSIONS
 from codeconvoy.schemas.attachments import joined
 from codeconvoy.schemas.errors import BadInput, PartitionLost
-from codeconvoy.schemas.group.history import plan_handover
-from codeconvoy.schemas.group.record import GroupMember, JobGroup, member_of
 from codeconvoy.schemas.job.cost import account_of, costs_by_job
 from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState
 from codeconvoy.schemas.job.work_kinds import queue_of
 from codeconvoy.schemas.job_facts import CostsForgotten
 from codeconvoy.schemas.queues import queue_name
+from codeconvoy.schemas.ticket.erased import issue_keys
 from codeconvoy.schemas.topics import Topics, check_queue, file_key, partition_of, split_file_key
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.llm.safeguards.budget_scopes import group_name
-from codeconvoy.workers.runtime.bus.forgotten import Ends, ForgetMark, MarkedKeys
+from codeconvoy.workers.runtime.bus.forgotten import ISSUES, Ends, ForgetMark, MarkedKeys
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.engine.archive import ARCHIVED, archived_in
 from codeconvoy.workers.runtime.engine.recent_outputs import PREFIX as SENT
@@ -128,16 +128,15 @@ class Known:
     tasks: frozenset[str] = frozenset()
     """The keys on `results`: those of the tasks, and of the attachments that no other workspace has."""
     roles: frozenset[str] = frozenset()
-    open_groups: tuple[str, ...] = ()
-    """The unfinished groups whose budgets count the costs of these jobs, sorted."""
     group_scopes: frozenset[str] = frozenset()
-    """The names of the budgets of all groups that these jobs are in."""
+    """The names of the budgets of the groups that have no other jobs, and so end with these."""
     origins: tuple[str, ...] = ()
     """The other workspaces that these jobs have carried goals from, unless they are forgotten; sorted."""
     handed_on: Mapping[str, CostsForgotten] = dataclasses.field(default_factory=dict)
     """The costs that each job of another workspace has to remember, since it shares their ceiling."""
     group_usd: Mapping[str, float] = dataclasses.field(default_factory=dict)
-    """The dollars that each group will no longer count, by its name. Those in its history stay."""
+    """The dollars that each of the groups that end has spent, by its name."""
+    issue_keys: frozenset[str] = frozenset()
 
     @property
     def erasure(self) -> Erasure:
@@ -170,19 +169,22 @@ async def look(fleet: Fleet, workspace: str) -> Known:
         raise BadInput("WORKSPACE", f"there is no workspace {workspace!r}", remedy)
     tasks = [state.task for job in own for state in job.tasks.values()]
     others = remembered - {workspace}
+    job_ids = frozenset(job.job_id for job in own)
+    groups = await read_groups(projection, job_ids)
+    ending = [group for group in groups if await find_heir(projection, group, job_ids) is None]
     return Known(
         workspace,
-        frozenset(job.job_id for job in own),
+        job_ids,
         tuple(sorted(job.job_id for job in users if not job.ended)),
         counts[workspace],
         tuple(sorted(others)),
         frozenset(task.task_id for task in tasks) | await _own_attachments(projection, own, workspace),
         frozenset(queue_of(state.task, job.pool) for job in own for state in job.tasks.values()),
-        await _open_groups(projection, own),
-        frozenset(group_name(job.owner, job.spec.group.name) for job in own if job.spec and job.spec.group),
+        frozenset(group_name(group.owner, group.spec.name) for group in ending),
         tuple(sorted(others & {task.carried.workspace for task in tasks if task.carried})),
         await _costs_to_hand_on(projection, own, workspace),
-        _costs_by_group(own),
+        {group.spec.name: group.ledger.total.usd for group in ending if group.ledger.total.usd},
+        issue_keys(own),
     )
 
 
@@ -196,14 +198,6 @@ def _attachment_keys(jobs: Sequence[JobState]) -> set[str]:
     of_jobs = (job.spec.all_attachments for job in jobs if job.spec)
     of_tasks = (state.task.stored_files for job in jobs for state in job.tasks.values())
     return {file.key for file in joined(*of_jobs, *of_tasks)}
-
-
-def _costs_by_group(jobs: Sequence[JobState]) -> dict[str, float]:
-    costs: dict[str, float] = {}
-    for member in filter(None, map(member_of, jobs)):
-        if member.finished is None and (usd := member.ledger.total.usd):
-            costs[member.group.name] = costs.get(member.group.name, 0.0) + usd
-    return costs
 
 
 async def _is_projected(fleet: Fleet) -> bool:
@@ -234,16 +228,6 @@ def _is_in(job: JobState, workspace: str) -> bool:
     return job.spec is not None and job.spec.workspace == workspace
 
 
-async def _open_groups(projection: StoredJobs, jobs: Sequence[JobState]) -> tuple[str, ...]:
-    members = filter(None, map(member_of, jobs))
-    names = []
-    for owner, name in {(member.owner, member.group.name) for member in members if member.ledger.total.usd}:
-        group = await projection.group(owner, name)
-        if group and group.spec.usd and not all(member.status.ended for member in group.members):
-            names.append(name)
-    return tuple(sorted(names))
-
-
 async def _costs_to_hand_on(
     projection: StoredJobs, jobs: Sequence[JobState], workspace: str
 ) -> dict[str, CostsForgotten]:
@@ -262,14 +246,11 @@ def check_still(known: Known) -> None:
     """Check that no work is going on in the workspace.
 
     Raises:
-        BadInput: a job of it runs, or a group would get back money that it has spent there.
+        BadInput: a job of it runs.
     """
     remedy = "Wait for its end, or `convoy cancel` it"
     if known.running:
         raise BadInput("WORKSPACE", f"job {known.running[0]} runs in {known.workspace!r}", remedy)
-    if known.open_groups:
-        reason = f"group {known.open_groups[0]} runs, and its budget counts the costs of {known.workspace!r}"
-        raise BadInput("WORKSPACE", reason, remedy)
 
 
 async def erase_states(fleet: Fleet, known: Known) -> int:
@@ -282,10 +263,9 @@ async def erase_states(fleet: Fleet, known: Known) -> int:
         BadInput: the workspace has got another job meanwhile.
         PartitionLost: a process takes a partition back again and again.
     """
+    await hand_on_groups(fleet, known.jobs)
     for job_id, costs in known.handed_on.items():
         await write_fact(fleet, job_id, costs, known.workspace)
-    if known.group_scopes:
-        await hand_on_groups(fleet, known.jobs, known.workspace)
     await _mark(fleet, known, is_final=False)
     erased = await stop_repeats(fleet, known.erasure)
     await _mark(fleet, known, is_final=True)
@@ -311,28 +291,10 @@ async def erase_fields(fleet: Fleet, erasure: Erasure) -> int:
     return erased
 
 
-async def hand_on_groups(fleet: Fleet, leaving: frozenset[str], nonce: str) -> None:
-    """Give each group's limits and history to a job that stays, since these jobs may hold the only copy."""
-    projection = await _jobs_of(fleet)
-    own = list(filter(None, map(member_of, await projection.load(leaving))))
-    for owner, name in {(member.owner, member.group.name) for member in own}:
-        group = await projection.group(owner, name, tickets={member.ticket for member in own})
-        if group and (heir := await _find_heir(projection, group, leaving)):
-            fact = plan_handover(group)
-            await write_fact(fleet, heir.job_id, fact, f"{nonce} {fact.at}")
-
-
-async def _find_heir(projection: StoredJobs, group: JobGroup, leaving: frozenset[str]) -> GroupMember | None:
-    """Return a job of the group that stays, from outside its working set if there is no other."""
-    if staying := [member for member in group.members if member.job_id not in leaving]:
-        return staying[-1]
-    for member in filter(None, map(member_of, await projection.jobs())):
-        if (member.owner, member.group.name) == (
-            group.owner,
-            group.spec.name,
-        ) and member.job_id not in leaving:
-            return member
-    return None
+async def hand_on_groups(fleet: Fleet, leaving: frozenset[str]) -> None:
+    """Give each group's limits and spending to a job that stays, since these jobs may hold the only copy."""
+    for group in await read_groups(await _jobs_of(fleet), leaving):
+        await hand_on_group(fleet, group, leaving, partial(_jobs_of, fleet))
 
 
 async def _mark(fleet: Fleet, known: Known, *, is_final: bool) -> None:
@@ -341,7 +303,8 @@ async def _mark(fleet: Fleet, known: Known, *, is_final: bool) -> None:
     if await _is_projected(fleet) and (new := await _jobs_using(fleet.jobs(), known.workspace, known.jobs)):
         reason = f"job {new[0].job_id} has begun in {known.workspace!r} meanwhile"
         raise BadInput("WORKSPACE", reason, "It is not forgotten. Try again after the job's end")
-    marks = marks_of(known.erasure.keys_by_topic(topics), ends, is_final=is_final)
+    keys = {**known.erasure.keys_by_topic(topics), ISSUES: known.issue_keys}
+    marks = marks_of(keys, ends, is_final=is_final)
     await write(fleet, [mark.outgoing(topics.dead_letters) for mark in marks])
 
 

@@ -1,6 +1,6 @@
 """The reasons to keep a job or a group, and the subjects that stay with a job."""
 
-from collections.abc import Iterator, Mapping, Set
+from collections.abc import Iterator, Mapping, Sequence, Set
 
 from codeconvoy.orchestrator.admin.pruning.plan import PruneHold, PruneSubject, SubjectKind
 from codeconvoy.orchestrator.views.jobs.goals import ResultState
@@ -8,8 +8,9 @@ from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.schemas.attachments import joined
 from codeconvoy.schemas.group.history import is_finished
-from codeconvoy.schemas.group.life import plan_group
-from codeconvoy.schemas.group.record import JobGroup, member_of, ticket_digest
+from codeconvoy.schemas.group.life import TargetStep, plan_group
+from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup, member_of, ticket_digest
+from codeconvoy.schemas.group.states import TargetState
 from codeconvoy.schemas.job.cost import account_of
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.pull_request.record import PullRecord, pull_job_of
@@ -36,11 +37,21 @@ def pending_goals(inbox: BranchInbox, now: int) -> Iterator[InboxGoal]:
     """Yield the goals with work that the user's branch lacks, or that can be continued."""
     for goal in inbox.history:
         is_pending = goal.state.is_pending
-        if goal.state is ResultState.STOPPED and now - goal.jobs[-1].updated_at > DRAFT_MS:
+        if _has_expired(goal, now):
             ledger = inbox.workspaces.get(goal.workspace)
             is_pending = ledger is not None and bool(ledger.pending)
         if is_pending or goal.awaits_apply:
             yield goal
+
+
+def _has_expired(goal: InboxGoal, now: int) -> bool:
+    return goal.state is ResultState.STOPPED and now - goal.jobs[-1].updated_at > DRAFT_MS
+
+
+def has_only_landed_work(goal: InboxGoal, now: int) -> bool:
+    """Return whether a pending goal has no draft or proposal besides the changes in its workspace."""
+    is_finished_work = goal.state in (ResultState.READY, ResultState.CONFLICTS) or not goal.state.is_pending
+    return is_finished_work or _has_expired(goal, now)
 
 
 def hold_of_goal(goal: InboxGoal, unreachable_workspaces: Set[str]) -> PruneHold:
@@ -58,6 +69,30 @@ def hold_of_group(group: JobGroup, pulls: Mapping[str, PullRecord]) -> PruneHold
             return PruneHold.UNFINISHED_GROUP
     # Its next job would find the whole budget unspent.
     return PruneHold.GROUP_BUDGET if group.spec.usd and group.ledger.total.usd else None
+
+
+def needed_members(
+    group: JobGroup, pulls: Mapping[str, PullRecord], *, gives_up: bool
+) -> Sequence[GroupMember]:
+    """Return the jobs that stay as long as their group does. At least one has to hold its history."""
+    if group.pilot:  # it counts the targets that have begun
+        return group.members
+    steps = plan_group(group, pulls)
+    staying = (
+        one for name, one in group.targets.items() if not _may_leave(one, steps[name], gives_up=gives_up)
+    )
+    return [job for target in staying for job in target.jobs] or group.members[-1:]
+
+
+def _may_leave(target: GroupTarget, step: TargetStep, *, gives_up: bool) -> bool:
+    """Return whether a group can do without a target. The holds of its jobs still protect its work."""
+    if not target.ticket or step.is_busy or not all(job.status.ended for job in target.jobs):
+        return False
+    if step.needs_retry:
+        return gives_up
+    if step.state is TargetState.READY:  # no log shows that its branch was merged or deleted
+        return gives_up or step.is_success
+    return is_finished(target, step)
 
 
 def group_subject(owner: str, name: str) -> PruneSubject:
@@ -84,7 +119,7 @@ def partners_of(job: JobState) -> Iterator[PruneSubject]:
         yield PruneSubject(SubjectKind.JOB, earlier)
     if member := member_of(job):
         yield PruneSubject(SubjectKind.TARGET, ticket_digest(job.spec))
-        if not member.has_left:  # otherwise the group's history has its costs
+        if not member.ticket:  # `needed_members` decides about tickets
             yield group_subject(member.owner, member.group.name)
 
 

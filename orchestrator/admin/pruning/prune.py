@@ -24,7 +24,8 @@ from codeconvoy.orchestrator.admin.pruning.watch import request_cleaning
 from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.group.record import ticket_digest
-from codeconvoy.workers.runtime.bus.forgotten import TICKETS, ForgetMark
+from codeconvoy.schemas.ticket.erased import issue_keys
+from codeconvoy.workers.runtime.bus.forgotten import ISSUES, TICKETS, ForgetMark
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 
 ATTEMPTS = 3
@@ -97,10 +98,10 @@ async def _open_run(survey: FleetSurvey, plan: PrunePlan, run: str) -> None:
         for job in jobs
         if (group := job.membership.group) and group_subject(job.owner, group.name) in plan.kept
     )
-    await forget.hand_on_groups(fleet, leaving_groups, run)
-    # An issue needs no mark: its status comment shows that the label has had its effect.
+    await forget.hand_on_groups(fleet, leaving_groups)
+    # An issue is not refused: its status comment shows that the label has had its effect.
     tickets = {ticket_digest(job.spec) for job in jobs if job.spec and job.spec.ticket and not job.spec.issue}
-    keys = {**erasure.keys_by_topic(fleet.topics), TICKETS: tickets}
+    keys = {**erasure.keys_by_topic(fleet.topics), TICKETS: tickets, ISSUES: issue_keys(jobs)}
     await write_marks(fleet, forget.marks_of(keys, survey.ends, is_final=False, run=run))
     await forget.stop_repeats(fleet, erasure)
 

@@ -10,6 +10,8 @@ from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.result_goals import follow_goals
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.clones import is_url
+from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.linked_worktrees import existing_worktree
 from codeconvoy.workers.git.source import Local, mirror_of, open_source, read_tip
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.observing import GitObservation, ResultBranch, observe
@@ -41,16 +43,40 @@ class RemoteObserver:
         recorded = replace(ledger, seen=GitObservation())
         if not recorded.pending or not recorded.published:
             return recorded
-        if url not in self._is_fetched:
-            self._is_fetched[url] = self._fetch(url)
-        if not self._is_fetched[url]:
-            self.unreachable.add(view.name)
+        if not self._is_reached(view):
             return recorded
         observed = replace(ledger, seen=_observe_in(mirror_of(url, self._cache), view))
         # A branch that was deleted after its squash looks discarded, but never had the later changes.
         if observed.is_discarded and recorded.pending[-1].number > recorded.published:
             return recorded
         return observed
+
+    def is_kept_by_git(self, ledger: ResultLedger) -> bool:
+        """Return whether a result's branch has all of its pending changes now. Blocks."""
+        view = ledger.view
+        base = view.base
+        has_unpublished = any(change.number > ledger.published for change in ledger.pending)
+        if view.published is None or has_unpublished or ledger.unsettled:
+            return False
+        if not is_url(base.repository):
+            path = Path(existing_worktree(base.repository, base.identity))
+        elif self._is_reached(view):
+            path = mirror_of(base.repository, self._cache)
+        else:
+            return False
+        try:
+            tip = read_tip(Local(path), f"refs/heads/{base.branch}")
+            return tip is not None and contains(pygit2.Repository(str(path)), tip, view.published.commit)
+        except (BadInput, Unavailable, pygit2.GitError, KeyError, ValueError):  # without proof, it stays
+            return False
+
+    def _is_reached(self, view: WorkspaceView) -> bool:
+        url = view.base.repository
+        if url not in self._is_fetched:
+            self._is_fetched[url] = self._fetch(url)
+        if not self._is_fetched[url]:
+            self.unreachable.add(view.name)
+        return self._is_fetched[url]
 
     def _fetch(self, url: str) -> bool:
         self._on_note(f"Fetching {url}…")

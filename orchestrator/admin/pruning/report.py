@@ -76,6 +76,7 @@ class PruneReport:
     records: dict[str, int]
     kept: list[KeptWorkspace]
     held_back: list[HeldRecords]
+    given_up: list[str]
 
 
 def report_of(survey: FleetSurvey, plan: PrunePlan, *, dry_run: bool) -> PruneReport:
@@ -97,6 +98,10 @@ def report_of(survey: FleetSurvey, plan: PrunePlan, *, dry_run: bool) -> PruneRe
             if subject.kind is SubjectKind.WORKSPACE and holder.hold is not PruneHold.RECENT
         ],
         held_back=[HeldRecords(topic, count, *cause) for (topic, cause), count in held.items() if count],
+        given_up=[
+            f"{survey.branches[name]} in {survey.kept_by_git[name]}"
+            for name in sorted(survey.kept_by_git.keys() & plan.names(SubjectKind.WORKSPACE))
+        ],
     )
 
 
@@ -109,6 +114,8 @@ def _describe(holder: Holder, survey: FleetSurvey) -> _Cause:
         if kind is SubjectKind.JOB:
             names |= _places_of(name, survey)
     reason, remedy = _CAUSES[holder.hold]
+    if holder.hold is PruneHold.PENDING_RESULT and not survey.gives_up:
+        remedy += ". --give-up takes all old results whose branches git keeps"
     return _Cause(reason.format_map(names), remedy.format_map(names))
 
 

@@ -38,7 +38,13 @@ class FleetSurvey:
     """The state of a fleet at its last `update`. Later updates read only what is new, and lift no hold."""
 
     def __init__(
-        self, fleet: Fleet, topics: Sequence[str], before: int, on_note: Callable[[str], None]
+        self,
+        fleet: Fleet,
+        topics: Sequence[str],
+        before: int,
+        on_note: Callable[[str], None],
+        *,
+        gives_up: bool = False,
     ) -> None:
         self.fleet = fleet
         self.log = reader_of(fleet)
@@ -48,6 +54,9 @@ class FleetSurvey:
         """A pending goal of each job that has one."""
         self.branches: dict[str, str] = {}
         """The result branch of each workspace."""
+        self.kept_by_git: dict[str, str] = {}
+        """The repository of each workspace with a pending result that may be given up."""
+        self.gives_up = gives_up
         self.ends: Ends = {}
         """The offsets up to which the topics were read. On `submissions`, those of the orchestrator."""
         self.unread_submissions = 0
@@ -85,7 +94,12 @@ class FleetSurvey:
             inbox = await asyncio.to_thread(self._remotes.refresh, recorded)
             self.branches.update((name, one.view.base.branch) for name, one in inbox.workspaces.items())
             for goal in holds.pending_goals(inbox, self.fleet.now()):
-                self.pending.update((job.job_id, goal) for job in goal.jobs)
+                ledger = inbox.workspaces.get(goal.workspace)
+                may_go = self.gives_up and holds.has_only_landed_work(goal, self.fleet.now())
+                if may_go and ledger and await asyncio.to_thread(self._remotes.is_kept_by_git, ledger):
+                    self.kept_by_git[goal.workspace] = ledger.view.base.repository
+                else:
+                    self.pending.update((job.job_id, goal) for job in goal.jobs)
 
     async def _read_ends(self) -> Ends:
         topics = self.fleet.topics
@@ -141,7 +155,10 @@ class FleetSurvey:
         projection = self.fleet.jobs()
         if group := await projection.group(owner, name):
             use = self._subjects[holds.group_subject(owner, name)]
-            use.hold = use.hold or holds.hold_of_group(group, await read_group_pulls(projection, group))
+            pulls = await read_group_pulls(projection, group)
+            use.hold = use.hold or holds.hold_of_group(group, pulls)
+            needed = holds.needed_members(group, pulls, gives_up=self.gives_up)
+            use.needs.update(PruneSubject(SubjectKind.JOB, member.job_id) for member in needed)
 
     def _hold_new_attachments(self) -> None:
         """Keep a file that no job names yet: it is stored before its job is submitted."""

@@ -21,7 +21,7 @@ from codeconvoy.schemas.pull_request.merge_waits import awaits_queue
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.ticket.life import TargetAction
 from codeconvoy.schemas.ticket.seen import TicketMerging, TicketRecord
-from codeconvoy.schemas.ticket_records import TicketIssue
+from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
 
 
 @dataclass(frozen=True)
@@ -92,6 +92,10 @@ class TicketLog(Protocol):
 
     async def read(self, numbers: Collection[int]) -> TicketBacklog:
         """Return the working set and the tickets with these numbers, with all that is on the log by now."""
+        ...
+
+    async def read_erased(self, issue: str) -> IssueProgress | None:
+        """Return how far the group's erased jobs have followed an issue; None if there were none."""
         ...
 
     async def with_words(self, record: TicketRecord) -> TicketRecord:

@@ -25,6 +25,7 @@ from codeconvoy.orchestrator.client.tickets.backlog import TicketBacklog, Ticket
 from codeconvoy.orchestrator.client.tickets.plan import TicketPlan
 from codeconvoy.orchestrator.fleet.client_records import write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
 from codeconvoy.orchestrator.job_file.attachment_checks import opens_files
@@ -42,6 +43,7 @@ from codeconvoy.schemas.job_facts import TargetChanged
 from codeconvoy.schemas.job_spec import CiSpec, JobSpec, Retry
 from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, MAX_RULES_BYTES
 from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.ticket.erased import progress_in
 from codeconvoy.schemas.ticket.life import (
     DropTicket,
     RecordEnd,
@@ -53,6 +55,7 @@ from codeconvoy.schemas.ticket.life import (
 )
 from codeconvoy.schemas.ticket.seen import IssueCommand, TicketRecord
 from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
+from codeconvoy.workers.runtime.bus.forgotten import ISSUES
 from codeconvoy.workers.runtime.projection.task_records import latest_draft
 
 LOCK_SECONDS = 15.0
@@ -75,6 +78,7 @@ class FleetTickets(TicketLog):
         self._on_note = on_note
         self._jobs = fleet.jobs()
         self._reader = fleet.bus.reader()
+        self._log = LogReader(self._reader, fleet.codec, fleet.topics)
         self._ends = fleet.job_log_ends(self._reader)
         key = f"{{{fleet.redis_prefix}:intake}}:{plan.owner}/{plan.group.name}"
         self._lock = fleet.redis.lock(key, timeout=LOCK_SECONDS, thread_local=False)
@@ -110,6 +114,11 @@ class FleetTickets(TicketLog):
         keys = [str(number) for number in numbers]
         group = await self._jobs.group(self._plan.owner, self._plan.group.name, ends, tickets=keys)
         return TicketBacklog(group, await read_group_pulls(self._jobs, group)) if group else TicketBacklog()
+
+    @override
+    async def read_erased(self, issue: str) -> IssueProgress | None:
+        marks = await self._log.marks()
+        return progress_in(marks.hidden.keys_on(ISSUES), self._plan.owner, self._plan.group.name, issue)
 
     @override
     async def with_words(self, record: TicketRecord) -> TicketRecord:

@@ -231,6 +231,8 @@ class _Poll:
             record = self._report.backlog.records.get(name)
             if record is not None and intake.log is not None:
                 record = await intake.log.with_words(record)
+            elif seen.commands and intake.log is not None:
+                seen = replace(seen, erased=await intake.log.read_erased(name))
             action = next_action(await self._with_surroundings(forge, seen, record), record)
             if action is None:
                 if record is None:

@@ -2,12 +2,17 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from unittest.mock import AsyncMock
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 
 
 class NoActivities:
     """Stands in for Redis when the gate asks what agents are doing, which it does if a check is slow."""
+
+    def lock(self, key, **options):
+        """Return a lock that is always free."""
+        return AsyncMock()
 
     async def get(self, key):
         return None

@@ -178,6 +178,7 @@ class TicketJobs:
         self.members = []
         self.goals = {}
         self.told = []
+        self.erased = {}
         self.stopped = {}
         """The states of the jobs that have not succeeded, by id."""
         self.given = []
@@ -251,6 +252,9 @@ class TicketJobs:
         return self._backlog(
             [job for job in self.members if job.target not in finished or int(job.ticket) in numbers]
         )
+
+    async def read_erased(self, issue):
+        return self.erased.get(issue)
 
     async def with_words(self, record):
         job = record.target.current

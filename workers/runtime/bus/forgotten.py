@@ -18,6 +18,8 @@ FORGET = "forget"
 """The header of a mark."""
 TICKETS = "tickets"
 """Takes the place of the topic in a mark whose keys are the digests of pruned tickets."""
+ISSUES = "issues"
+"""Takes the place of the topic in a mark with the keys of `schemas.ticket.erased`."""
 
 Ends = Mapping[str, Mapping[int, int]]
 """The next offset of each partition that has records, by topic."""
@@ -75,9 +77,11 @@ class MarkedKeys:
     def has(self, topic: str, key: str) -> bool:
         return (topic, key) in self._ends
 
+    def keys_on(self, topic: str) -> list[str]:
+        return [key for marked_topic, key in self._ends if marked_topic == topic]
+
     def keys_in(self, at: TopicPartition, partitions: int) -> list[str]:
-        keys = (key for topic, key in self._ends if topic == at.topic)
-        return [key for key in keys if partition_of(key, partitions) == at.partition]
+        return [key for key in self.keys_on(at.topic) if partition_of(key, partitions) == at.partition]
 
     def ends_of(self, topic: str, key: str) -> Ends:
         return self._ends.get((topic, split_file_key(key)[0]), {})

@@ -35,6 +35,13 @@ def prune_history(
             "--older-than", metavar="DURATION", help="How long work must have been finished, such as 90d."
         ),
     ],
+    give_up: Annotated[
+        bool,
+        typer.Option(
+            "--give-up",
+            help="Also delete old pending results whose branches git keeps, and old stopped tickets.",
+        ),
+    ] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be deleted.")] = False,
     yes: Annotated[bool, typer.Option("--yes", help="Don't ask for confirmation.")] = False,
     output: OutputOption = Output.TEXT,
@@ -48,6 +55,7 @@ def prune_history(
     ```sh
     convoy prune --older-than 90d --dry-run
     convoy prune --older-than 90d --yes
+    convoy prune --older-than 30d --give-up
     ```
     """
     seconds = parse_duration(older_than, "--older-than")
@@ -61,7 +69,7 @@ def prune_history(
             await complete_interrupted(fleet, print_note)
         print_note(f"Reading {counted(len(topics), 'topic')}…")
         before = round(max(1, fleet.now() - 1000 * seconds))
-        survey = FleetSurvey(fleet, topics, before, print_note)
+        survey = FleetSurvey(fleet, topics, before, print_note, gives_up=give_up)
         await survey.update()
         plan = survey.plan()
         report = report_of(survey, plan, dry_run=True)
@@ -99,6 +107,9 @@ def _show(report: PruneReport, console: Console) -> None:
         held[f"{part.by}. {part.remedy}"] += part.records
     sections = {
         "delete" if report.dry_run else "deleted": report.workspaces,
+        "give up" if report.dry_run else "given up": [
+            f"{place}; the branch stays" for place in report.given_up
+        ],
         "kept": [f"{kept.workspace}: {kept.reason}" for kept in report.kept],
         "held back": [f"{counted(count, 'record')} in Kafka: {by}" for by, count in held.most_common()],
     }

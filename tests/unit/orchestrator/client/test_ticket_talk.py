@@ -35,6 +35,19 @@ def say(world, *bodies, **options):
     return re.findall(r"convoy:ticket ([a-z]+)", "".join(world.shop.posted(1)[before:]))
 
 
+@pytest.mark.parametrize(("is_own", "answers"), [(True, ["declined"]), (False, [])])
+def test_only_a_new_command_on_an_erased_ticket_of_this_group_gets_an_answer(is_own, answers):
+    world = begin()
+    say(world, "/convoy Be brief")
+    if is_own:
+        world.jobs.erased[FIRST] = world.jobs.records[FIRST].target.progress
+    world.jobs.members.clear()
+    world.intake = world.new_intake()
+    assert say(world) == []
+    assert say(world, "/convoy retry") == answers
+    assert not world.jobs.members
+
+
 def test_only_a_plain_comment_below_the_question_answers_it():
     world = begin()
     world.jobs.finish(FIRST, "question")

@@ -7,7 +7,7 @@ from codeconvoy.schemas.budget import Amounts, Ledger, began
 from codeconvoy.schemas.group.history import RECENT_TICKETS, is_finished, plan_handover, plan_history
 from codeconvoy.schemas.group.life import TargetStep, WhoseTurn
 from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup, MemberPull
-from codeconvoy.schemas.group_records import FinishMark, GroupHistory
+from codeconvoy.schemas.group_records import FinishMark
 from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import JobStatus, TargetChanged
 from codeconvoy.schemas.job_spec import GroupSpec
@@ -73,10 +73,22 @@ def test_a_ticket_returns_with_a_new_revision():
     assert [job.has_left for job in jobs] == [False, True, False]
 
 
-def test_a_handover_outdates_all_earlier_statements():
-    history = GroupHistory(group=GroupSpec(name="backlog", usd=5), stated_at=7)
-    fact = plan_handover(JobGroup([member(0)], history))
-    assert (fact.group.usd, fact.at, fact.history) == (5, 8, history)
+@pytest.mark.parametrize("killed_after", range(4))
+@pytest.mark.parametrize(
+    ("step", "counts"), [(MERGED, {"merged": 1}), (TargetStep("ready", WhoseTurn.USER), {})]
+)
+def test_a_handover_counts_each_cost_once_also_if_it_is_repeated(killed_after, step, counts):
+    jobs = {"0": member(0, group=GroupSpec(name="backlog", usd=5), revision="1"), "1": member(1)}
+    group = JobGroup([*jobs.values()])
+    for length in (killed_after, None):
+        for facts in [*plan_handover(group, dict.fromkeys(jobs, step), {"0"}, jobs["1"])][:length]:
+            if "0" in facts:
+                jobs["0"] = replace(jobs["0"], finished=facts["0"].finished)
+            group = JobGroup([*jobs.values()], facts["1"].history if "1" in facts else group.history)
+            assert group.ledger.total.nano_usd == 2
+    with_same_id = JobGroup([jobs["1"], member(0)], group.history)
+    assert (with_same_id.spec.usd, with_same_id.ledger.total.nano_usd) == (5, 3)
+    assert group.history.counts == counts
 
 
 @pytest.mark.parametrize(("budgets", "usd"), [([None], 0), ([0, 5], 0), ([None, 5, 0, 8, 2], 8)])

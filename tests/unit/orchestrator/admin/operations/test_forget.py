@@ -271,7 +271,7 @@ def test_a_running_group_does_not_get_its_money_back(memory):
         await memory.tell(job_id, CancelRequested(requested_by="ann"))
         await memory.end_of(job_id)
         await memory.settle()
-        return await look(memory.connect(), "w")
+        return await look(memory.connect(), job_id)
 
     async def run():
         async with memory.running():
@@ -281,8 +281,12 @@ def test_a_running_group_does_not_get_its_money_back(memory):
                 )
                 await memory.tell(name, submitted(spec))
             await memory.tell("w", CallBegun(call_id="c", task_id="", round=1, worst=Amounts(nano_usd=3)))
-            with pytest.raises(BadInput, match="its budget counts"):
-                check_still(await cancel("w"))
+            known = await cancel("w")
+        check_still(known)
+        assert not known.group_scopes
+        assert not known.group_usd
+        await memory.forget()
+        async with memory.running():
             known = await cancel("x")
         check_still(known)
         assert known.group_scopes == {group_name("", "group")}
@@ -364,8 +368,8 @@ def test_a_ceiling_does_not_get_its_money_back(memory, forgotten):
     assert asyncio.run(run()).total.nano_usd == 9
 
 
-@pytest.mark.parametrize(("forgotten", "nano_usd"), [("x", 9), ("y", 6), ("xy", 6), ("yx", 6)])
-def test_a_group_keeps_its_budget_and_the_costs_of_other_tickets(memory, monkeypatch, forgotten, nano_usd):
+@pytest.mark.parametrize("forgotten", ["x", "y", "xy", "yx"])
+def test_a_group_keeps_its_budget_and_the_costs_of_all_tickets(memory, monkeypatch, forgotten):
     """Tickets w and x are in the history, which x holds. Only y knows that the budget was lowered."""
     monkeypatch.setattr(history, "RECENT_TICKETS", 1)
     merged = SimpleNamespace(state="merged", is_done=True, is_busy=False, needs_retry=False)
@@ -402,4 +406,4 @@ def test_a_group_keeps_its_budget_and_the_costs_of_other_tickets(memory, monkeyp
         return group
 
     group = asyncio.run(run())
-    assert (group.spec.usd, group.ledger.total.nano_usd) == (2, nano_usd)
+    assert (group.spec.usd, group.ledger.total.nano_usd) == (2, 9)

@@ -94,6 +94,33 @@ def test_a_group_stays_while_it_is_unfinished_or_its_spending_counts(fields, hol
     assert holds.hold_of_group(JobGroup([replace(member, **fields)]), {}) is hold
 
 
+@pytest.mark.parametrize(
+    ("fields", "gives_up", "needed"),
+    [
+        ({}, False, ["last"]),
+        ({"has_changes": True}, False, ["last"]),
+        ({"status": JobStatus.FAILED}, False, ["first"]),
+        ({"status": JobStatus.FAILED}, True, ["last"]),
+        ({"status": JobStatus.RUNNING}, True, ["first"]),
+        ({"ticket": ""}, True, ["first"]),
+        (ISSUE, True, ["first"]),
+    ],
+)
+def test_a_group_needs_its_unfinished_tickets_or_else_its_last_job(fields, gives_up, needed):
+    first, last = (
+        GroupMember(job_id=name, target=name, ticket=name, group=GROUP, status=JobStatus.SUCCEEDED)
+        for name in ("first", "last")
+    )
+    group = JobGroup([replace(first, **fields), last])
+    assert [job.job_id for job in holds.needed_members(group, {}, gives_up=gives_up)] == needed
+
+
+@pytest.mark.parametrize(("age", "may_go"), [(holds.DRAFT_MS, False), (holds.DRAFT_MS + 1, True)])
+def test_a_stopped_goal_is_not_given_up_while_it_has_a_draft(age, may_go):
+    goal = SimpleNamespace(state=ResultState.STOPPED, jobs=[ENDED])
+    assert holds.has_only_landed_work(goal, age) is may_go
+
+
 def test_a_job_goes_only_with_all_that_shares_its_goals_or_its_budget():
     own = spec(owner="ann", retry=Retry(job="retried", account="first"))
     carried = CarriedChange(workspace="origin", change=1, paths=(), job_id="", author=TaskSpec(role="agent"))

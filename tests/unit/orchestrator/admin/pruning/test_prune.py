@@ -68,9 +68,13 @@ class PrunedFleet(MemoryFleet):
         await self.do(name, self.spec(name))
         git(self.repo, "merge", f"convoy/{name}")
 
-    async def survey(self):
+    async def survey(self, **options):
         survey = FleetSurvey(
-            self.connect(), [topic.name for topic in self.topics.settings(())], self.now() + 1, print
+            self.connect(),
+            [topic.name for topic in self.topics.settings(())],
+            self.now() + 1,
+            print,
+            **options,
         )
         await survey.update()
         return survey
@@ -223,8 +227,8 @@ def test_the_remote_decides_whether_a_result_at_a_url_is_pending(fleet, tmp_path
     names = ("merged", "deleted", "waiting")
     clone = fleet.repo
 
-    async def report():
-        survey = await fleet.survey()
+    async def report(**options):
+        survey = await fleet.survey(**options)
         return report_of(survey, survey.plan(), dry_run=True)
 
     async def run():
@@ -238,10 +242,26 @@ def test_the_remote_decides_whether_a_result_at_a_url_is_pending(fleet, tmp_path
             git(tmp_path / "project.git", "branch", "-D", "convoy/deleted")
             fleet.cache = tmp_path / "another-host"
             reached = await report()
+            assert (await report(gives_up=True)).given_up == [f"convoy/waiting in {url}"]
         assert reached.workspaces == ["deleted", "merged"]
         assert f"Merge or delete convoy/waiting in {url}" in reached.held_back[0].remedy
-        kept = (await report()).kept
+        kept = (await report(gives_up=True)).kept
         assert [f"{url}, which can't be fetched" in one.reason for one in kept] == [True] * len(names)
+
+    asyncio.run(run())
+
+
+def test_a_pending_result_goes_only_with_consent_and_while_git_has_it(fleet):
+    async def removed(**options):
+        return (await fleet.survey(**options)).plan().names(SubjectKind.WORKSPACE)
+
+    async def run():
+        async with fleet.running():
+            await fleet.do("pending", fleet.spec("pending"))
+        assert not await removed()
+        assert await removed(gives_up=True) == {"pending"}
+        fleet.repo.rename(fleet.repo.with_name("moved"))
+        assert not await removed(gives_up=True)
 
     asyncio.run(run())
 

@@ -29,6 +29,11 @@ def fetch(monkeypatch):
     return fetch
 
 
+def test_git_does_not_keep_a_change_that_was_never_published(tmp_path):
+    ledger = Mock(pending=[Mock(number=2)], published=1, unsettled=[])
+    assert not remotes.RemoteObserver(tmp_path, print).is_kept_by_git(ledger)
+
+
 def refresh(observer, repository=URL, published=2, applied=0, has_pull_request=False):
     """Return what is seen of two changes that are merged in the operator's clone."""
     view = Mock(

@@ -17,9 +17,10 @@ from codeconvoy.schemas.group.record import ticket_digest
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.features import Membership
 from codeconvoy.schemas.job_spec import GroupSpec
-from codeconvoy.schemas.ticket_records import TicketIssue
+from codeconvoy.schemas.ticket.erased import progress_in
+from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
 from codeconvoy.workers.runtime.bus.dead_letter import SKIP
-from codeconvoy.workers.runtime.bus.forgotten import TICKETS, ForgetMark
+from codeconvoy.workers.runtime.bus.forgotten import ISSUES, TICKETS, ForgetMark
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
 from tests.support.models.scripted_provider import virtually
 from tests.support.worlds.idle_fleet import TOPICS, append, idle_fleet
@@ -167,9 +168,10 @@ def test_a_run_gives_up_if_its_plan_keeps_changing(fleet, steps):
     assert (steps.erase_fields.called, survey.admin.cut.called) == (False, False)
 
 
-def test_a_group_that_stays_is_handed_on_and_only_tickets_without_an_issue_are_marked(fleet, steps):
+def test_a_group_that_stays_is_handed_on_and_only_tickets_without_an_issue_are_refused(fleet, steps):
     survey = ScriptedSurvey(fleet, "abc")
-    specs = {"a": spec(ticket="a"), "b": spec(ticket="b", issue=TicketIssue(name="#7", event=1)), "c": spec()}
+    issue = TicketIssue(name="#7", event=1, progress=IssueProgress(event=1, comment=9))
+    specs = {"a": spec(ticket="a"), "b": spec(ticket="b", issue=issue), "c": spec()}
     for name, own in specs.items():
         survey.jobs[name] = JobState(job_id=name, spec=own, membership=Membership(group=GroupSpec(name=name)))
     survey.kept = {PruneSubject(SubjectKind.GROUP, "b"): None}
@@ -177,6 +179,7 @@ def test_a_group_that_stays_is_handed_on_and_only_tickets_without_an_issue_are_m
     hidden = read_marks(fleet).hidden
     assert [name for name, own in specs.items() if hidden.has(TICKETS, ticket_digest(own))] == ["a"]
     assert steps.hand_on_groups.await_args.args[1] == {"b"}
+    assert [progress_in(hidden.keys_on(ISSUES), "", group, "#7") for group in "ab"] == [None, issue.progress]
 
 
 def test_the_marks_among_deleted_dead_letters_are_copied(fleet, monkeypatch):

@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from contextlib import suppress
 from dataclasses import replace
 from itertools import count
 from random import Random
@@ -20,6 +21,7 @@ from codeconvoy.orchestrator.admin.pruning.survey import FleetSurvey
 from codeconvoy.orchestrator.fleet import fleet as fleet_module
 from codeconvoy.orchestrator.upkeep.groups.admissions import Admissions
 from codeconvoy.schemas.budget import NANO, Amounts
+from codeconvoy.schemas.errors import PartitionLost
 from codeconvoy.schemas.group import history
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus, TargetChanged
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline
@@ -55,6 +57,17 @@ class AgingBacklog(MemoryFleet):
 
     def time_ns(self):
         return time.time_ns() + self.days * DAY_MS * 1_000_000
+
+    def _fold(self, consumer):
+        """Restart a fold whose partition the command has taken, as its process does."""
+        new_engine = super()._fold
+
+        async def run(stop):
+            while not stop.is_set():
+                with suppress(PartitionLost):
+                    await new_engine(consumer).run(stop)
+
+        return SimpleNamespace(run=run)
 
     async def file_ticket(self):
         name = next(self.names)

@@ -248,8 +248,8 @@ def check_still(known: Known) -> None:
     Raises:
         BadInput: a job of it runs.
     """
-    remedy = "Wait for its end, or `convoy cancel` it"
     if known.running:
+        remedy = "Wait for its end, or `convoy cancel` it"
         raise BadInput("WORKSPACE", f"job {known.running[0]} runs in {known.workspace!r}", remedy)
 
 

@@ -266,7 +266,8 @@ def test_a_workspace_stays_while_a_job_carries_changes_out_of_it(memory):
     asyncio.run(run())
 
 
-def test_a_running_group_does_not_get_its_money_back(memory):
+@pytest.mark.parametrize("is_redis_empty", [False, True])
+def test_a_running_group_does_not_get_its_money_back(memory, is_redis_empty):
     async def cancel(job_id):
         await memory.tell(job_id, CancelRequested(requested_by="ann"))
         await memory.end_of(job_id)
@@ -285,6 +286,8 @@ def test_a_running_group_does_not_get_its_money_back(memory):
         check_still(known)
         assert not known.group_scopes
         assert not known.group_usd
+        if is_redis_empty:
+            memory.stores.clear()
         await memory.forget()
         async with memory.running():
             known = await cancel("x")

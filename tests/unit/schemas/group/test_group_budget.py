@@ -80,8 +80,10 @@ def test_the_history_and_an_heir_keep_both_amounts_without_the_old_jobs(backlog,
     group = run(backlog.group())
     assert "job-0" not in [job.job_id for job in group.members]
     heir = backlog.worlds["job-12"]
-    heir.say(plan_handover(group))
-    assert group.spec == JobGroup([member_of(heir.state)]).spec == replace(STARTED, usd=500)
+    for facts in plan_handover(group, plan_group(group, {}), set(), member_of(heir.state)):
+        heir.say(facts["job-12"])
+    alone = JobGroup([member_of(heir.state)], heir.state.membership.history)
+    assert group.spec == alone.spec == replace(STARTED, usd=500)
 
 
 def test_a_change_on_an_old_log_does_not_wake_its_group(backlog):

@@ -1,14 +1,8 @@
-# A whole fleet on one machine: docker compose -f deploy/compose.yaml up -d --build
+# A whole fleet on one machine. docs/guides/deployment.md has the steps, and lists the profiles.
 #
-# The roles that need no model run by default. The others are in the profiles `models` and `agents`:
-#   ANTHROPIC_API_KEY=… OPENAI_API_KEY=… docker compose -f deploy/compose.yaml --profile agents up -d --build
-# docs/guides/deployment.md lists all profiles.
-# Repositories go into CONVOY_REPOSITORIES on the host (./repositories beside this file by default) and
-# are named as /repositories/NAME in a job. CONVOY_UID must own them: git refuses other people's.
-#   docker compose -f deploy/compose.yaml run --rm convoy run /repositories/job.yaml
-# Before you share the fleet, set its bounds (docs/guides/shared-fleet.md):
-#   export CONVOY_ALLOW_REPOSITORIES='/repositories/*' CONVOY_ALLOW_BRANCHES='convoy/*'
-#   export CONVOY_MAX_PRIORITY=10 CONVOY_MAX_OPEN_JOBS=20
+# All settings and keys go into the file .env in this folder, which Compose reads at every command.
+# No service gets that file whole: the lists in variables/ name the variables that it gets from there, or
+# from the shell. They are not under `environment`, where an unset name would erase the image's own value.
 name: codeconvoy
 
 x-process: &process
@@ -16,29 +10,15 @@ x-process: &process
   # The service `image` builds it.
   pull_policy: never
   user: "${CONVOY_UID:-1000}:${CONVOY_GID:-1000}"
+  env_file: [variables/fleet.list]
   environment: &environment
     CONVOY_KAFKA: kafka:9092
     CONVOY_REDIS: redis://redis:6379/0
-    CONVOY_PREFIX: ${CONVOY_PREFIX:-convoy}
-    CONVOY_PARTITIONS: ${CONVOY_PARTITIONS:-12}
-    CONVOY_CEILING_JOB_USD: ${CONVOY_CEILING_JOB_USD:-0}
-    CONVOY_CEILING_OWNER_DAY_USD: ${CONVOY_CEILING_OWNER_DAY_USD:-0}
-    CONVOY_CEILING_FLEET_DAY_USD: ${CONVOY_CEILING_FLEET_DAY_USD:-0}
-    CONVOY_ALLOW_CI: ${CONVOY_ALLOW_CI:-true}
-    CONVOY_ALLOW_MERGE: ${CONVOY_ALLOW_MERGE:-true}
-    CONVOY_ALLOW_REPOSITORIES: ${CONVOY_ALLOW_REPOSITORIES:-}
-    CONVOY_ALLOW_BRANCHES: ${CONVOY_ALLOW_BRANCHES:-}
-    CONVOY_POOLS: ${CONVOY_POOLS:-}
-    CONVOY_MAX_PRIORITY: ${CONVOY_MAX_PRIORITY:-}
-    CONVOY_MAX_OPEN_JOBS: ${CONVOY_MAX_OPEN_JOBS:-}
-    CONVOY_MAX_QUEUED_JOBS: ${CONVOY_MAX_QUEUED_JOBS:-}
-    CONVOY_CHECK_MEMORY_MEGABYTES: ${CONVOY_CHECK_MEMORY_MEGABYTES:-}
     CONVOY_ROLES: /etc/codeconvoy/roles.toml
-    CONVOY_CACHE: /var/cache/codeconvoy
+    # The volume outlives a change of CONVOY_UID, and one user can't write to another's folders.
+    CONVOY_CACHE: /var/cache/codeconvoy/uid-${CONVOY_UID:-1000}
     # Running agents get this long to finish when their container is stopped.
-    CONVOY_GRACE_SECONDS: 120
-    # A collector's URL; empty: nothing is traced.
-    CONVOY_OTEL_ENDPOINT: ${CONVOY_OTEL_ENDPOINT:-}
+    CONVOY_GRACE_SECONDS: ${CONVOY_GRACE_SECONDS:-120}
   volumes:
     - ./roles.toml:/etc/codeconvoy/roles.toml:ro
   depends_on: &needed
@@ -50,96 +30,25 @@ x-process: &process
       condition: service_healthy
   restart: unless-stopped
   # A minute more than CONVOY_GRACE_SECONDS, to hand over the rest.
-  stop_grace_period: 180s
-
-x-openai: &openai
-  OPENAI_API_KEY: ${OPENAI_API_KEY:-}
-  OPENAI_BASE_URL: ${OPENAI_BASE_URL:-}
-  AZURE_OPENAI_API_KEY:
-
-x-anthropic: &anthropic
-  ANTHROPIC_API_KEY: ${ANTHROPIC_API_KEY:-}
-  ANTHROPIC_AUTH_TOKEN: ${ANTHROPIC_AUTH_TOKEN:-}
-  ANTHROPIC_CUSTOM_HEADERS: ${ANTHROPIC_CUSTOM_HEADERS:-}
-  ANTHROPIC_BASE_URL: ${ANTHROPIC_BASE_URL:-}
-  # Without a value, a variable is passed only if it is set: the clouds' libraries take an empty one for a value.
-  CLAUDE_CODE_USE_BEDROCK:
-  CLAUDE_CODE_USE_MANTLE:
-  CLAUDE_CODE_USE_VERTEX:
-  CLAUDE_CODE_USE_FOUNDRY:
-  CLAUDE_CODE_USE_ANTHROPIC_AWS:
-  CLAUDE_CODE_USE_ANTHROPIC_GOOGLE_CLOUD:
-  CLAUDE_CODE_USE_GATEWAY:
-  CLAUDE_CODE_SKIP_BEDROCK_AUTH:
-  CLAUDE_CODE_SKIP_MANTLE_AUTH:
-  CLAUDE_CODE_SKIP_VERTEX_AUTH:
-  CLAUDE_CODE_SKIP_FOUNDRY_AUTH:
-  ANTHROPIC_MODEL:
-  ANTHROPIC_DEFAULT_OPUS_MODEL:
-  ANTHROPIC_DEFAULT_SONNET_MODEL:
-  ANTHROPIC_DEFAULT_HAIKU_MODEL:
-  ANTHROPIC_BEDROCK_BASE_URL:
-  ANTHROPIC_BEDROCK_MANTLE_BASE_URL:
-  ANTHROPIC_SMALL_FAST_MODEL_AWS_REGION:
-  AWS_ENDPOINT_URL:
-  AWS_ENDPOINT_URL_BEDROCK_RUNTIME:
-  AWS_USE_FIPS_ENDPOINT:
-  AWS_REGION:
-  AWS_DEFAULT_REGION:
-  AWS_BEARER_TOKEN_BEDROCK:
-  AWS_ACCESS_KEY_ID:
-  AWS_SECRET_ACCESS_KEY:
-  AWS_SESSION_TOKEN:
-  ANTHROPIC_VERTEX_BASE_URL:
-  ANTHROPIC_VERTEX_PROJECT_ID:
-  CLOUD_ML_REGION:
-  ANTHROPIC_FOUNDRY_BASE_URL:
-  ANTHROPIC_FOUNDRY_RESOURCE:
-  ANTHROPIC_FOUNDRY_API_KEY:
-  ANTHROPIC_FOUNDRY_AUTH_TOKEN:
-  AZURE_TENANT_ID:
-  AZURE_CLIENT_ID:
-  AZURE_CLIENT_SECRET:
+  stop_grace_period: 1m${CONVOY_GRACE_SECONDS:-120}s
 
 x-model: &model
   <<: *process
   profiles: [models]
-  environment:
-    <<: [*environment, *openai, *anthropic]
+  env_file: [variables/fleet.list, variables/anthropic.list, variables/openai.list]
 
 x-git-volumes: &git-volumes
   - ./roles.toml:/etc/codeconvoy/roles.toml:ro
   - ${CONVOY_REPOSITORIES:-./repositories}:/repositories
   - cache:/var/cache/codeconvoy
 
-# Reaches forges and remotes. Each token comes with all variables that may name its host.
+# Reaches forges and remotes.
 x-remote: &remote
   <<: *process
-  environment:
+  env_file: [variables/fleet.list, variables/git.list]
+  environment: &remote-environment
     <<: *environment
     GIT_CONFIG_GLOBAL: /etc/codeconvoy/gitconfig
-    GH_HOST: ${GH_HOST:-}
-    GITHUB_SERVER_URL: ${GITHUB_SERVER_URL:-}
-    GITEA_ACTIONS: ${GITEA_ACTIONS:-}
-    GH_TOKEN: ${GH_TOKEN:-}
-    GITHUB_TOKEN: ${GITHUB_TOKEN:-}
-    GH_ENTERPRISE_TOKEN: ${GH_ENTERPRISE_TOKEN:-}
-    GITHUB_ENTERPRISE_TOKEN: ${GITHUB_ENTERPRISE_TOKEN:-}
-    GITLAB_HOST: ${GITLAB_HOST:-}
-    GITLAB_URI: ${GITLAB_URI:-}
-    GL_HOST: ${GL_HOST:-}
-    GITLAB_URL: ${GITLAB_URL:-}
-    CI_SERVER_URL: ${CI_SERVER_URL:-}
-    GITLAB_SSH_HOST: ${GITLAB_SSH_HOST:-}
-    GITLAB_TOKEN: ${GITLAB_TOKEN:-}
-    GITLAB_ACCESS_TOKEN: ${GITLAB_ACCESS_TOKEN:-}
-    GITEA_INSTANCE_URL: ${GITEA_INSTANCE_URL:-}
-    GITEA_INSTANCE_SSH_HOST: ${GITEA_INSTANCE_SSH_HOST:-}
-    GITEA_TOKEN: ${GITEA_TOKEN:-}
-    GH_TOKEN_COMMAND: ${GH_TOKEN_COMMAND:-}
-    GH_ENTERPRISE_TOKEN_COMMAND: ${GH_ENTERPRISE_TOKEN_COMMAND:-}
-    GITLAB_TOKEN_COMMAND: ${GITLAB_TOKEN_COMMAND:-}
-    GITEA_TOKEN_COMMAND: ${GITEA_TOKEN_COMMAND:-}
   volumes:
     - ./roles.toml:/etc/codeconvoy/roles.toml:ro
     - ${CONVOY_REPOSITORIES:-./repositories}:/repositories
@@ -152,6 +61,7 @@ x-sandbox: &sandbox
   # Agents and checks need the same tools: CONVOY_SANDBOX_IMAGE names an image with your project's.
   image: ${CONVOY_SANDBOX_IMAGE:-codeconvoy:0.7.0-dev2}
   pull_policy: missing
+  env_file: [variables/fleet.list, variables/sandbox.list]
   volumes: *git-volumes
   # A sandbox needs namespaces and a /proc of its own, which Docker forbids by default.
   security_opt: ["seccomp:unconfined", "apparmor:unconfined", "systempaths=unconfined"]
@@ -212,10 +122,11 @@ services:
     volumes:
       - kafka:/var/lib/kafka/data
     healthcheck:
-      test: ["CMD", "/opt/kafka/bin/kafka-broker-api-versions.sh", "--bootstrap-server", "localhost:9092"]
+      # Kafka's own tools would start a JVM each time, which takes a third of a core.
+      test: ["CMD", "bash", "-c", ": < /dev/tcp/127.0.0.1/9092"]
       interval: 5s
       timeout: 10s
-      retries: 20
+      retries: 40
     restart: unless-stopped
 
   redis:
@@ -223,7 +134,8 @@ services:
     # It keeps nothing on disk: what it forgets is rebuilt from the log.
     command: ["redis-server", "--save", "", "--appendonly", "no"]
     ports:
-      - 127.0.0.1::6379
+      # Fixed, for colleagues' tunnels. The host may have a Redis of its own on 6379.
+      - 127.0.0.1:6390:6379
     healthcheck:
       test: ["CMD", "redis-cli", "ping"]
       interval: 5s
@@ -235,6 +147,9 @@ services:
   convoy:
     <<: *remote
     profiles: [tools]
+    environment:
+      <<: *remote-environment
+      CONVOY_NOTIFY: ${CONVOY_NOTIFY:-}
     command: ["--help"]
     restart: "no"
 
@@ -322,15 +237,13 @@ services:
   claude-code:
     <<: *agent
     profiles: [agents, claude-code]
-    environment:
-      <<: [*environment, *anthropic]
+    env_file: [variables/fleet.list, variables/sandbox.list, variables/anthropic.list]
     command: ["worker", "claude-code", "--metrics-port", "9100"]
 
   codex:
     <<: *agent
     profiles: [agents, codex]
-    environment:
-      <<: [*environment, *openai]
+    env_file: [variables/fleet.list, variables/sandbox.list, variables/openai.list]
     command: ["worker", "codex", "--metrics-port", "9100"]
 
   # Works through labelled issues. TICKETS_ARGUMENTS has the repositories and options of `convoy tickets`.

@@ -21,6 +21,7 @@ declare -A PACKAGES=(
 
 # Debian lacks these, or has versions that are too old. They go from conda-forge into TOOLS, without root.
 declare -A CONDA_PACKAGES=(
+    [docker-compose]="docker-compose=5"
     [etcd]="etcd=3.4"
     [gitea]="gitea=1.25"
     [go]="go-nocgo"

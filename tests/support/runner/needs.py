@@ -36,6 +36,7 @@ OUTSIDE = {
     "browser": Need("chromium npm", "node chromium-headless-shell"),
     "cargo": Need("cargo gcc", f"rustc rustdoc rustup {_C}"),
     "cmake": Need("cmake gcc g++", f"ctest ninja {_C}"),
+    "compose": Need("docker-compose"),
     "curl": Need("curl"),
     "git_lfs": Need("git-lfs"),
     "gitea": Need("gitea"),

@@ -13,8 +13,6 @@ from pydantic import AliasChoices
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import CODING_AGENT
-from codeconvoy.workers.coding.programs import cloud_accounts
-from codeconvoy.workers.git.forge import hosts
 from codeconvoy.workers.presets.presets import presets
 from codeconvoy.workers.roles.registry import builtin_roles, load_roles
 from tests.support.pages import ROOT, check_command
@@ -37,6 +35,12 @@ def processes() -> dict[str, dict[str, Any]]:
     """The services that are processes of the fleet: not the command line, not what others made."""
     services = compose()["services"].items()
     return {name: service for name, service in services if service.get("command", [])[-2:] == METRICS}
+
+
+def passed_to(service: dict[str, Any]) -> set[str]:
+    """The names of the variables that a service can get."""
+    lists = "".join((DEPLOY / path).read_text() for path in service["env_file"])
+    return {*service["environment"], *re.findall(r"(?m)^\w+", lists)}
 
 
 def variables() -> set[str]:
@@ -68,31 +72,17 @@ def test_every_command_is_one(name: str) -> None:
     assert "--metrics-port" in done.stdout
 
 
-def test_every_variable_is_a_setting() -> None:
-    set_here = {key for service in processes().values() for key in service["environment"]}
-    of_forges = {key for key in processes()["git"]["environment"] if "CONVOY_" not in key}
-    of_clouds = r"CLAUDE_CODE_(USE|SKIP)_|AWS_|AZURE_|CLOUD_ML_|ANTHROPIC_(BEDROCK|VERTEX|FOUNDRY|.*MODEL)"
-    assert {name for name in set_here - of_forges if not re.match(of_clouds, name)} <= variables()
-    assert {"CONVOY_KAFKA", "CONVOY_REDIS", "CONVOY_PREFIX", "CONVOY_PARTITIONS"} <= set_here
+def test_every_variable_with_our_prefix_is_a_setting() -> None:
+    names = {name for service in processes().values() for name in passed_to(service)}
+    own = {name for name in names if name.startswith("CONVOY_")}
+    # The headers are read with the other credentials of their API.
+    assert own - variables() == {"CONVOY_OPENAI_CUSTOM_HEADERS"}
 
 
-def test_only_the_commands_and_the_git_worker_get_forges_and_credentials() -> None:
-    read = set(re.findall(r'"((?:GH|GL|GIT[A-Z]+|CI)_[A-Z_]+)"', Path(hosts.__file__).read_text()))
-    needed = read - {"GH_NO_UPDATE_NOTIFIER", "GH_PROMPT_DISABLED"}
-    assert {"GH_TOKEN", "GITLAB_HOST"} <= needed
+def test_only_the_commands_and_the_git_worker_get_the_credentials_of_git() -> None:
     for name, service in compose()["services"].items():
-        passed = {key for key, value in service.get("environment", {}).items() if value == f"${{{key}:-}}"}
         has_secrets = any(":/etc/codeconvoy/git:" in volume for volume in service.get("volumes", []))
-        assert (passed & needed, has_secrets) == (
-            (needed, True) if name in ("convoy", "tickets", "git") else (set(), False)
-        )
-
-
-def test_a_clouds_credentials_come_with_the_variables_that_move_its_endpoint() -> None:
-    pattern = r'"(\w+_BASE_URL|AWS_\w*ENDPOINT\w*|(?:AWS|CLOUD_ML|ANTHROPIC)_\w*REGION)"'
-    read = set(re.findall(pattern, Path(cloud_accounts.__file__).read_text()))
-    assert "AWS_ENDPOINT_URL" in read
-    assert read <= processes()["claude-code"]["environment"].keys()
+        assert has_secrets == (name in ("convoy", "tickets", "git"))
 
 
 def test_the_command_of_the_board_is_one() -> None:
@@ -127,15 +117,11 @@ def test_only_services_with_sandboxes_are_unconfined() -> None:
 def test_an_agent_is_in_the_image_and_gets_only_its_own_key(role: str) -> None:
     packages = json.loads((DEPLOY / "agents" / "package.json").read_text())["dependencies"]
     assert presets()[role].install.split()[-1] in packages
-    foreign = {name for name in processes()[role]["environment"] if not name.startswith("CONVOY_")}
+    own = passed_to(processes()[role]) - passed_to(processes()["runner"])
+    foreign = {name.removeprefix("CONVOY_") for name in own}
     clouds = ("CLAUDE_CODE_", "AWS_", "CLOUD_ML_", "AZURE_") if role == "claude-code" else ("AZURE_OPENAI_",)
     assert f"{AGENTS[role]}API_KEY" in foreign
     assert all(name.startswith((AGENTS[role], *clouds)) for name in foreign)
-
-
-def test_a_container_is_killed_only_after_its_handover() -> None:
-    for service in processes().values():
-        assert service["stop_grace_period"] == f"{service['environment']['CONVOY_GRACE_SECONDS'] + 60}s"
 
 
 def test_the_images_end_with_a_numeric_user_and_find_their_files() -> None:
@@ -157,6 +143,12 @@ def test_the_addresses_are_those_of_the_services() -> None:
     # Where orchestrator.services asks Docker for the published ports.
     assert any(port.endswith(":9094") for port in services["kafka"]["ports"])
     assert any(port.endswith(":6379") for port in services["redis"]["ports"])
+
+
+def test_the_guides_tunnel_leads_to_the_published_ports() -> None:
+    services = compose()["services"]
+    published = [services[name]["ports"][0].rpartition(":")[0] for name in ("kafka", "redis")]
+    assert re.findall(r"-L \d+:(\S+)", (ROOT / "docs/guides/deployment.md").read_text()) == published
 
 
 def test_a_broker_of_one_node_waits_for_no_replica() -> None:

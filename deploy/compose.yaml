@@ -37,18 +37,24 @@ x-model: &model
   profiles: [models]
   env_file: [variables/fleet.list, variables/anthropic.list, variables/openai.list]
 
-x-git-volumes: &git-volumes
-  - ./roles.toml:/etc/codeconvoy/roles.toml:ro
-  - ${CONVOY_REPOSITORIES:-./repositories}:/repositories
-  - cache:/var/cache/codeconvoy
+# Fetches from remotes, with a login that may only read.
+x-reader: &reader
+  <<: *process
+  environment: &git-environment
+    <<: *environment
+    GIT_CONFIG_GLOBAL: /etc/codeconvoy/gitconfig
+  volumes:
+    - ./roles.toml:/etc/codeconvoy/roles.toml:ro
+    - ${CONVOY_REPOSITORIES:-./repositories}:/repositories
+    - cache:/var/cache/codeconvoy
+    - ./helm/codeconvoy/files/gitconfig:/etc/codeconvoy/gitconfig:ro
+    - ${CONVOY_GIT_READ_SECRETS:-no-git-secrets}:/etc/codeconvoy/git:ro
 
 # Reaches forges and remotes.
 x-remote: &remote
   <<: *process
   env_file: [variables/fleet.list, variables/git.list]
-  environment: &remote-environment
-    <<: *environment
-    GIT_CONFIG_GLOBAL: /etc/codeconvoy/gitconfig
+  environment: *git-environment
   volumes:
     - ./roles.toml:/etc/codeconvoy/roles.toml:ro
     - ${CONVOY_REPOSITORIES:-./repositories}:/repositories
@@ -57,12 +63,11 @@ x-remote: &remote
     - ${CONVOY_GIT_SECRETS:-no-git-secrets}:/etc/codeconvoy/git:ro
 
 x-sandbox: &sandbox
-  <<: *process
+  <<: *reader
   # Agents and checks need the same tools: CONVOY_SANDBOX_IMAGE names an image with your project's.
   image: ${CONVOY_SANDBOX_IMAGE:-codeconvoy:0.7.0-dev2}
   pull_policy: missing
   env_file: [variables/fleet.list, variables/sandbox.list]
-  volumes: *git-volumes
   # A sandbox needs namespaces and a /proc of its own, which Docker forbids by default.
   security_opt: ["seccomp:unconfined", "apparmor:unconfined", "systempaths=unconfined"]
 
@@ -148,7 +153,7 @@ services:
     <<: *remote
     profiles: [tools]
     environment:
-      <<: *remote-environment
+      <<: *git-environment
       CONVOY_NOTIFY: ${CONVOY_NOTIFY:-}
     command: ["--help"]
     restart: "no"
@@ -170,8 +175,7 @@ services:
     command: ["worker", "git", "--metrics-port", "9100"]
 
   merge:
-    <<: *process
-    volumes: *git-volumes
+    <<: *reader
     command: ["worker", "merge", "--metrics-port", "9100"]
 
   runner:
@@ -255,12 +259,11 @@ services:
 
   # At http://127.0.0.1:8080. Without CONVOY_BOARD_TOKEN, its log has a link with a random token.
   board:
-    <<: *process
+    <<: *reader
     profiles: [board]
     environment:
-      <<: *environment
+      <<: *git-environment
       CONVOY_BOARD_TOKEN: ${CONVOY_BOARD_TOKEN:-}
-    volumes: *git-volumes
     ports:
       - 127.0.0.1:8080:8080
     command: ["board", "--host", "0.0.0.0", "--port", "8080"]

@@ -108,6 +108,18 @@ def test_a_new_shell_keeps_the_limits_and_the_agents(deploy: Path, folder: str, 
     assert find_receivers(services, "CONVOY_ALLOW_BRANCHES", "convoy/*") == services.keys()
 
 
+def test_each_service_with_repositories_has_a_login_and_few_may_push(deploy: Path) -> None:
+    services = resolve(deploy, "--profile", "*")
+    configured = find_receivers(services, "GIT_CONFIG_GLOBAL", "/etc/codeconvoy/gitconfig")
+    assert configured == {"runner", "merge", "board", *AGENTS, *REMOTES}
+    for name, service in services.items():
+        mounts = {volume["target"]: Path(volume["source"]).name for volume in service["volumes"]}
+        if name in configured:
+            assert mounts["/etc/codeconvoy/git"] == ("writer" if name in REMOTES else "reader")
+        else:
+            assert not mounts.keys() & {"/repositories", "/etc/codeconvoy/git"}
+
+
 def test_an_unset_variable_keeps_the_value_of_the_image(deploy: Path) -> None:
     environment = resolve(deploy)["claude-code"]["environment"]
     assert not environment.keys() & {"CONVOY_SANDBOX_PATHS", "GOPROXY", "HTTPS_PROXY", "AWS_REGION"}

@@ -79,12 +79,6 @@ def test_every_variable_with_our_prefix_is_a_setting() -> None:
     assert own - variables() == {"CONVOY_OPENAI_CUSTOM_HEADERS"}
 
 
-def test_only_the_commands_and_the_git_worker_get_the_credentials_of_git() -> None:
-    for name, service in compose()["services"].items():
-        has_secrets = any(":/etc/codeconvoy/git:" in volume for volume in service.get("volumes", []))
-        assert has_secrets == (name in ("convoy", "tickets", "git"))
-
-
 def test_the_command_of_the_board_is_one() -> None:
     check_command(compose()["services"]["board"]["command"])
 

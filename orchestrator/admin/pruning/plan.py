@@ -112,18 +112,20 @@ def plan_pruning(
     allowed: Set[PruneSubject] | None = None,
 ) -> PrunePlan:
     """Plan to remove what was finished before a time; only `allowed` subjects, if those are given."""
-    holders = [(subject, use.hold) for subject, use in subjects.items() if use.hold]
-    for subject, use in subjects.items():
-        if use.active_at >= before or (allowed is not None and subject not in allowed):
-            holders.append((subject, PruneHold.RECENT))
+    held = {subject: use.hold for subject, use in subjects.items() if use.hold}
+    recent = {
+        subject: PruneHold.RECENT
+        for subject, use in subjects.items()
+        if use.active_at >= before or (allowed is not None and subject not in allowed)
+    }
     kept: dict[PruneSubject, Holder] = {}
-    for first, hold in holders:
-        reached = [first]
-        while reached:
-            subject = reached.pop()
+    for holds in (held, recent):
+        # The search is breadth-first, so that each ticket of a group is kept for its own nearest reason.
+        reached = [(subject, Holder(hold, subject)) for subject, hold in holds.items()]
+        for subject, holder in reached:
             if subject in subjects and subject not in kept:
-                kept[subject] = Holder(hold, first)
-                reached += subjects[subject].needs
+                kept[subject] = holder
+                reached += ((needed, holder) for needed in subjects[subject].needs)
     removed = subjects.keys() - kept.keys()
     return PrunePlan(removed, kept, {at: _cut(use, kept, removed) for at, use in partitions.items()})
 

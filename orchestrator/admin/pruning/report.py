@@ -128,10 +128,11 @@ def _places_of(job_id: str, survey: FleetSurvey) -> dict[str, str]:
     workspace = goal.workspace if goal else job.spec.workspace
     drop = f"undo {goal.drop_id[:SHORT_ID]}" if goal and goal.drop_id else f"forget {workspace}"
     link = job.pull.link or job.membership.pull_request
+    branch = survey.branches.get(workspace, "its branch")
     return {
         "repository": job.spec.repository,
         "drop": drop,
         "workspace": workspace,
-        "branch": survey.branches.get(workspace, "its branch"),
-        "pull_request": link.url if link and link.url else "it",
+        "branch": branch,
+        "pull_request": link.url if link and link.url else f"the pull request of {branch}",
     }

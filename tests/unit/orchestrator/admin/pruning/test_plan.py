@@ -91,6 +91,8 @@ def test_the_report_counts_the_records_and_names_what_releases_them(hold, goal, 
         jobs={JOB.name: job},
         pending={JOB.name: goal},
         branches={"later": "convoy/later"},
+        kept_by_git={},
+        gives_up=False,
         unread_submissions=4,
     )
     report = report_of(
@@ -103,3 +105,15 @@ def test_the_report_counts_the_records_and_names_what_releases_them(hold, goal, 
         (TOPICS.submissions, 4),
     ]
     assert named in report.held_back[0].remedy
+
+
+def test_each_ticket_of_a_group_is_kept_for_its_own_reason():
+    group = PruneSubject(SubjectKind.GROUP, "backlog")
+    other = PruneSubject(SubjectKind.JOB, "other")
+    subjects = {
+        JOB: SubjectUse(hold=PruneHold.OPEN_JOB, needs={group}),
+        group: SubjectUse(needs={JOB, other}),
+        other: SubjectUse(hold=PruneHold.OPEN_PULL_REQUEST, needs={group, NEEDED}),
+        NEEDED: SubjectUse(),
+    }
+    assert plan_pruning(subjects, {}, BEFORE).kept[NEEDED] == Holder(PruneHold.OPEN_PULL_REQUEST, other)

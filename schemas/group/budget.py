@@ -23,6 +23,8 @@ def is_funded_again(group: JobGroup, target: GroupTarget) -> bool:
     job = target.current
     if not job.obstacles.spent_group or job.has_succeeded or target.is_stopped:
         return False
+    if any(not later.is_upkeep for later in target.jobs[target.jobs.index(job) + 1 :]):
+        return False  # one stop earns one further job, even if that leaves the work unfinished
     if not job.refused_at_usd and group.spec.asked_usd is None:
         return False  # an old log, on which an upgrade alone must start no work
     return group.spec.usd > max(job.refused_at_usd or job.admitted_at_usd, group.ledger.total.usd)

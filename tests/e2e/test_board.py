@@ -559,7 +559,7 @@ def test_two_jobs_are_reviewed_and_applied_by_keyboard(world, page, project):
     follow_up = world.fleet.ended(page.locator("#jobs a").first.get_attribute("href").rpartition("/")[2])
     told = [state.task for state in follow_up.tasks.values() if state.task.messages]
     assert [(len(one.messages), one.round) for one in told] == [(1, 1), (1, 1)]
-    assert "about the removed line 5 of `calc.py`:\n\n    return a - b" in "".join(
+    assert "About the removed line 5 of `calc.py`:\n\n    return a - b" in "".join(
         one.messages[0].text for one in told
     )
     expect(rate.locator(".thread .badge")).to_have_text("line changed")

@@ -123,6 +123,8 @@ def check_rest(world):
         elif record.has_open_pull and not record.target.is_dropped:
             if job.status is JobStatus.FAILED:
                 kind = NoticeKind.QUESTION if job.note else NoticeKind.FAILURE
+                if job.note == ENDS["blocked"]["note"]:
+                    kind = NoticeKind.OBSTACLE
                 assert posted.count(f" {kind.key(job.job_id)} ") == 1, "the work has stopped unnoticed"
             elif job.has_succeeded and job.has_changes:
                 assert phase_of(record) is TicketPhase.PROPOSED, "an earlier failure outlasts its repair"

@@ -11,6 +11,7 @@ from pathlib import Path
 import msgspec
 
 from codeconvoy.orchestrator.fleet.settings import DEFAULT_CONTAINER_BASE, Settings
+from codeconvoy.schemas.decoding import from_json
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.ecosystems.tool_packages import strip_version
 
@@ -45,7 +46,7 @@ def read_choice(path: Path | None) -> ContainerChoice:
     if path is None or not os.path.exists(path):
         return ContainerChoice()
     try:
-        return msgspec.json.decode(path.read_bytes(), type=ContainerChoice)
+        return from_json(path.read_bytes(), type=ContainerChoice)
     except (OSError, msgspec.DecodeError) as error:
         raise BadInput(str(path), str(error), "Delete it, and choose the base and packages again") from error
 

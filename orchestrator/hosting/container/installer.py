@@ -17,6 +17,7 @@ import msgspec
 
 from codeconvoy.orchestrator.hosting.container.downloads import DownloadSettings
 from codeconvoy.orchestrator.hosting.container.java_trust import write_trust_store
+from codeconvoy.schemas.decoding import from_json
 from codeconvoy.workers.ecosystems.tool_packages import ToolPackage, strip_version
 from codeconvoy.workers.ecosystems.tool_settings import read_existing
 
@@ -73,7 +74,7 @@ def install(wanted: WantedTools, downloads: DownloadSettings, volume: Path) -> l
     """
     record = volume / "installed.json"
     with suppress(FileNotFoundError, msgspec.DecodeError):
-        installed = msgspec.json.decode(record.read_bytes(), type=_Installed)
+        installed = from_json(record.read_bytes(), type=_Installed)
         if installed.wanted == wanted:
             return installed.warnings
     of_base = ":".join(folder for folder in os.get_exec_path() if folder not in _ADDED_TO_PATH)
@@ -145,9 +146,7 @@ class _Micromamba:
 
 
 def main() -> None:
-    wanted, downloads = msgspec.json.decode(
-        sys.stdin.buffer.read(), type=tuple[WantedTools, DownloadSettings]
-    )
+    wanted, downloads = from_json(sys.stdin.buffer.read(), type=tuple[WantedTools, DownloadSettings])
     try:
         for warning in install(wanted, downloads, Path(TOOLS)):
             sys.stderr.write(f"{warning}\n")

@@ -25,7 +25,7 @@ stop_if_done() {
 }
 
 case $message in
-*"FAIL: test_price_has_cents"*)
+*"test_price_has_cents"*)
     sleep 2 # lets you read "sent back" on the screen
     sed -i 's/:,}/:,.2f}/' shop/prices.py
     ;;

@@ -164,6 +164,8 @@ class _Poll:
         self._writer = writer
         self._report = PollReport()
         self._numbers: set[int] = set()
+        self._read_numbers: frozenset[int] = frozenset()
+        """Those of the last reading of the log. Issues of several repositories may share a number."""
         self._users: dict[str, TrustedUsers] = {}
         self._blockers: dict[str, BlockerState] = {}
 
@@ -226,6 +228,7 @@ class _Poll:
     async def _read_log(self) -> None:
         if self._intake.log is not None:
             self._report.backlog = await self._intake.log.read(self._numbers)
+            self._read_numbers = frozenset(self._numbers)
 
     async def _visit(self, name: str, listed: ForgeIssue | None) -> None:
         intake = self._intake
@@ -313,7 +316,7 @@ class _Poll:
         if is_unclear(name):
             return BlockerState.UNCLEAR
         repository, number = split_name(name)
-        if name not in self._report.backlog.records and number not in self._numbers:
+        if name not in self._report.backlog.records and number not in self._read_numbers:
             self._numbers.add(number)
             await self._read_log()
         records = self._report.backlog.records

@@ -120,7 +120,7 @@ class Agent:
                     directory, self.former, newest, None, HostGit(directory), self.task.is_confirmation
                 )
             )
-        program: Any = SimpleNamespace(preset=presets()["claude-code"], starts_over=False)
+        program: Any = SimpleNamespace(preset=presets()["claude-code"], starts_over=False, can_resume=True)
         sandbox = SimpleNamespace(
             home=session.parents[3],
             add_to_library=lambda name, content: f"/library/{name}",

@@ -210,7 +210,7 @@ class Story:
                 checkout = await checkouts.open("w", sandbox.checkout, newest, overlay, reader)
             else:
                 checkout, conflicts = await checkouts.reopen(sandbox.checkout, draft, newest, overlay, reader)
-            program = SimpleNamespace(preset=presets()["claude-code"], starts_over=False)
+            program = SimpleNamespace(preset=presets()["claude-code"], starts_over=False, can_resume=True)
             calls = SimpleNamespace(spent=None)
             run = ScriptedRun(
                 program=program,

@@ -276,6 +276,7 @@ def test_files_that_are_added_on_purpose_cost_no_turn(rounds, script):
 def test_a_program_that_starts_over_gets_no_notice(rounds):
     def start_over(work):
         work.run.program.starts_over = True
+        work.run.program.can_resume = False
 
     assert rounds.play(f"w {MONEY}; {EDIT}", set_up=start_over).ignored_files == (MONEY,)
 

@@ -14,7 +14,7 @@ from codeconvoy.schemas.errors import AgentError, ServiceFailed
 from codeconvoy.schemas.events import Consistency
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import StoredResult
-from codeconvoy.schemas.tasks import EditWork, Task
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.checkouts.overlay import mount_snapshot
@@ -224,7 +224,7 @@ class AgentRuns:
         task = self.task
         socket = await make_socket_path(stack)
         report = partial(self.tools.writer.report_delay, task)
-        can_resume = isinstance(task.work, EditWork) and program.can_resume
+        can_resume = kind_of(task.work).takes_messages and program.can_resume
         proxy = self.tools.proxy.open(
             Origin.of(task),
             socket,

@@ -21,7 +21,11 @@ SEARCH = {"type": "web_search"}
     ],
 )
 def test_a_call_goes_without_the_search_that_the_budget_cannot_hold(offering):
-    calls = Mock(failure=None, _pause=Mock(is_on=False), _models=Mock(has_internet=True, platform=None))
+    calls = Mock(
+        failure=None,
+        _pause=Mock(holds_back=lambda **_: False),
+        _models=Mock(has_internet=True, platform=None),
+    )
     calls._models.role.provider = "openai"
     calls._models.budgets = AsyncMock()
     calls._read = lambda http, body: AgentCalls._read(calls, http, body)

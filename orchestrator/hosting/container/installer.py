@@ -6,7 +6,6 @@ That container has neither the user's keys nor the repository. The request arriv
 import os
 import shlex
 import shutil
-import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -20,6 +19,7 @@ from codeconvoy.orchestrator.hosting.container.java_trust import write_trust_sto
 from codeconvoy.schemas.decoding import from_json
 from codeconvoy.workers.ecosystems.tool_packages import ToolPackage, strip_version
 from codeconvoy.workers.ecosystems.tool_settings import read_existing
+from codeconvoy.workers.run_program import run_program
 
 TOOLS = "/opt/tools"
 INSTALL_SECONDS = 3_600
@@ -70,7 +70,7 @@ def install(wanted: WantedTools, downloads: DownloadSettings, volume: Path) -> l
     """Install the tools unless the volume has them, and return the warnings about their versions.
 
     Raises:
-        subprocess.SubprocessError: micromamba has failed.
+        OSError: micromamba has failed.
     """
     record = volume / "installed.json"
     with suppress(FileNotFoundError, msgspec.DecodeError):
@@ -118,7 +118,7 @@ class _Micromamba:
             return True
         try:
             self._run(self._unused_prefix, "--dry-run", *specs)
-        except subprocess.CalledProcessError:
+        except ChildProcessError:
             # This package always exists, so the call raises if the cause was the network.
             self._run(self._unused_prefix, "--dry-run", "ca-certificates")
             return False
@@ -142,7 +142,9 @@ class _Micromamba:
             str(prefix),
             *arguments,
         ]
-        subprocess.run(argv, env=self._environment, capture_output=True, timeout=INSTALL_SECONDS, check=True)
+        result = run_program(argv, INSTALL_SECONDS, environment=self._environment)
+        if result.status:
+            raise ChildProcessError(result.errors or result.printed)
 
 
 def main() -> None:
@@ -151,9 +153,7 @@ def main() -> None:
         for warning in install(wanted, downloads, Path(TOOLS)):
             sys.stderr.write(f"{warning}\n")
         write_trust_store(Path(TOOLS, "env"), _join_certificates(downloads) if downloads.certificates else "")
-    except subprocess.CalledProcessError as error:
-        sys.exit((error.stderr or error.stdout).decode(errors="replace"))
-    except (OSError, ValueError, subprocess.TimeoutExpired) as error:
+    except (OSError, ValueError) as error:
         sys.exit(str(error))
 
 

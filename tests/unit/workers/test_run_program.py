@@ -60,10 +60,11 @@ def test_no_other_module_runs_a_program_to_its_end():
     sources = [path for top in ("schemas", "workers", "orchestrator") for path in (ROOT / top).rglob("*.py")]
     calls = [one for one in sources if re.search(r"subprocess\.(run|call|check_\w+)\(", one.read_text())]
     # A merge tool has the user's terminal and no timeout. The probe runs in a sandbox, without our package.
-    # An image's build shows its progress. A command for credentials is killed with the module that runs it.
+    # An image's build and the installation of its tools show their progress.
+    # A command for credentials is killed with the module that runs it.
     # The container's launcher starts a watcher that outlives it.
     names = {one.name for one in calls if "--merge-tool" not in one.read_text()}
-    assert names == {"image.py", "launcher.py", "print_credentials.py"}
+    assert names == {"image.py", "launcher.py", "print_credentials.py", "tools.py"}
 
 
 def test_a_watched_program_that_reads_late_gets_all_of_its_input(tmp_path, monkeypatch):

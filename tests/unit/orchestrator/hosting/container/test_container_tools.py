@@ -1,7 +1,6 @@
 """Which packages a container gets, and how they reach its volume."""
 
 import os
-import subprocess
 
 import pytest
 import trustme
@@ -82,7 +81,7 @@ def test_tools_stay_until_others_have_been_downloaded(tmp_path, monkeypatch):
 
     assert [provide("first"), provide("second")] == ["first\n", "second\n"]
     for name in ("offline", "broken"):
-        with pytest.raises(subprocess.CalledProcessError):
+        with pytest.raises(ChildProcessError):
             provide(name)
     (tmp_path / "micromamba").unlink()
     assert provide("second") == "second\n"

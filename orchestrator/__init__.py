@@ -1,8 +1,10 @@
-"""Jobs, the processes of a fleet, operations, and the command line.
+"""The orchestrator, and all that starts a fleet or that a user calls.
+
+`service` is the orchestrator itself: it drives the jobs that `job_file` has validated to their end. `upkeep`
+looks after pull requests and groups. `hosting` runs the processes, and `fleet` has their connections.
 
 `ui` has the front ends. They read through `views`, change jobs through `actions`, and start them through
-`client`. `job_file` validates jobs, and `service` drives them to their end. `hosting` runs the processes,
-`fleet` has their settings and connections, and `admin` has the operator's tools.
+`client`. `admin` has the operator's tools.
 """
 
 from codeconvoy.schemas.deprecated.modules import find_moved_modules

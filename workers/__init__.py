@@ -1,7 +1,10 @@
-"""The workers, which do the tasks of a job.
+"""The workers, the conflict detector, the projector, and the runtime of every process.
+
+`runtime` has the clients of Kafka and Redis, the two engines, and the projector. `detector` writes what
+follows from each proposal.
 
 `roles` builds a worker from its settings. `tasks` takes each task and writes its result. Agents are in
-`coding` and `agents`, and `gate` checks their proposals. SOURCE.md lists all folders.
+`coding` and `agents`. `merge` joins their edits, and `gate` checks them. SOURCE.md lists all folders.
 """
 
 from codeconvoy.schemas.deprecated.modules import find_moved_modules

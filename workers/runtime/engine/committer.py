@@ -1,8 +1,4 @@
-"""Commits the offsets of a pool engine's finished tasks, once a beat.
-
-A task is done when its outputs are on the log. If the offsets of a beat are not committed, the next beat
-commits them; after a crash the tasks are begun again, and find that they are done.
-"""
+"""Commits the offsets of a pool engine's finished tasks, once a beat. The next beat retries a failure."""
 
 import asyncio
 import logging

@@ -1,7 +1,6 @@
 """The offsets of a partition that are done, and how they are stored in a commit's metadata.
 
-Tasks end out of order. What is committed is the lowest offset that is not done, and in the commit's
-metadata the done ones above it, so that after a crash only what was in flight is repeated:
+Tasks end out of order, so the metadata lists the done offsets above the committed one:
 
     v1:<crc32, hex>:<base, decimal>:<bitmap, base64>     bit i: offset base + i is done
 

@@ -1,18 +1,6 @@
 """The fold engine: reads one topic, writes outputs, and stores the state in Redis.
 
-Projector, detector and orchestrator are this loop around a pure step. For each batch:
-
-    1. poll
-    2. fold: load the states that are missing, step each record, collect the outputs
-    3. write the outputs, and wait until all are acknowledged
-    4. store the states and the next offset M in Redis, in one request; each partition's as a whole
-
-After a crash before step 4 nothing is stored, so the batch is folded again from the same states. That
-gives the same outputs, with the same ids, and readers drop repeated ones. A process that was replaced and
-does not know it repeats what its successor writes; its states are refused.
-
-Once a second M is committed to the consumer group as N. If Redis is lost, everything is folded again, up to N
-without outputs. Readers wait until it is at the end of the log. `fold_states` loads and stores the states.
+The package's docstring explains its four steps, and the offsets M and N.
 """
 
 import asyncio

@@ -23,9 +23,9 @@ class Partition:
 
     at: TopicPartition
     position: int
-    """The next offset to fold, as stored in Redis (M in `fold_engine`)."""
+    """The next offset to fold, as stored in Redis (M in the package's docstring)."""
     live_from: int
-    """The group's offset at assignment (N in `fold_engine`). Earlier records' outputs are on the log."""
+    """The group's offset at assignment (N). Earlier records' outputs are on the log."""
     recent: RecentOutputs
     end: int = 0
     """The offset from which readers are given the state. At first, the end of the log at assignment."""

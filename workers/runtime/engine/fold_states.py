@@ -31,7 +31,7 @@ logger = logging.getLogger(__name__)
 
 
 class FoldStates(Generic[S]):
-    """The partitions that one fold engine owns, with their states. M and N are as in `fold_engine`."""
+    """The partitions of one fold engine, with their states. The package's docstring explains M and N."""
 
     def __init__(
         self,

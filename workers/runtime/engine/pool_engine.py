@@ -1,17 +1,7 @@
 """The pool engine: reads one topic, and runs slow and costly tasks side by side.
 
-Every role worker is this around a handler. Tasks of one key run one after the other, tasks of different keys
-side by side:
-
-    1. poll: records go to the lane of their key             ┐ the loop
-    2. start: each lane that is free takes its next task     ┘ (see `turns`)
-    3. a task ends: its outputs are written and acknowledged, then its lane continues (see `pool_tasks`)
-    4. the offsets of finished tasks are committed, once a beat (see `committer`)
-
-Tasks that finish out of order are in the commit's metadata (see `done_offsets`), so a crash repeats only the
-tasks in flight. A task that kills its process is found and given up (see `crash_counts`). Partitions come and
-go in `pool_rebalances`; running tasks outlast a stop in `grace_period`. A full engine lends tasks
-to free ones in `sharing`. A sick one stays out of its consumer group while another is well (see `sickness`).
+Tasks of one key run one after the other. Of the four steps in the package's docstring, this loop does the
+first two.
 """
 
 import asyncio

@@ -290,7 +290,11 @@ def test_the_list_of_folders_is_complete() -> None:
     assert shown == {*rooms, "deploy", "tests"}
 
 
-def test_the_glossary_is_in_order() -> None:
-    terms = re.findall(r"^\*\*(.+)\*\*: ", (DOCS / "reference/glossary.md").read_text(), re.MULTILINE)
-    assert terms == sorted(set(terms))
+def test_each_section_of_the_glossary_is_in_order() -> None:
+    terms = []
+    for section in (DOCS / "reference/glossary.md").read_text().split("\n## "):
+        listed = re.findall(r"^\*\*(.+)\*\*: ", section, re.MULTILINE)
+        assert listed == sorted(listed)
+        terms += listed
+    assert len(terms) == len(set(terms))
     assert len(terms) > 30

@@ -1,11 +1,16 @@
-"""The README's fleet works as printed: its workers, its job and its metric."""
+"""The README's fleet works as printed, and so does the example that it leads to."""
+
+import re
 
 import pytest
 
+from tests.support.page_output import pattern_of, squeezed, steps
+from tests.support.pages import block_with
 from tests.support.processes.fleets import until
-from tests.support.processes.readme_fleet import readme_block, readme_fleet
+from tests.support.processes.readme_fleet import page_fleet, readme_fleet
 from tests.support.samples.git_repos import git
 
+BULK_EDITS = "docs/guides/bulk-edits.md"
 WORK = """
 until [ -e "$AGENT_DIRECTORY/released" ]; do sleep 0.2; done
 case "$goal" in *"Round totals"*) echo "$1" > totals.txt;; *"second refund"*) echo "$1" > refunds.txt;; esac
@@ -15,7 +20,7 @@ case "$goal" in *"Round totals"*) echo "$1" > totals.txt;; *"second refund"*) ec
 @pytest.mark.curl
 @pytest.mark.kcat
 def test_a_job_on_the_topic_shows_in_the_metrics_and_lands(kafka, redis_server, tmp_path):
-    lines = readme_block("console", "/metrics").splitlines()
+    lines = block_with("README.md", "console", "/metrics").splitlines()
     job, submit, look, *shown, watch = (line.removeprefix("$ ") for line in lines)
     with readme_fleet(tmp_path, kafka, redis_server, WORK) as fleet:
         submitted = fleet.run(f"{job}; {submit}")
@@ -25,7 +30,7 @@ def test_a_job_on_the_topic_shows_in_the_metrics_and_lands(kafka, redis_server, 
             return fleet.run(look).stdout
 
         until(lambda: metrics().splitlines() == shown, metrics)
-        (fleet.agent_directory / "released").touch()
+        (tmp_path / "agent" / "released").touch()
         watched = fleet.run(watch)
         assert watched.returncode == 0, watched
     [branch] = git(fleet.repo, "branch", "--list", "convoy/*").split()
@@ -33,3 +38,21 @@ def test_a_job_on_the_topic_shows_in_the_metrics_and_lands(kafka, redis_server, 
         "claude",
         "codex",
     ]
+
+
+def assert_prints(fleet, command, printed):
+    ran = fleet.run(f"exec 2>&1; {command}")
+    assert ran.returncode == 0, ran
+    assert re.fullmatch(pattern_of(printed), squeezed(ran.stdout)), f"$ {command}\n{ran.stdout}"
+
+
+@pytest.mark.curl
+def test_a_generator_a_reviewer_and_a_tester_work_as_the_guide_shows(kafka, redis_server, tmp_path):
+    (tmp_path / ".gitconfig").write_text("[user]\nname = Ann\nemail = ann@example.org\n")
+    (repo := tmp_path / "shop").mkdir()
+    with page_fleet(BULK_EDITS, repo, kafka, redis_server, {}) as fleet:
+        assert_prints(fleet, block_with(BULK_EDITS, "sh", "git init"), "")
+        (repo / "job.yaml").write_text(block_with(BULK_EDITS, "yaml", "# job.yaml"))
+        for command, printed in steps(BULK_EDITS):
+            assert_prints(fleet, command, printed)
+    assert git(repo, "show", "convoy/shop:cart.py").startswith("class Cart:")

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.pages import ROOT, blocks
+from tests.support.page_output import ID, pattern_of, squeezed, steps
+from tests.support.pages import ROOT
 from tests.support.processes.fleets import until
 from tests.support.processes.own_fleet import link_jars
 from tests.support.processes.tmux import terminal
@@ -18,36 +19,7 @@ from tests.support.waits import WAIT_SECONDS
 pytestmark = pytest.mark.tmux
 
 PAGE = "docs/start/tutorial.md"
-ID = r"\b(?=[a-f]*\d)[0-9a-f]{6,}(?:-[0-9a-f]{4,})*\b"
-TIME = r"\d{4}-\d\d-\d\d|\d+:\d\d(?::\d\d)?|\d+\.\d+ ?s\b"
-COMMAND = re.compile(r"^\$ ", re.MULTILINE)
 PROMPT = re.compile(r"(.*)^\[exit (\d+)\]\$\Z", re.DOTALL | re.MULTILINE)
-
-
-def steps():
-    """Yield each command of the page's `console` blocks, and the output that is printed below it."""
-    for block in blocks("console"):
-        if block.page == PAGE:
-            for step in COMMAND.split(block.text)[1:]:
-                yield step.partition("\n")[::2]
-
-
-def squeezed(text):
-    """Remove empty lines and alignment, which depends on the length of ids and times."""
-    return "".join(f"{' '.join(line.split())}\n" for line in text.splitlines() if line.strip())
-
-
-def pattern_of(printed):
-    """Any id or time matches. `…` matches the rest of a line or, on a line of its own, any lines."""
-    parts = []
-    for part in re.split(rf"(^…\n|…|{ID}|{TIME})", squeezed(printed), flags=re.MULTILINE):
-        if part.startswith("…"):
-            parts.append(".*" if part == "…" else r"(?:.*\n)*?")
-        elif re.fullmatch(ID, part):
-            parts.append(f"([0-9a-f-]{{{len(part)}}})")
-        else:
-            parts.append(f"(?:{TIME})" if re.fullmatch(TIME, part) else re.escape(part))
-    return "".join(parts)
 
 
 @pytest.fixture
@@ -87,7 +59,7 @@ def run(shell, command):
 
 def test_the_commands_print_what_the_page_shows(shell, tmp_path):
     real_ids = {}
-    for command, printed in steps():
+    for command, printed in steps(PAGE):
         status, output = run(shell, re.sub(ID, lambda shown: real_ids[shown[0]], command))
         match = re.fullmatch(pattern_of(printed), squeezed(output))
         assert status == 0, f"$ {command}\n{output}\nThe page shows:\n{printed}"

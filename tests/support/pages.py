@@ -66,6 +66,12 @@ def blocks(*languages: str) -> list[Block]:
     return [block for block in found if not languages or block.language in languages]
 
 
+def block_with(page: str, language: str, text: str) -> str:
+    """Return a page's only block in this language that contains the text."""
+    [found] = [block.text for block in blocks(language) if block.page == page and text in block.text]
+    return found
+
+
 def examples(text: str) -> Iterator[list[str]]:
     """Yield the commands in the code blocks of a help text."""
     for token in _MARKDOWN.parse(text):

@@ -1,4 +1,4 @@
-"""The fleet of the README, started by the README's own commands, with scripts for Claude Code and Codex.
+"""The fleets of the README and of a guide, started by the page's own commands.
 
 Only the addresses, the ports and the prefix of the topics are replaced.
 """
@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.support.models.llm_server import ModelServer
-from tests.support.pages import blocks
+from tests.support.pages import block_with
 from tests.support.processes.fleets import unique_prefix, until
 from tests.support.samples.git_repos import repository
 from tests.support.servers.ports import reserve_port
@@ -47,17 +47,11 @@ class Shop(unittest.TestCase):
 """
 
 
-def readme_block(language, text):
-    """Return the README's only block in this language that contains the text."""
-    [block] = [block.text for block in blocks(language) if block.page == "README.md" and text in block.text]
-    return block
-
-
 @dataclass
-class ReadmeFleet:
+class PageFleet:
     repo: Path
-    agent_directory: Path
-    """Agents can read it, and have it in $AGENT_DIRECTORY."""
+    export: str
+    """The page's line that names the servers."""
     environment: dict
     replacements: dict
     targets: list
@@ -69,9 +63,8 @@ class ReadmeFleet:
         )
 
     def run(self, script):
-        """Run a shell script in the repository, after the README's `export`."""
-        export = readme_block("sh", "convoy worker").splitlines()[0]
-        argv = ["sh", "-c", self.localise(f"{export}; {script}")]
+        """Run a shell script in the repository, after the page's `export`."""
+        argv = ["sh", "-c", self.localise(f"{self.export}; {script}")]
         return subprocess.run(
             argv, cwd=self.repo, env=self.environment, capture_output=True, text=True, timeout=WAIT_SECONDS
         )
@@ -84,32 +77,22 @@ def _is_healthy(address):
 
 
 @contextmanager
-def readme_fleet(directory, kafka, redis_url, work):
-    """Yield the fleet once it is up. Its agents run the shell script `work`, with their goal in $goal."""
-    commands = readme_block("sh", "convoy worker")
+def page_fleet(page, repo, kafka, redis_url, variables):
+    """Yield the fleet of a page once it is up. The folder above `repo` is its home."""
+    commands = block_with(page, "sh", "convoy worker")
     prefix = unique_prefix()
     printed_ports = re.findall(r"--metrics-port (\d+)", commands)
     ports = {printed: str(reserve_port()) for printed in printed_ports}
-    agent = directory / "agent" / "script"
-    roles = directory / "roles.toml"
-    log = directory / "fleet.log"
-    agent.parent.mkdir(mode=0o755)
-    agent.write_text(_AGENT.format(work=work))
-    agent.chmod(0o755)
-    with ModelServer() as models, log.open("w") as output:
-        roles.write_text(_ROLES.format(agent=agent, url=models.url))
-        fleet = ReadmeFleet(
-            repository(directory / "shop", {"cart.py": b"", "test_cart.py": _TEST, "convoy.toml": _SETTINGS}),
-            agent.parent,
+    log = repo.parent / "fleet.log"
+    with log.open("w") as output:
+        fleet = PageFleet(
+            repo,
+            commands.splitlines()[0],
             {
                 "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
-                "HOME": str(directory),
-                "ANTHROPIC_API_KEY": models.key,
-                "OPENAI_API_KEY": models.key,
+                "HOME": str(repo.parent),
                 "CONVOY_PREFIX": prefix,
-                "CONVOY_ROLES": str(roles),
-                "CONVOY_SANDBOX_PATHS": str(agent.parent),
-                "CONVOY_SANDBOX_VARIABLES": f"AGENT_DIRECTORY={agent.parent}",
+                **variables,
             },
             {
                 "localhost:9092": kafka,
@@ -137,3 +120,28 @@ def readme_fleet(directory, kafka, redis_url, work):
             shell.wait(WAIT_SECONDS)
             delete_topics({"bootstrap.servers": kafka}, prefix)
             erase_prefix(redis_url, prefix)
+
+
+@contextmanager
+def readme_fleet(directory, kafka, redis_url, work):
+    """Yield the README's fleet, in which the shell script `work` replaces Claude Code and Codex.
+
+    The script has its goal in $goal, and can read the folder `directory / "agent"` as $AGENT_DIRECTORY.
+    """
+    agent = directory / "agent" / "script"
+    roles = directory / "roles.toml"
+    agent.parent.mkdir(mode=0o755)
+    agent.write_text(_AGENT.format(work=work))
+    agent.chmod(0o755)
+    repo = repository(directory / "shop", {"cart.py": b"", "test_cart.py": _TEST, "convoy.toml": _SETTINGS})
+    with ModelServer() as models:
+        roles.write_text(_ROLES.format(agent=agent, url=models.url))
+        variables = {
+            "ANTHROPIC_API_KEY": models.key,
+            "OPENAI_API_KEY": models.key,
+            "CONVOY_ROLES": str(roles),
+            "CONVOY_SANDBOX_PATHS": str(agent.parent),
+            "CONVOY_SANDBOX_VARIABLES": f"AGENT_DIRECTORY={agent.parent}",
+        }
+        with page_fleet("README.md", repo, kafka, redis_url, variables) as fleet:
+            yield fleet

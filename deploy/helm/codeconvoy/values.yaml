@@ -78,7 +78,7 @@ defaults:
     allowPrivilegeEscalation: false
     readOnlyRootFilesystem: true
     capabilities: { drop: [ALL] }
-  # A worker can get the identity of a cloud through it: see docs/guides/clouds.md.
+  # A worker can get the identity of a cloud through it: see docs/guides/models.md#clouds.
   serviceAccountName: ""
   priorityClassName: ""
   runtimeClassName: ""

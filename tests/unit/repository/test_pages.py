@@ -261,7 +261,8 @@ def test_the_tables_of_a_job_have_all_fields_with_their_defaults() -> None:
     page = (DOCS / "reference/job-file.md").read_text()
     table = re.findall(r"^\| `(\S+)` \| .+ \| (?:`(.+)` )?\|$", page, re.MULTILINE)
     fields = dict(rows(inspect.type_info(JobSpec)))
-    for filled_in in re.findall(r"`(\S+)`", page.partition("## Filled in by `convoy`")[2]):
+    section = page.partition("## Filled in by `convoy`")[2].partition("\n## ")[0]
+    for filled_in in re.findall(r"`(\S+)`", section):
         parts = [name for name in fields if re.match(rf"{re.escape(filled_in)}\b", name)]
         assert parts, filled_in
         fields = {name: default for name, default in fields.items() if name not in parts}

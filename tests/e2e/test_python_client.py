@@ -9,7 +9,7 @@ from tests.support.waits import WAIT_SECONDS
 
 
 def test_the_ten_lines_of_the_manual(kafka, redis_server, tmp_path, tmp_path_factory):
-    program, *_ = [block.text for block in blocks("python") if block.page == "docs/guides/python.md"]
+    program, *_ = [block.text for block in blocks("python") if block.page == "docs/guides/submitting.md"]
     assert len(program.splitlines()) <= 10
     repo = project(tmp_path / "shop")
     with script_fleet(kafka, redis_server, tmp_path_factory) as fleet:

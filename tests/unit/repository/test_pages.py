@@ -269,7 +269,7 @@ def test_the_tables_of_a_job_have_all_fields_with_their_defaults() -> None:
 
 
 def test_submissions_are_as_described() -> None:
-    page = (DOCS / "guides/submitting.md").read_text()
+    page = (DOCS / "reference/fleets.md").read_text()
     assert f"up to {MAX_KEY_BYTES:,} bytes" in page
     assert f"up to {MAX_BYTES:,}." in page
     read_job((DOCS / "examples" / "submit" / "job.json").read_bytes(), load_roles())

@@ -126,6 +126,9 @@ class ResultFacts:
     ready_job: str = ""
     first_ready_job: str = ""
     refused_goal: str = ""
+    """The last goal of a refused result."""
+    has_other_refused_goals: bool = False
+    """A refusal does not record which of its goals is at fault."""
     outdated_job: str = ""
     """A job whose goals can't be applied before an update."""
     has_conflict: bool = False
@@ -276,6 +279,12 @@ _FINISHED_WORK = (
         StepKind.APPLY,
         AdvisedCommand("apply", "{ready_job}?"),
         before="make the check pass on your own branch, or add --no-check",
+    ),
+    _Row(
+        lambda it: it.has_other_refused_goals,
+        StepKind.TELL,
+        advise_tell("{refused_goal}"),
+        before="find the goal at fault, and use its id if it is not {refused_goal}",
     ),
     _Row(lambda it: it.refused_goal, StepKind.TELL, advise_tell("{refused_goal}")),
     _Row(lambda it: it.ready_job, StepKind.APPLY, AdvisedCommand("apply", "{ready_job}?")),

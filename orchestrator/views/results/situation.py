@@ -136,6 +136,7 @@ def _with_finished_work(facts: ResultFacts, inbox: "BranchInbox") -> ResultFacts
         ready_job=view.job.job_id[:SHORT_ID],
         first_ready_job=_first(goal.jobs[-1].job_id for goal in inbox.to_apply),
         refused_goal=_first(goal.goal_id for goal in reversed(inbox.refused_goals)),
+        has_other_refused_goals=len(inbox.refused_goals) > 1,
         outdated_job=_first(goal.jobs[-1].job_id for goal in inbox.to_update),
         sync_command=inbox.divergence.command if inbox.needs_sync else "",
         catch_up_command=inbox.divergence.catch_up,

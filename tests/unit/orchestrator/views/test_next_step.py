@@ -101,15 +101,18 @@ def test_a_refusal_holds_until_the_branch_or_the_result_changes(jobs):
 
 
 @pytest.mark.extended
-def test_an_update_that_has_not_helped_is_not_advised_again(jobs, monkeypatch):
+@pytest.mark.parametrize("goals", [("a",), ("a", "b")])
+def test_an_update_that_has_not_helped_is_not_advised_again(jobs, monkeypatch, goals):
     def fails_only_here(jobs, spec, root, commit):
         return check_with(jobs, replace(spec, check="[ ! -e a.call ]"), root, commit)
 
     monkeypatch.setattr("codeconvoy.orchestrator.actions.applying.merge_check.passed_commits", lambda *_: ())
-    job = jobs.run("a")
+    job = jobs.run(*goals)
     assert after_refusal(jobs, run=fails_only_here).command == "convoy update"
     assert jobs.update(job) is not None
-    assert after_refusal(jobs, run=fails_only_here).command == f'convoy tell {goal_ids(job)["a"][:8]} "…"'
+    advice = after_refusal(jobs, run=fails_only_here)
+    assert advice.command == f'convoy tell {goal_ids(job)[goals[-1]][:8]} "…"'
+    assert bool(advice.before) == (len(goals) > 1), "among several goals, the user has to choose"
 
 
 @pytest.mark.extended

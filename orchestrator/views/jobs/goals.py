@@ -28,6 +28,7 @@ from codeconvoy.schemas.reports import INCOMPLETE, AgentReport
 
 NOT_PUBLISHED = "finished, but not on the result branch"
 BLOCKED = "blocked, needs you"
+BEING_UPDATED = "being updated for your branch"
 
 
 class GoalState(StrEnum):
@@ -424,7 +425,7 @@ def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> 
     wait = author.wait
     state = author.state
     if state.task.carried is not None and state.task.role == GIT_ROLE:
-        return _Standing(GoalState.LANDING, "being updated for your branch")
+        return _Standing(GoalState.LANDING, BEING_UPDATED)
     if check := author.observed.checks.get(state.task.task_id):
         return _Standing(GoalState.LANDING, check)
     if wait is not None and not (wait.cause is WaitCause.START and state.reason):

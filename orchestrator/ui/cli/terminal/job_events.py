@@ -1,6 +1,7 @@
 """Formats what has happened to a job between two views of it, as lines."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from codeconvoy.orchestrator.fleet.wording import counted, duration, plain, short_line
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line, outlook
@@ -10,7 +11,14 @@ from codeconvoy.orchestrator.ui.cli.terminal.goal_table import ID_CHARS
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import requests_of
 from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_progress
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
-from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of, progress
+from codeconvoy.orchestrator.views.jobs.goals import (
+    BEING_UPDATED,
+    GoalState,
+    GoalView,
+    goals_of,
+    progress,
+    uncarried_goals,
+)
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import status_with_ci
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
@@ -92,17 +100,39 @@ def _assumptions(before: JobState | None, after: JobState) -> Iterator[str]:
 def everyday_events(before: JobView | None, view: JobView) -> Iterator[str]:
     """Yield the lines that replace the screen in a pipe: one for each new state of a goal."""
     yield from notices(before, view)
-    known = {goal.task_id: _milestone(goal) for goal in goals_of(before)} if before else {}
-    for goal in goals_of(view):
-        if before and _is_being_proposed(before, goal):
+    known = {goal.goal_id: _milestone(goal) for goal in _list_goals(before)} if before else {}
+    for goal in _list_goals(view):
+        if before and (_is_being_proposed(before, goal) or _is_still_queued(before, goal)):
             continue
-        if goal.task_id and _milestone(goal) not in ("", known.get(goal.task_id)):
+        if goal.task_id and _milestone(goal) not in ("", known.get(goal.goal_id)):
             edited = f"{counted(files, 'file')} edited, " if (files := _files_edited(goal)) else ""
             reason = short_line(one_line(goal.phrase))
             yield f"{goal.goal_id[:ID_CHARS]} {one_line(short_goal(goal.title))} · {edited}{reason}"
     yield from _delays(before.job if before else None, view.job, of_goals=False)
     yield from _new_requests(before, view)
     yield from _job_end(before, view)
+
+
+def _list_goals(view: JobView) -> Iterator[GoalView]:
+    """Yield a job's goals. One that is carried change by change is not ready in between."""
+    uncarried = uncarried_goals(view.job, ())
+    for goal in goals_of(view):
+        if goal.is_carried and goal.state.is_done and goal.goal_id in uncarried:
+            yield replace(goal, state=GoalState.LANDING, reason=BEING_UPDATED)
+        else:
+            yield goal
+
+
+def _is_still_queued(before: JobView, goal: GoalView) -> bool:
+    """Return whether a run of the gate has ended, and the goal only waits for its verdict or another run."""
+    return any(
+        task.state.queued == before.job.tasks[task_id].queued
+        and task_id in before.observed.checks
+        and not task.state.wait.gate_delay
+        for task in goal.authors
+        if task.wait and task.wait.cause is WaitCause.GATE
+        if (task_id := task.state.task.task_id) in before.job.tasks
+    )
 
 
 def _is_being_proposed(before: JobView, goal: GoalView) -> bool:
@@ -130,7 +160,7 @@ def _milestone(goal: GoalView) -> str:
         if is_looping:
             return "looping"
         return f"{_files_edited(goal)} edited"
-    if any(task.state.task.task_id in task.observed.checks for task in goal.authors):
+    if any(task.observed.checks.get(task.state.task.task_id) == goal.reason for task in goal.authors):
         return "being checked"  # not again for each command and second
     return cause_of(goal.reason)
 

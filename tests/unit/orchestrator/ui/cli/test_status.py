@@ -2,6 +2,7 @@
 
 from contextlib import nullcontext
 from dataclasses import replace
+from itertools import pairwise
 from types import SimpleNamespace
 
 import pytest
@@ -18,8 +19,9 @@ from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus, WorkPaused
 from codeconvoy.schemas.job_spec import TaskSpec
-from codeconvoy.schemas.results import Imported
+from codeconvoy.schemas.results import Imported, Worked
 from codeconvoy.schemas.tasks import ImportWork
+from codeconvoy.schemas.workspace.state import GateState, RunningCheck
 from codeconvoy.workers.coding.turns.activities import Activity
 from tests.support.samples.screens import land, started
 from tests.support.samples.submitted import submitted
@@ -151,3 +153,32 @@ def test_a_clone_of_a_deployed_fleet_lists_only_its_own_repository(paused, monke
     printed = capsys.readouterr().out
     assert "topic" in printed
     assert "posts" not in printed
+
+
+def pass_gate(world, task):
+    """Yield the views of a task from its place in the queue to its landing."""
+    world.queues(task)
+    run = RunningCheck(run_id="r", head=0, tasks=(task.task_id,), since=1)
+    for running in ((), (run,), ()):
+        yield JobView(world.state, Observations(gate=GateState(running=running)))
+    world.answer(task, result=Worked(), changed=("a",))
+    yield JobView(world.state)
+
+
+def piped_states(views, title):
+    lines = (line for pair in pairwise((None, *views)) for line in everyday_events(*pair))
+    return [line.partition(" · ")[2] for line in lines if f"{title} · " in line]
+
+
+def test_a_pipe_has_no_second_wait_between_a_check_and_its_verdict():
+    world, (task,) = started("Add paging")
+    states = piped_states(pass_gate(world, task), "Add paging")
+    assert len(states) == len(set(states)) == 3
+
+
+def test_a_pipe_has_one_line_for_carrying_all_changes_of_a_goal(carrying):
+    views = []
+    for _ in range(3):
+        (task,) = (task for task in carrying.waiting() if task.carried)
+        views += pass_gate(carrying, task)
+    assert piped_states(views, "first") == ["being updated for your branch", "ready, 1 file"]

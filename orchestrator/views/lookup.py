@@ -17,8 +17,9 @@ from codeconvoy.schemas.job.reviews.voting import awaits_vote
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import Retry
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.git.user_context import USER_DIRECTORY
-from codeconvoy.workers.result.goals import goal_records, latest_tasks
+from codeconvoy.workers.result.goals import GoalTask, goal_records, latest_tasks
 from codeconvoy.workers.runtime.projection.job_index import SUMMARY
 from codeconvoy.workers.runtime.projection.job_search import jobs_matching
 from codeconvoy.workers.runtime.projection.protocol import Jobs
@@ -356,3 +357,13 @@ async def find_job(projection: Jobs, wanted: str | None) -> JobState:
     if len(matches) > 1:
         raise BadInput("job", f"{len(matches)} ids begin with {wanted!r}", "Use more characters of the id")
     return matches[0]
+
+
+def find_earlier_turns(task: Task, family: Sequence[JobState]) -> list[GoalTask]:
+    """Return the tasks that this one continues, the oldest first."""
+    return [
+        GoalTask(job, job.tasks[task_id])
+        for task_id in reversed(task.continues)
+        for job in family
+        if task_id in job.tasks
+    ]

@@ -15,7 +15,7 @@ from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, 
 from codeconvoy.orchestrator.views.history.conversations import turns_of
 from codeconvoy.orchestrator.views.jobs.goals import goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
-from codeconvoy.orchestrator.views.lookup import continuations
+from codeconvoy.orchestrator.views.lookup import continuations, find_earlier_turns
 from codeconvoy.orchestrator.views.needs_person.attention import is_rescued
 from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision, judged_author
@@ -32,7 +32,6 @@ from codeconvoy.schemas.reports import INCOMPLETE
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
 from codeconvoy.workers.redact import Redact
-from codeconvoy.workers.result.goals import GoalTask
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.tasks.command_outputs import read_log
 
@@ -48,7 +47,7 @@ async def show(visit: Visit) -> PageView:
     task = state.task
     view = await read_view(visit, job)
     family = await visit.family(job) if job.ended or task.continues else ()
-    earlier_turns = _earlier_turns(task, family)
+    earlier_turns = find_earlier_turns(task, family)
     transcript = list[TranscriptEntry]()
     turns = (*(earlier.state.task for earlier in earlier_turns), task)
     for turn in turns:
@@ -116,16 +115,6 @@ async def show(visit: Visit) -> PageView:
 
 def _is_incomplete(view: JobView, task: Task) -> bool:
     return any(goal.task_id == task.task_id and goal.is_incomplete for goal in goals_of(view))
-
-
-def _earlier_turns(task: Task, family: Sequence[JobState]) -> list[GoalTask]:
-    """Return the tasks that this one continues, the oldest first."""
-    return [
-        GoalTask(job, job.tasks[task_id])
-        for task_id in reversed(task.continues)
-        for job in family
-        if task_id in job.tasks
-    ]
 
 
 def conversation_of(

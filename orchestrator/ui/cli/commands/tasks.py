@@ -30,7 +30,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines, task_l
 from codeconvoy.orchestrator.views.history.conversations import ModelCall, follow_transcript, turns_of
 from codeconvoy.orchestrator.views.jobs.as_json import task_json
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, read_job_views
-from codeconvoy.orchestrator.views.lookup import UNFINISHED, find_job, find_task
+from codeconvoy.orchestrator.views.lookup import UNFINISHED, find_earlier_turns, find_job, find_task
 from codeconvoy.orchestrator.views.results.undone import DROP_LABELS
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import label_of
@@ -40,6 +40,7 @@ from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.workers.llm.prompt_store import TranscriptEntry
 from codeconvoy.workers.runtime.projection.job_index import by_task
+from codeconvoy.workers.runtime.projection.job_search import family_of
 
 
 class TaskFilter(StrEnum):
@@ -137,19 +138,22 @@ def show(
         _show_diff(task, output)
         return
 
-    async def work(fleet: Fleet) -> tuple[TaskView, Sequence[ModelCall]]:
+    async def work(fleet: Fleet) -> tuple[TaskView, Sequence[ModelCall], Sequence[TaskView]]:
         job, state = await find_task(fleet.jobs(), task)
         (of_job,) = await read_job_views(fleet, [job])
-        return of_job.task(state), await turns_of(fleet.prompts(), state.task.workspace, state.task.task_id)
+        calls = await turns_of(fleet.prompts(), state.task.workspace, state.task.task_id)
+        family = await family_of(fleet.jobs(), job) if state.task.continues else ()
+        continued = [TaskView(one.job, one.state) for one in find_earlier_turns(state.task, family)]
+        return of_job.task(state), calls, continued
 
-    view, turns = with_fleet(work)
+    view, turns, continued = with_fleet(work)
     if output is Output.JSON:
         print_json(
             task_json(view)
             | {"votes": view.votes, "calls": [turn_json(turn, texts=prompts) for turn in turns]}
         )
         return
-    for line in (*task_lines(view, turns), *(turn_lines(turns, texts=prompts))):
+    for line in (*task_lines(view, turns, continued), *(turn_lines(turns, texts=prompts))):
         stdout().print(plain(line), soft_wrap=True)
 
 

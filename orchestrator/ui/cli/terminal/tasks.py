@@ -32,7 +32,10 @@ def question_lines(state: TaskState) -> Iterator[str]:
         yield f"Answer it: {reply_command(state)}"
 
 
-def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
+def task_lines(
+    view: TaskView, turns: Sequence[ModelCall], continued: Sequence[TaskView] = ()
+) -> Iterator[str]:
+    """Yield the facts of a task. The votes include those on the `continued` tasks of its goal."""
     job = view.job
     state = view.state
     task = view.state.task
@@ -61,7 +64,7 @@ def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
         earlier = [f"earlier {ballot}" for ballot in work.earlier_votes]
         for line in (*earlier, *([f"reply   {work.reply}"] if work.reply else ())):
             yield line.replace("\n", "\n          ")
-    for ballot in view.votes:
+    for ballot in (ballot for turn in (*continued, view) for ballot in turn.votes):
         yield f"vote    {ballot}".replace("\n", "\n          ")
     yield f"calls   {calls}"
 

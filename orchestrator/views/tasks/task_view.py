@@ -46,6 +46,12 @@ class TaskView:
         return ""
 
     @property
+    def agent_round(self) -> int:
+        """The latest round of its agent. A reviewed change waits and lands in a further one."""
+        acceptance = self.state.acceptance
+        return acceptance.round if acceptance else self.state.task.round
+
+    @property
     def activity(self) -> Activity | None:
         return self.observed.activities.get(self.state.task.task_id)
 

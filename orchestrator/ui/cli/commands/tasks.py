@@ -100,7 +100,7 @@ def _row(view: TaskView, id_length: int) -> tuple[str, ...]:
         task.goal_id[:id_length],
         task.role,
         plain(label_of(state)),
-        str(task.round),
+        str(view.agent_round),
         DROP_LABELS.get(view.undone_status, str(state.status)),
         why,
     )

@@ -42,7 +42,7 @@ def task_lines(
     reason = state.reason or view.trouble or view.waiting
     goal = task.goal.partition("\n")[0]
     calls = f"{len(turns)} kept" if turns else "none kept: none was made, or they have expired"
-    yield f"task    {task.task_id}, round {task.round}: {goal}"
+    yield f"task    {task.task_id}, round {view.agent_round}: {goal}"
     if task.continues:
         yield f"goal    {task.goal_id}"
     yield f"for     {task.role} {task.path}"

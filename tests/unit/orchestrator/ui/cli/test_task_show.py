@@ -32,3 +32,10 @@ def test_a_follow_up_has_the_votes_on_the_earlier_changes_of_its_goal(jobs, goal
     jobs.tell(goal, "More")
     tasks.show(goal)
     assert capsys.readouterr().out.count(f"{REVIEWER} approved") == 2
+
+
+def test_landing_an_approved_change_is_no_further_round(jobs, goal, capsys):
+    tasks.show(goal)
+    assert "round 1:" in capsys.readouterr().out
+    tasks.tasks(jobs.rounds[0].job_id)
+    assert f"{goal} coder a 1 done" in " ".join(capsys.readouterr().out.split())

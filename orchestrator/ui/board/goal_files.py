@@ -1,5 +1,6 @@
 """Chooses the pictures and the other attachments that a page shows with a goal. Pure."""
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
@@ -23,6 +24,12 @@ class GoalFiles:
     def of_agent(self) -> tuple[Attachment, ...]:
         """The pictures that the report may name, oldest first. A follow-up begins with the old text."""
         return (*self.earlier, *self.current)
+
+    @property
+    def unambiguous(self) -> tuple[Attachment, ...]:
+        """The pictures that an older text may name. If a path has several, the text could mean any."""
+        versions = Counter(picture.name for picture in self.of_agent)
+        return tuple(picture for picture in self.of_agent if versions[picture.name] == 1)
 
 
 def gather_files(authors: Iterable[Task], report: AgentReport | None) -> GoalFiles:

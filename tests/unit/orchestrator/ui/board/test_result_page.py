@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.ui.board.actions import apply_goal, apply_result
 from codeconvoy.orchestrator.ui.board.diffs import split_diff
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetSession
 from codeconvoy.orchestrator.ui.board.forms import Form
+from codeconvoy.orchestrator.ui.board.goal_files import GoalFiles
 from codeconvoy.orchestrator.ui.board.live import describe
 from codeconvoy.orchestrator.ui.board.pages import drafts, overview, result
 from codeconvoy.orchestrator.ui.board.pages import task as task_page
@@ -26,6 +27,7 @@ from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.results import Worked
+from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
 from tests.support.fakes.host_sandbox import run_checks_on_host
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
@@ -216,22 +218,29 @@ def test_the_diff_of_a_goal_has_apply_only_if_it_is_the_whole_result(jobs):
     assert "Open pull request" not in whole, "there is no remote"
 
 
+def read_task(jobs, job, *said):
+    entries = [TranscriptEntry(at=0, round=1, kind=EntryKind.AGENT, text=text) for text in said]
+    prompts = Mock(transcript=AsyncMock(return_value=(entries, "")))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(type(jobs.fleet), "prompts", lambda _: prompts)
+        patch.setattr(task_page, "turns_of", AsyncMock(return_value=()))
+        view = visit(jobs, job, task_page.show, task=goal_ids(job)["a"])
+    return Renderer(str, is_read_only=False).page(view)
+
+
 def run_with_report(jobs, **fields):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("tests.support.worlds.goal_jobs.Worked", partial(Worked, report=AgentReport(**fields)))
         return jobs.run("a")
 
 
-def test_an_incomplete_goal_is_marked_on_every_page(jobs, monkeypatch):
+def test_an_incomplete_goal_is_marked_on_every_page(jobs):
     job = run_with_report(jobs, is_incomplete=True, caveats=("No logo.",))
     render = Renderer(str, is_read_only=False).content
     assert re.search('data-confirm="Change the branch[^"]*incomplete', read(jobs, job)[0])
     assert "incomplete" in [lane.status for lane in lanes_of(JobView(job), 10)]
     assert "No logo." in render(visit(jobs, job, overview.show)).partition('id="results"')[0]
-    prompts = Mock(transcript=AsyncMock(return_value=([], "")))
-    monkeypatch.setattr(type(jobs.fleet), "prompts", lambda _: prompts)
-    monkeypatch.setattr(task_page, "turns_of", AsyncMock(return_value=()))
-    assert "is-incomplete" in render(visit(jobs, job, task_page.show, task=goal_ids(job)["a"]))
+    assert "is-incomplete" in read_task(jobs, job)
 
 
 def test_a_picture_stays_where_the_report_has_it(jobs):
@@ -246,3 +255,20 @@ def test_a_picture_stays_where_the_report_has_it(jobs):
         assert re.findall('<img src="(.*?)"', report) == [f"/pictures/{named.sha256}"]
         assert re.findall('<img src="(.*?)"', below) == [f"/pictures/{other.sha256}"]
         assert "<b>" not in report
+
+
+@pytest.mark.extended
+def test_a_conversation_and_an_earlier_report_show_their_pictures(jobs):
+    picture = Attachment(name="cart.png", sha256="a" * 64, size=1, picture_format="png")
+    text = "![the cart](cart.png)"
+    job = run_with_report(jobs, did="Done", earlier=(text,), pictures=(picture,))
+    html, _ = read(jobs, job)
+    assert html.count('alt="the cart"') == 1
+    assert 'class="gallery"' in html, "a current picture is not folded away"
+    assert read_task(jobs, job, text).count('alt="the cart"') == 2
+
+
+def test_an_older_text_gets_no_picture_that_a_follow_up_has_taken_again():
+    old, new = (Attachment(name="cart.png", sha256=digit * 64, size=1) for digit in "01")
+    other = Attachment(name="list.png", sha256="2" * 64, size=1)
+    assert GoalFiles((), current=(new,), earlier=(old, other)).unambiguous == (other,)

@@ -129,6 +129,8 @@ class GoalView:
     is_partly_undone: bool = False
     closed_pull: str = ""
     """The URL of its pull request, if the goal was dropped because that was closed."""
+    will_continue: str = ""
+    """The id of the goal that its task will continue, until the job has created that task."""
 
     @property
     def result(self) -> ResultState:
@@ -388,14 +390,17 @@ def _announced(job: JobState, shown: Collection[str]) -> list[GoalView]:
     """Return the goals that have no task yet, without those whose ids are `shown` already."""
     if job.spec is None:
         return []
-    carried = {task.index for task in job.spec.retry.tasks if task.continues and task.continues[-1] in shown}
+    continued = {task.index: task.continues[-1] for task in job.spec.retry.tasks if task.continues}
     standing = _Standing(GoalState.STOPPED, "not started") if job.ends_as else _Standing(GoalState.WAITING)
     if job.planned is not None and job.spec.plan_only:
         standing = _Standing(GoalState.DONE, "planned")
     return [
-        standing.view(task.path or first_line(task.goal or job.spec.goal), task.role)
+        replace(
+            standing.view(task.path or first_line(task.goal or job.spec.goal), task.role),
+            will_continue=continued.get(index, ""),
+        )
         for index, task in enumerate(job.planned.tasks if job.planned else listed_tasks(job.spec))
-        if index not in carried
+        if continued.get(index) not in shown
     ]
 
 

@@ -113,9 +113,12 @@ class BranchInbox:
         def is_recent(goal: InboxGoal) -> bool:
             return goal.workspace == latest or goal.jobs[-1] is self.job
 
-        return [
+        goals = [
             goal for goal in self.history if goal.state.is_pending or goal.awaits_apply or is_recent(goal)
         ]
+        # Until a follow-up or a retry has its task, it would count as a second goal.
+        kept = {goal.goal_id for goal in goals if goal.goal_id and goal.state is not ResultState.DROPPED}
+        return [goal for goal in goals if goal.view.will_continue not in kept]
 
     @property
     def kept_goals(self) -> list[InboxGoal]:

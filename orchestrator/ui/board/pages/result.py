@@ -194,9 +194,7 @@ async def _select(visit: Visit, job: JobState, inbox: BranchInbox) -> ShownResul
         notes = whole.notes
         if inbox.to_apply or inbox.open_views:
             parts = [part.changes for part in whole.ready_parts or whole.parts]
-            # Until a follow-up has its task, it would count as a second goal.
-            listed = [goal for goal in inbox.goals if goal.goal_id or not goal.job.purpose.is_follow_up]
-            return ShownResult(inbox, listed, parts, notes, is_ready=bool(whole.ready_parts))
+            return ShownResult(inbox, inbox.goals, parts, notes, is_ready=bool(whole.ready_parts))
     # Nothing is pending, so the page is the record of all that the workspace has brought.
     changes = await read_job_changes(visit.fleet, job, inbox)
     name = changes.workspace.name if changes.workspace else None

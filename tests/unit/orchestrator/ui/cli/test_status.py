@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.views.results.result_goals import follow_goals
 from codeconvoy.orchestrator.views.tasks.waiting import Observations, normal_wait
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job_facts import JobStatus, WorkPaused
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.results import Imported, Worked
@@ -30,8 +31,8 @@ from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 CEILING = "ceiling: waiting until 2024-10-05 00:00 UTC: the daily ceiling of $1.00 does not cover a call"
 
 
-def inbox_of(view):
-    return BranchInbox("/shop", "main", True, True, [view], follow_goals([view], {}, "main"), {})
+def inbox_of(*views):
+    return BranchInbox("/shop", "main", True, True, views, follow_goals(views, {}, "main"), {})
 
 
 def status_text(view):
@@ -182,3 +183,11 @@ def test_a_pipe_has_one_line_for_carrying_all_changes_of_a_goal(carrying):
         (task,) = (task for task in carrying.waiting() if task.carried)
         views += pass_gate(carrying, task)
     assert piped_states(views, "first") == ["being updated for your branch", "ready, 1 file"]
+
+
+def test_a_follow_up_that_has_not_begun_is_no_further_goal():
+    world, (task,) = started("Add paging")
+    land(world, task, 0.1, "a.py")
+    later = JobView(JobWorld(follow_up(world.state, [world.state.tasks[task.task_id]])).state)
+    assert [goal.goal_id for goal in inbox_of(JobView(world.state), later).goals] == [task.goal_id]
+    assert len(inbox_of(later).goals) == 1, "without the earlier job, it stands for the goal"

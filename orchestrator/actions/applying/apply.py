@@ -127,8 +127,8 @@ class ApplyOptions:
 _DEFAULTS = ApplyOptions()
 
 
-def read_tips(changes: JobChanges, cache: Path) -> tuple[str, str, str | None] | None:
-    """Return what `find_apply_target` depends on in git: the current branch, its tip, and the result's."""
+def read_tips(changes: JobChanges, cache: Path) -> tuple[str, str, str | None, int] | None:
+    """Return what `find_apply_target` depends on in git: the branch, both tips, the number of remotes."""
     if changes.workspace is None:
         return None
     try:
@@ -136,7 +136,7 @@ def read_tips(changes: JobChanges, cache: Path) -> tuple[str, str, str | None] |
         tip = branch_tip(open_base(changes.workspace.base, cache), changes.workspace.base.branch)
     except (BadInput, Unavailable):
         return None
-    return target.branch, target.head, tip
+    return target.branch, target.head, tip, len(target.repo.remotes)
 
 
 def find_apply_target(changes: JobChanges, cache: Path) -> ApplyTarget | None:

@@ -272,3 +272,15 @@ def test_an_older_text_gets_no_picture_that_a_follow_up_has_taken_again():
     old, new = (Attachment(name="cart.png", sha256=digit * 64, size=1) for digit in "01")
     other = Attachment(name="list.png", sha256="2" * 64, size=1)
     assert GoalFiles((), current=(new,), earlier=(old, other)).unambiguous == (other,)
+
+
+@pytest.mark.extended
+def test_a_running_board_offers_a_pull_request_after_the_first_remote_was_added(jobs):
+    async def look_twice(visit):
+        before = await result.read_result(visit, job)
+        git(jobs.repo, "remote", "add", "origin", str(jobs.repo))
+        after = await result.read_result(visit, job)
+        return before.can_publish, after.can_publish
+
+    job = jobs.run("a")
+    assert visit(jobs, job, look_twice) == (False, True)

@@ -50,6 +50,7 @@ from codeconvoy.orchestrator.views.results.left_work import is_fruitless_follow_
 from codeconvoy.orchestrator.views.results.whole_result import read_whole_result_of
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.attachments import joined
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import PullRequestSpec
@@ -227,6 +228,7 @@ async def send_message(visit: Visit, form: Form) -> ActionResult:
         is_answer=bool(question),
         seen=seen,
         question=question,
+        attachments=joined(form.files.get("attach", ())),
     )
     return await _steer(visit, tell, "Sent.")
 

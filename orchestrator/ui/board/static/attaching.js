@@ -1,4 +1,4 @@
-// The boxes for a goal or a comment: the files that are pasted, dropped or chosen, and boxes for further goals.
+// The boxes for a goal, comment or message: the files that are pasted, dropped or chosen, and boxes for further goals.
 
 const THUMBNAIL_PIXELS = 96;
 const fileOfItem = new WeakMap();

@@ -7,8 +7,9 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 import pytest
 
 from codeconvoy.orchestrator.actions.applying.merge_check import GoalRefused, MergeRefused
+from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.ui.board.actions import apply_goal, apply_result
+from codeconvoy.orchestrator.ui.board.actions import apply_goal, apply_result, send_message
 from codeconvoy.orchestrator.ui.board.diffs import split_diff
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetSession
 from codeconvoy.orchestrator.ui.board.forms import Form
@@ -23,13 +24,15 @@ from codeconvoy.orchestrator.ui.board.urls import Query
 from codeconvoy.orchestrator.ui.board.visit import Visit
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.tasks.drafts import Patch
-from codeconvoy.schemas.attachments import Attachment
+from codeconvoy.schemas.attachments import Attachment, Upload
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
+from codeconvoy.workers.runtime.projection.task_records import read_attachment
 from tests.support.fakes.host_sandbox import run_checks_on_host
 from tests.support.samples.git_repos import commit, git, repository
+from tests.support.samples.pictures import png
 from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
 
 
@@ -284,3 +287,23 @@ def test_a_running_board_offers_a_pull_request_after_the_first_remote_was_added(
 
     job = jobs.run("a")
     assert visit(jobs, job, look_twice) == (False, True)
+
+
+@pytest.mark.extended
+def test_a_message_on_the_page_of_a_task_takes_a_picture(jobs, monkeypatch):
+    continuations = []
+
+    async def steer(action):
+        continuations.append(await action(Steering(jobs.fleet, Settings(cache=jobs.fleet.cache), print)))
+        return continuations[-1]
+
+    async def send(visit):
+        await send_message(visit, Form({"text": ["Like this"]}, {field: [Upload.of("cart.png", png())]}))
+
+    monkeypatch.setattr(Visit, "control", Mock(steer=steer))
+    job = jobs.run("a")
+    (field,) = re.findall('type="file" name="(.*?)"', read_task(jobs, job))
+    visit(jobs, job, send, task=goal_ids(job)["a"])
+    jobs.finish(continuations[0].successor)
+    (file,) = jobs.rounds[-1].messages[-1].attachments
+    assert jobs.wait(read_attachment(jobs.fleet.records(), file)) == png()

@@ -23,6 +23,7 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.group_records import StartCause
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.workers.result.carrying import carried_files
@@ -153,9 +154,11 @@ def _attempts_by_goal(views: Sequence[JobView]) -> Sequence[Sequence[_Attempt]]:
 
 
 def _has_left_new_goals(job: JobState) -> bool:
-    """Return whether an ended job has got as far as carrying, and no earlier job has its own goals."""
+    """Return whether an ended job was cancelled or was carrying, and no earlier job has its own goals."""
     if job.spec is None or job.purpose.is_continuation:
         return False
+    if job.status is JobStatus.CANCELLED and job.refusal is None:  # a refused job leaves nothing to continue
+        return True
     return bool(job.following.pending or job.following.wave)
 
 

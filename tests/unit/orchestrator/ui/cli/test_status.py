@@ -191,3 +191,25 @@ def test_a_follow_up_that_has_not_begun_is_no_further_goal():
     later = JobView(JobWorld(follow_up(world.state, [world.state.tasks[task.task_id]])).state)
     assert [goal.goal_id for goal in inbox_of(JobView(world.state), later).goals] == [task.goal_id]
     assert len(inbox_of(later).goals) == 1, "without the earlier job, it stands for the goal"
+
+
+def test_a_job_that_is_cancelled_in_its_trial_run_keeps_its_goals():
+    world = JobWorld()
+    world.say(
+        submitted(
+            spec(
+                files=(),
+                tasks=(TaskSpec(role="coder", goal="Add paging"),),
+                pipeline=EDITS_ONLY,
+                check="make",
+            )
+        )
+    )
+    world.imports()
+    world.cancel()
+    world.answer_voids()
+    world.ends(JobStatus.CANCELLED)
+    assert not world.state.units
+    shown = " ".join(status_text(JobView(world.state)).split())
+    assert "Add paging not started" in shown
+    assert "next convoy retry j" in shown

@@ -2,6 +2,7 @@
 
 from contextlib import nullcontext
 from dataclasses import replace
+from itertools import pairwise
 from types import SimpleNamespace
 
 import pytest
@@ -16,10 +17,12 @@ from codeconvoy.orchestrator.views.results.result_goals import follow_goals
 from codeconvoy.orchestrator.views.tasks.waiting import Observations, normal_wait
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job_facts import JobStatus, WorkPaused
 from codeconvoy.schemas.job_spec import TaskSpec
-from codeconvoy.schemas.results import Imported
+from codeconvoy.schemas.results import Imported, Worked
 from codeconvoy.schemas.tasks import ImportWork
+from codeconvoy.schemas.workspace.state import GateState, RunningCheck
 from codeconvoy.workers.coding.turns.activities import Activity
 from tests.support.samples.screens import land, started
 from tests.support.samples.submitted import submitted
@@ -28,8 +31,8 @@ from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 CEILING = "ceiling: waiting until 2024-10-05 00:00 UTC: the daily ceiling of $1.00 does not cover a call"
 
 
-def inbox_of(view):
-    return BranchInbox("/shop", "main", True, True, [view], follow_goals([view], {}, "main"), {})
+def inbox_of(*views):
+    return BranchInbox("/shop", "main", True, True, views, follow_goals(views, {}, "main"), {})
 
 
 def status_text(view):
@@ -151,3 +154,62 @@ def test_a_clone_of_a_deployed_fleet_lists_only_its_own_repository(paused, monke
     printed = capsys.readouterr().out
     assert "topic" in printed
     assert "posts" not in printed
+
+
+def pass_gate(world, task):
+    """Yield the views of a task from its place in the queue to its landing."""
+    world.queues(task)
+    run = RunningCheck(run_id="r", head=0, tasks=(task.task_id,), since=1)
+    for running in ((), (run,), ()):
+        yield JobView(world.state, Observations(gate=GateState(running=running)))
+    world.answer(task, result=Worked(), changed=("a",))
+    yield JobView(world.state)
+
+
+def piped_states(views, title):
+    lines = (line for pair in pairwise((None, *views)) for line in everyday_events(*pair))
+    return [line.partition(" · ")[2] for line in lines if f"{title} · " in line]
+
+
+def test_a_pipe_has_no_second_wait_between_a_check_and_its_verdict():
+    world, (task,) = started("Add paging")
+    states = piped_states(pass_gate(world, task), "Add paging")
+    assert len(states) == len(set(states)) == 3
+
+
+def test_a_pipe_has_one_line_for_carrying_all_changes_of_a_goal(carrying):
+    views = []
+    for _ in range(3):
+        (task,) = (task for task in carrying.waiting() if task.carried)
+        views += pass_gate(carrying, task)
+    assert piped_states(views, "first") == ["being updated for your branch", "ready, 1 file"]
+
+
+def test_a_follow_up_that_has_not_begun_is_no_further_goal():
+    world, (task,) = started("Add paging")
+    land(world, task, 0.1, "a.py")
+    later = JobView(JobWorld(follow_up(world.state, [world.state.tasks[task.task_id]])).state)
+    assert [goal.goal_id for goal in inbox_of(JobView(world.state), later).goals] == [task.goal_id]
+    assert len(inbox_of(later).goals) == 1, "without the earlier job, it stands for the goal"
+
+
+def test_a_job_that_is_cancelled_in_its_trial_run_keeps_its_goals():
+    world = JobWorld()
+    world.say(
+        submitted(
+            spec(
+                files=(),
+                tasks=(TaskSpec(role="coder", goal="Add paging"),),
+                pipeline=EDITS_ONLY,
+                check="make",
+            )
+        )
+    )
+    world.imports()
+    world.cancel()
+    world.answer_voids()
+    world.ends(JobStatus.CANCELLED)
+    assert not world.state.units
+    shown = " ".join(status_text(JobView(world.state)).split())
+    assert "Add paging not started" in shown
+    assert "next convoy retry j" in shown

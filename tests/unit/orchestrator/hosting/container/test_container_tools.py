@@ -21,6 +21,10 @@ PROJECTS = {
     "python>=3.12,=3.13 uv": {"pyproject.toml": '[project]\nrequires-python = ">=3.12"'},
     "python=3.12.4 uv": {"requirements.txt": "", ".python-version": "# ours\n3.12.4\n"},
     "python>=3.9,=3,=3.13 uv poetry": {"pyproject.toml": '[tool.poetry.dependencies]\npython = "^3.9"'},
+    "python>=3.11,=3,=3.13 uv>=0.9.2,=0.9": {
+        "pyproject.toml": '[project]\nrequires-python = "~=3.11"\n[tool.uv]\nrequired-version = "~=0.9.2"'
+    },
+    "python>=3,=3,=3.13 uv": {"pyproject.toml": '[project]\nrequires-python = "~=3"'},
     "nodejs=22 pnpm=10.18.0": {"package.json": '{"packageManager": "pnpm@10.18.0+sha1.a"}', ".nvmrc": "v22"},
     "nodejs>=20,<23,=22 yarn=1": {
         "package.json": '{"engines": {"node": "18.x || >=20 <23"}}',
@@ -38,6 +42,10 @@ PROJECTS = {
     "rust=1.85": {"Cargo.toml": "", "rust-toolchain.toml": '[toolchain]\nchannel = "1.85"'},
     "openjdk=21 maven=3": {"pom.xml": "<maven.compiler.release>21</maven.compiler.release>"},
     "openjdk=11": {"build.gradle": "", "gradlew": "", "mise.toml": '[tools]\njava = "temurin-11.0.2"'},
+    "openjdk=17 maven=3": {"pom.xml": ""},
+    "openjdk=21 gradle": {"build.gradle": "targetCompatibility = JavaVersion.VERSION_18"},
+    "openjdk=26 maven=3": {"pom.xml": "<target>26</target>"},
+    "cmake ninja": {"CMakeLists.txt": ""},
     "postgresql=16 pgvector": {"compose.yaml": "services: {db: {image: 'pgvector/pgvector:0.8.0-pg16'}}"},
     "postgresql": {"api/convoy.toml": '[services.db]\npreset = "postgres"'},
 }

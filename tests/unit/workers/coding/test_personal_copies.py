@@ -1,6 +1,7 @@
 """Only the user's own files bring further files of the host into a sandbox."""
 
 import json
+import re
 
 import pytest
 
@@ -8,7 +9,7 @@ from codeconvoy.workers.coding.programs.personal.copies import PersonalCopies
 from codeconvoy.workers.coding.programs.personal.filters import forbidding_rules
 from codeconvoy.workers.coding.programs.personal.imports import find_imports
 from codeconvoy.workers.presets.presets import presets
-from tests.support.samples.git_repos import git
+from tests.support.samples.git_repos import git, repository
 
 PRIVATE = {"private/diary.md": "secret", "private/settings.json": '{"model": "secret"}'}
 IMPORT = "@~/private/diary.md"
@@ -93,3 +94,12 @@ def test_code_comments_and_addresses_import_nothing():
 @pytest.mark.parametrize("rule", [b'prefix_rule(pattern=GIT, decision="forbidden")', b"prefix_rule("])
 def test_a_rule_that_can_not_be_copied_is_reported(rule):
     assert forbidding_rules(rule) == (b"", False)
+
+
+def test_a_linked_worktree_has_the_memory_of_its_repository(tmp_path):
+    main = repository(tmp_path / "shop", {"a": b""})
+    git(main, "worktree", "add", "-q", "--detach", str(tmp_path / "linked"))
+    project = re.sub("[^a-zA-Z0-9]", "-", str(main))
+    write(tmp_path, {f".claude/projects/{project}/memory/MEMORY.md": "Prices are in cents"})
+    texts, _ = copied(tmp_path, {}, {}, clone="linked")
+    assert texts["~/.claude/projects/-checkout/memory/MEMORY.md"] == "Prices are in cents"

@@ -27,6 +27,7 @@ from codeconvoy.workers.coding.programs.personal.filters import (
 )
 from codeconvoy.workers.coding.programs.personal.imports import find_imports, replace_imports
 from codeconvoy.workers.coding.programs.personal.omissions import Omission
+from codeconvoy.workers.git.linked_worktrees import main_worktree
 from codeconvoy.workers.presets.presets import Login, Personal
 
 MAX_PERSONAL_BYTES = 200 * 1024**2
@@ -71,7 +72,9 @@ class PersonalCopies:
         if self._clone:
             self._copy_project()
             self._copy_parents(self._clone)
-            self._copy_memory(self._clone)
+            # All worktrees share the memory of the main one, so that replaces any of the clone's own.
+            for worktree in dict.fromkeys((self._clone, main_worktree(self._clone))):
+                self._copy_memory(worktree)
             self.files |= {HOME / path: Copy(text.encode()) for path, text in personal.files.items()}
         self._follow_imports()
 

@@ -288,3 +288,9 @@ def test_an_agent_with_a_subscription_reaches_its_vendor_unread_and_no_other_ser
         output = project.as_agent(script, [vendor.url]).output
     assert (len(vendor.requests), other.requests) == (1, [])
     assert output.splitlines()[-1].startswith("403 codeconvoy:")
+
+
+def test_wget_gets_the_same_certificates_as_other_programs(tmp_path, authority):
+    run = project_with(tmp_path, authority).as_agent('echo "$SSL_CERT_FILE"; cat "$SYSTEM_WGETRC"')
+    bundle, setting = run.output.splitlines()
+    assert setting == f"ca_certificate={bundle}"

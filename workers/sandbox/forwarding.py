@@ -119,9 +119,10 @@ class Forwarding:
         variables |= {name.upper(): value for name, value in variables.items()}
         variables |= dict.fromkeys(_PROXY_VARIABLES, url)
         if bundle := certificates.bundle():
-            variables |= dict.fromkeys(
-                CERTIFICATE_VARIABLES, sandbox.add_to_library("certificates.pem", bundle)
-            )
+            path = sandbox.add_to_library("certificates.pem", bundle)
+            variables |= dict.fromkeys(CERTIFICATE_VARIABLES, path)
+            # With GnuTLS, wget reads none of those variables. `./mvnw` prefers it to curl.
+            variables["SYSTEM_WGETRC"] = sandbox.add_to_library("wgetrc", f"ca_certificate={path}\n".encode())
         java = [f"-D{scheme}.proxyHost={_HERE} -D{scheme}.proxyPort={port}" for scheme in ("http", "https")]
         java.append("-Daether.connector.http.useSystemProperties=true")  # Maven 3.9 ignores them otherwise
         if certificates.has_authority:

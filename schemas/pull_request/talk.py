@@ -4,6 +4,7 @@
 2. When a ticket's pull request is ready, the user who has labelled its issue is asked for the review.
 3. When an accepted pull request needs a person, those who have accepted it are mentioned.
 4. Before an approval, the labeller is warned once that the agent has not read their plain comment.
+5. A ticket's pull request gets a notice if its work was stopped elsewhere, as on its issue.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -51,16 +52,19 @@ def next_message(
         return None
     due = (
         *_list_answers(situation, step, commands),
-        *list_calls(situation, step),
+        *list_calls(situation, step, commands),
         *_report_unread(situation, unread_authors),
     )
     return next((message for message in due if not situation.is_posted(message.key)), None)
 
 
-def list_calls(situation: PullSituation, step: PullStep) -> Iterator[PostNotice | InviteReviewer]:
+def list_calls(
+    situation: PullSituation, step: PullStep, commands: Sequence[PullCommand]
+) -> Iterator[PostNotice | InviteReviewer]:
     """Yield the messages for the people whose turn it is."""
     record = situation.record
     seen = situation.seen
+    yield from _report_stop(situation, commands)
     is_ready = step.stage in (PullStage.REVIEW, PullStage.MERGE) and not seen.is_draft
     has_reviewer = record.link.settings.reviewers or is_approved(situation.memory, seen)
     if is_ready and record.labelled_by and not has_reviewer:
@@ -77,6 +81,19 @@ def list_calls(situation: PullSituation, step: PullStep) -> Iterator[PostNotice 
     elif situation.merges and accepters:
         text = f"This pull request needs your help before the fleet can merge it: {step.explain(FORGE)}."
         yield PostNotice(f"person-{seen.head[:12]}", text, accepters)
+
+
+def _report_stop(situation: PullSituation, commands: Sequence[PullCommand]) -> Iterator[PostNotice]:
+    record = situation.record
+    if record.running or situation.wish or any(command.stops for command in commands):
+        return
+    if record.labelled_by and record.is_stopped:
+        yield PostNotice(f"stopped-{record.jobs[-1].job_id}", _describe_stop(record))
+
+
+def _describe_stop(record: PullRecord) -> str:
+    advice = _advise_resumption(record)
+    return f"The work has stopped: the fleet neither changes nor merges this pull request. {advice}"
 
 
 def _report_unread(situation: PullSituation, authors: Collection[str]) -> Iterator[PostNotice]:
@@ -105,8 +122,7 @@ def _answer(situation: PullSituation, step: PullStep, command: PullCommand) -> s
     if command.verb is Verb.HELP:
         return COMMAND_HELP
     if command.verb is Verb.STOP:
-        advice = _advise_resumption(record)
-        return f"The work has stopped: the fleet neither changes nor merges this pull request. {advice}"
+        return _describe_stop(record)
     if record.running or command.key in record.attempts:  # it waits for a job, or has had one
         return ""
     if command.verb is Verb.MERGE:

@@ -206,7 +206,7 @@ class PullVisit:
         if not step.stage.has_ended:  # its comments were not read, and it may be reopened
             comments = sorted(observed.feedback.comments, key=lambda comment: comment.id)
             self.memory = replace(self.memory, old_comments={str(one.kind): one.id for one in comments})
-            self._settle(*(call.key for call in list_calls(situation, step)))
+            self._settle(*(call.key for call in list_calls(situation, step, observed.feedback.commands)))
 
     def _settle(self, *keys: str) -> None:
         self.memory = replace(self.memory, settled=(*self.memory.settled, *keys))

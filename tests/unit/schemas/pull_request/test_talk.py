@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.schemas.job_facts import JobStatus, PullReported, UpkeepAsked
+from codeconvoy.schemas.job_facts import JobStatus, PullReported, UpkeepAsked, UpkeepEnded
 from codeconvoy.schemas.job_spec import CiSpec
 from codeconvoy.schemas.pull_records import ReviewState, Upkeep
 from tests.support.worlds.pull_world import PullWorld
@@ -128,3 +128,22 @@ def test_a_request_brings_the_trusted_plain_comments_since_the_last_one():
     told = [[part for part in parts if part in item.text] for item in pull.told]
     assert told == [["crashes", "of eve"], ["Docs too"], []]
     assert [file.content for item in pull.told for file in item.files] == [b"KeyError"]
+
+
+@pytest.mark.parametrize(("labeller", "notices"), [("ann", 1), ("", 0)])
+def test_a_ticket_that_is_stopped_elsewhere_gets_one_notice(labeller, notices):
+    pull = green()
+    pull.jobs[0] = replace(pull.jobs[0], labelled_by=labeller)
+    pull.note(UpkeepEnded(upkeeps=(pull.record.upkeep.id,)))
+    assert say(pull) == (notices, 0)
+    pull.world.wait(3600)
+    assert len(pull.replies) == notices
+
+
+def test_a_stop_on_a_tickets_pull_request_gets_only_its_answer():
+    pull = green()
+    pull.jobs[0] = replace(pull.jobs[0], labelled_by="ann")
+    say(pull, "/convoy stop")
+    pull.comment("ann", "/convoy help")
+    pull.world.wait(3600)
+    assert len(pull.replies) == 2

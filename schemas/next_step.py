@@ -95,7 +95,7 @@ class ResultFacts:
     is_idle: bool = False
     """No fleet works on the open job."""
     absent_in_pool: str = ""
-    """A queue of a pool that has no worker, and that `stalled_job` waits for."""
+    """The commands, as a phrase, that start the workers which `stalled_job` lacks in its pool."""
     absent_agent: str = ""
     """A coding agent that `stalled_job` waits for, and that has no running worker."""
     stalled_job: str = ""
@@ -192,7 +192,7 @@ _OPEN_WORK = (
         lambda it: it.absent_in_pool,
         StepKind.WAIT,
         AdvisedCommand("watch", "{stalled_job}"),
-        before="start `convoy worker {absent_in_pool}`, since the job's pool has no such worker",
+        before="start {absent_in_pool}, since the job's pool has no such worker",
     ),
     _Row(
         lambda it: it.absent_agent,

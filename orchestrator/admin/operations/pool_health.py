@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.fleet.connection import connect
 from codeconvoy.orchestrator.fleet.presence import running_workers
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import counted
-from codeconvoy.orchestrator.views.tasks.waiting import awaited_roles
+from codeconvoy.orchestrator.views.tasks.waiting import awaited_roles, list_needed_in_pool
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState
 from codeconvoy.schemas.queues import queue_name, split_queue
@@ -28,7 +28,7 @@ async def diagnose_pools(settings: Settings, environment: Mapping[str, str], poo
         async with connect(settings, environment) as fleet:
             jobs = await fleet.jobs().recent(ended=0)
             queues = set(pool_queues(fleet.roles, pools.names))
-            running = await running_workers(fleet, queues.union(*map(awaited_roles, jobs)))
+            running = await running_workers(fleet, queues | _list_used_queues(jobs))
     except (ConvoyError, RedisError, OSError) as error:
         text = f"their workers and jobs can't be listed: {error}"
         return [*findings, Finding("pools", Grade.NOTE, text, "Mend the other findings first")]
@@ -37,10 +37,10 @@ async def diagnose_pools(settings: Settings, environment: Mapping[str, str], poo
 
 def describe_pools(pools: PoolMap, running: Collection[str], jobs: Collection[JobState]) -> Iterator[Finding]:
     """Yield a finding for each pool. `running` has the queues with a worker, and `jobs` the open jobs."""
-    awaited = {queue for job in jobs for queue in awaited_roles(job)}
+    used = _list_used_queues(jobs)
     for pool in pools.names:
         patterns = ", ".join(pattern for name, pattern in pools.rules if name == pool)
-        needed = {queue_name(RUNNER_ROLE, pool), *awaited}
+        needed = {queue_name(RUNNER_ROLE, pool), *used}
         if absent := _roles_in(pool, needed.difference(running)):
             commands = ", ".join(f"`convoy worker {queue_name(role, pool)}`" for role in absent)
             text = f"{pool} ({patterns}) has no worker for: {', '.join(absent)}"
@@ -52,6 +52,10 @@ def describe_pools(pools: PoolMap, running: Collection[str], jobs: Collection[Jo
         workers = f"of pool {pool}" if pool else "without a pool"
         text = f"the workers {workers} still have {counted(count, 'open job')} from before the map changed"
         yield Finding("pools", Grade.NOTE, text, "Keep them running until this note is gone")
+
+
+def _list_used_queues(jobs: Iterable[JobState]) -> set[str]:
+    return {queue for job in jobs for queue in awaited_roles(job) | list_needed_in_pool(job)}
 
 
 def _roles_in(pool: str, queues: Iterable[str]) -> list[str]:

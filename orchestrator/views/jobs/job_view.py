@@ -26,6 +26,7 @@ from codeconvoy.orchestrator.views.tasks.waiting import (
     Observations,
     RoleTrouble,
     awaited_roles,
+    list_needed_in_pool,
     standstill,
     troubles_of,
 )
@@ -41,6 +42,7 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.messages import AgentQuestion
 from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.queues import split_queue
 from codeconvoy.schemas.results import Overlap, Published, PullRequestLink, Worked
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.undoes import is_undo
@@ -342,7 +344,11 @@ async def with_absent_roles(fleet: Fleet, view: JobView) -> JobView:
 
 async def _absent_roles(fleet: Fleet, job: JobState) -> set[str]:
     awaited = awaited_roles(job)
-    return awaited - set(await running_workers(fleet, awaited))
+    absent = awaited.difference(await running_workers(fleet, awaited))
+    if any(pool for _, pool in map(split_queue, absent)):  # or the operator learns of them one by one
+        needed = list_needed_in_pool(job)
+        absent |= needed.difference(await running_workers(fleet, needed))
+    return absent
 
 
 async def _absent_in_pool(fleet: Fleet, job: JobState) -> tuple[str, ...]:

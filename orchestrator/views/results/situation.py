@@ -59,7 +59,8 @@ def _with_open_work(facts: ResultFacts, inbox: "BranchInbox") -> ResultFacts:
     group = jobs[-1].membership.group if jobs and jobs[-1].waits_for_group else None
     for view in inbox.open_views:
         if queues := absent_in_pool(view.observed):
-            facts = replace(facts, absent_in_pool=queues[0], stalled_job=view.job.job_id[:SHORT_ID])
+            commands = " and ".join(f"`convoy worker {queue}`" for queue in queues)
+            facts = replace(facts, absent_in_pool=commands, stalled_job=view.job.job_id[:SHORT_ID])
         elif absent := set(view.observed.absent_roles).intersection(view.observed.coding_roles):
             facts = replace(facts, absent_agent=min(absent), stalled_job=view.job.job_id[:SHORT_ID])
     return replace(

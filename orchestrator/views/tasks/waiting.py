@@ -92,7 +92,10 @@ class Observations:
     coding_roles: Collection[str] = ()
     """The roles whose agents report their activity, so that a task without one has not started."""
     absent_roles: Collection[str] = ()
-    """The roles that the job waits for, and that have no running worker. In a pool they are ROLE.POOL."""
+    """The roles that the job waits for, and that have no running worker. In a pool they are ROLE.POOL.
+
+    If one of a pool is among them, so are the other absent ones that the job uses there.
+    """
     branch: str = ""
     """The branch of the job's workspace."""
     now: int = field(default=0, compare=False)
@@ -236,8 +239,17 @@ def awaited_roles(job: JobState) -> set[str]:
     return queues
 
 
+def list_needed_in_pool(job: JobState) -> set[str]:
+    """Return the queues of a job's pool that it uses at any stage."""
+    if not job.pool or job.spec is None:
+        return set()
+    from codeconvoy.orchestrator.job_file.loading import roles_called  # slow to import
+
+    return {queue_name(role, job.pool) for role in roles_called(job.spec) if role != job.spec.pipeline.merge}
+
+
 def absent_in_pool(observed: Observations) -> list[str]:
-    """Return the queues of a job's pool that it waits for, and that have no worker."""
+    """Return the queues of a job's pool that have no worker, if the job waits for one of them."""
     return sorted(queue for queue in observed.absent_roles if split_queue(queue)[1])
 
 
@@ -285,8 +297,11 @@ def standstill(job: JobState, observed: Observations) -> str:
 def _standstill_reasons(job: JobState, observed: Observations) -> Iterator[str]:
     if job.campaign.pilot is Pilot.WAITING and not job.open_tasks:
         yield f"The pilot is done, and waits for: convoy approve {job.job_id[:SHORT_ID]}"
-    for queue in absent_in_pool(observed):
-        yield f"No worker of {describe_queue(queue)} is running. Start one: convoy worker {queue}"
+    if queues := absent_in_pool(observed):
+        yield ". ".join(
+            f"No worker of {describe_queue(queue)} is running. Start one: convoy worker {queue}"
+            for queue in queues
+        )
     if absent := ", ".join(sorted(observed.absent_roles)):
         yield f"Is a worker of each role running? None was found for {absent}. See `convoy doctor`"
     agents = [(job.tasks[task_id], activity) for task_id, activity in observed.activities.items()]

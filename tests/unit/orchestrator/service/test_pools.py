@@ -12,6 +12,7 @@ from prometheus_client import CollectorRegistry
 from codeconvoy.orchestrator.actions.publishing.own_rounds import send_task
 from codeconvoy.orchestrator.admin.operations.pool_health import describe_pools
 from codeconvoy.orchestrator.admin.operations.rights import grants
+from codeconvoy.orchestrator.fleet.presence import presence_key
 from codeconvoy.orchestrator.fleet.queues import Queues
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local.job_fleet import report_pool
@@ -22,7 +23,7 @@ from codeconvoy.orchestrator.service.output_writer import OutputWriter
 from codeconvoy.orchestrator.service.spread import turns_in
 from codeconvoy.orchestrator.service.submissions import Submissions
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
-from codeconvoy.orchestrator.views.jobs.job_view import read_job_view
+from codeconvoy.orchestrator.views.jobs.job_view import read_job_view, with_absent_roles
 from codeconvoy.orchestrator.views.tasks.waiting import Observations, awaited_roles, standstill
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.branch.gate import gate_task
@@ -52,8 +53,9 @@ def fleet(tmp_path):
     return replace(MemoryFleet({}, tmp_path).connect(), roles=ROLES)
 
 
-def job_in(pool):
+def job_in(pool, **fields):
     job = spec(repository=API, files=(), tasks=(TaskSpec(role="codex", goal="One"),), pipeline=EDITS_ONLY)
+    job = msgspec.structs.replace(job, **fields)
     world = JobWorld(job, lambda job: msgspec.structs.replace(submitted(job), pool=pool))
     world.imports()
     return world
@@ -184,3 +186,18 @@ def test_the_doctor_names_missing_workers_and_jobs_from_before_the_pools():
     assert api.remedy == "Start `convoy worker codex.api`"
     assert web.says.endswith("runs: runner")
     assert "without a pool still have 1 open job" in earlier.says
+
+
+def test_all_workers_that_a_job_lacks_in_its_pool_are_named_at_once(fleet):
+    fleet = replace(fleet, workspaces_on=lambda reader: Mock(view=AsyncMock(return_value=None)))
+    job = job_in("api", check="make test", preflight=True).state
+    assert awaited_roles(job) == {"runner.api"}
+    view = asyncio.run(read_job_view(fleet, job))
+    api, _ = describe_pools(POOLS, (), [job])
+    for text in (view.standstill, str(list(summary(view, 0))), api.remedy):
+        assert "convoy worker codex.api" in text
+        assert "convoy worker runner.api" in text
+        assert "merger" not in text
+    running = {presence_key(fleet.redis_prefix, "runner.api"): b"{}"}
+    fleet = replace(fleet, redis=Mock(get=AsyncMock(side_effect=running.get)))
+    assert not asyncio.run(with_absent_roles(fleet, view)).observed.absent_roles, "the job does not wait yet"

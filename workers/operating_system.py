@@ -43,6 +43,13 @@ def advise_installing(usual: str, package: str = "NAME") -> str:
     )
 
 
+def advise_on_missing_file(usual: str) -> str:
+    """Return the remedy for a file that a user has named. It may exist outside the container."""
+    if not is_in_container():
+        return usual
+    return "The container has only your repository: copy the file there, without a commit, or check the path"
+
+
 def container_remedy() -> str:
     """Return how to run a local fleet on this system; empty on Linux."""
     system: str = sys.platform  # so that mypy checks the other branches

@@ -25,6 +25,7 @@ from codeconvoy.schemas.attachments import (
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.git.partial_clones import open_with_files
+from codeconvoy.workers.operating_system import advise_on_missing_file
 from codeconvoy.workers.sandbox.toolchains.programs import SYSTEM
 
 _OPTION = "--attach"
@@ -79,7 +80,8 @@ def attach_pictures(
         path = named.path
         if path is None:
             if _is_lost_picture(named):
-                warn(f"Warning: there is no file {named.spelling!r}, so no agent gets that picture")
+                problem = f"there is no file {named.spelling!r}, so no agent gets that picture"
+                warn(f"Warning: {problem}. {advise_on_missing_file('Check the path')}")
         elif path in known or (not named.is_absolute and is_committed(path)):
             continue
         elif typed.may_attach and (picture := _read_picture(named.spelling, path)):
@@ -148,4 +150,5 @@ def _read(name: str, path: Path, field: str) -> Upload:
         with path.open("rb") as file:
             return Upload.of(name, file.read(MAX_ATTACHMENT_BYTES + 1))
     except OSError as error:
-        raise BadInput(field, f"{name!r} can't be read: {error.strerror}", "Check the path") from error
+        remedy = advise_on_missing_file("Check the path")
+        raise BadInput(field, f"{name!r} can't be read: {error.strerror}", remedy) from error

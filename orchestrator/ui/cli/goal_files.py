@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.actions.project.attaching import TypedText
 from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, parse
 from codeconvoy.orchestrator.ui.cli.common import print_note
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.operating_system import advise_on_missing_file
 
 STDIN = "-"
 MAX_GOAL_BYTES = 100_000
@@ -118,4 +119,4 @@ def _remedy_for(path: Path) -> str:
     names = os.listdir(path.parent) if os.access(f"{path.parent}/", os.R_OK) else []
     if similar := get_close_matches(path.name, set(names) - {path.name}, n=1):
         return f"Did you mean {similar[0]!r}?"
-    return "Check the path, or write the goal as a sentence"
+    return advise_on_missing_file("Check the path, or write the goal as a sentence")

@@ -164,3 +164,14 @@ def test_standard_input_is_read_only_on_request(monkeypatch, capsys):
         assert contents(job("Fix it", attach=attach_stdin(["-"], ["Fix it"]))) == [b"boom"]
         with pytest.raises(BadInput, match="is empty"):
             attach_stdin(["-"], ["Fix it"])
+
+
+@pytest.mark.parametrize("inside", ["", "1"])
+def test_a_container_explains_why_it_lacks_a_file(monkeypatch, capsys, inside):
+    monkeypatch.setenv("IN_CONVOY_CONTAINER", inside)
+    for goal, attached in (("~/Desktop/plan.md", []), ("Fix it", ["~/Desktop/shot.png"])):
+        with pytest.raises(BadInput) as refusal:
+            job(goal, attach=attached)
+        assert ("container" in refusal.value.remedy) is bool(inside)
+    job("See ~/Desktop/shot.png")
+    assert ("The container" in capsys.readouterr().err) is bool(inside)

@@ -6,6 +6,7 @@ A job is submitted as by any other program: as a record of `submissions`. A bad 
 import asyncio
 import uuid
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -49,7 +50,7 @@ START_SECONDS = 120.0
 CHOICE_SECONDS = 10.0
 """How long the workspace of an accepted job may take to reach the projection."""
 LOOK_SECONDS = 2.0
-"""The time limit for finding a job in the projection if its submission has no answer."""
+"""The time limit for finding a job that was just submitted in the projection."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,6 +186,16 @@ async def wait_for_import(fleet: Fleet, job_id: str) -> Imported | None:
             return await wait_for(lambda: fleet.jobs().imported(job_id), CHOICE_SECONDS)
     except (Unavailable, RedisError, TimeoutError):  # the job is submitted all the same
         return None
+
+
+async def explain_queueing(fleet: Fleet, job_id: str) -> str:
+    """Return why a job that was just submitted is queued; empty if it is not known to be."""
+    with suppress(Unavailable, RedisError, TimeoutError):  # the job is submitted all the same
+        async with asyncio.timeout(LOOK_SECONDS):
+            job = await wait_for(lambda: fleet.jobs().job(job_id), LOOK_SECONDS)
+            if job is not None and job.is_queued:
+                return job.pause_reason(job.updated_at)
+    return ""
 
 
 async def _find_key_holder(fleet: Fleet, job_id: str) -> tuple[str, bool]:

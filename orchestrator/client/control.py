@@ -23,7 +23,7 @@ import msgspec
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
-from codeconvoy.orchestrator.actions.submit import Preview, submission_key, workspace_of
+from codeconvoy.orchestrator.actions.submit import Preview, explain_queueing, submission_key, workspace_of
 from codeconvoy.orchestrator.client.git_outage import GitHostWait
 from codeconvoy.orchestrator.client.placement import place_job
 from codeconvoy.orchestrator.client.recorded_settings import describe_differences, read_recorded
@@ -240,7 +240,10 @@ class JobControl:
             async with self._connect(has_topics=False) as fleet:
                 job_id = await job.begin(fleet)
                 await asyncio.to_thread(self.keep_fleet, job_id)
-                return job_id, await workspace_of(fleet, job.preview, job_id) if job.preview else ""
+                workspace = await workspace_of(fleet, job.preview, job_id) if job.preview else ""
+                if reason := await explain_queueing(fleet, job_id):
+                    self.on_note(f"Note: the job is {reason}. It starts when there is room")
+                return job_id, workspace
 
         return asyncio.run(run())
 

@@ -5,13 +5,17 @@ import json
 from contextlib import nullcontext
 from pathlib import Path
 from typing import cast
+from unittest.mock import AsyncMock, Mock
 
 import pytest
+from msgspec.structs import replace
+from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.actions.send_request import ANSWER_SECONDS
 from codeconvoy.orchestrator.actions.submit import preview, submit
 from codeconvoy.orchestrator.client import control
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind
 from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.orchestrator.ui.cli.commands.run import submit_job
@@ -23,6 +27,7 @@ from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.workers.roles.registry import load_roles
 from tests.support.models.scripted_provider import virtually
 from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.job_world import JobWorld
 from tests.support.worlds.memory_fleet import MemoryFleet, replacing
 
 ROLES = load_roles()
@@ -199,3 +204,18 @@ def test_the_json_of_a_submission_always_names_a_workspace(place, monkeypatch, c
     printed = json.loads(capsys.readouterr().out)
     assert printed["workspace"].startswith(chosen or "repo-head-")
     assert printed["workspace_is_final"] is bool(chosen)
+
+
+@pytest.mark.parametrize("state", ["queued", "running", "unreadable"])
+def test_a_detached_job_reports_that_it_is_queued(monkeypatch, state):
+    spec = JobSpec(repository="/shop", goal="Count", files=("*.txt",))
+    job = JobWorld(spec).state
+    job = replace(job, membership=job.membership.updated(is_waiting=state == "queued"))
+    fleet = Mock()
+    fleet.jobs().job = AsyncMock(side_effect=[None, RedisError() if state == "unreadable" else job])
+    monkeypatch.setattr(control.JobControl, "_connect", lambda *_, **how: nullcontext(fleet))
+    monkeypatch.setattr(control.JobControl, "keep_fleet", Mock())
+    notes = []
+    attended = control.AttendedJob(FleetKind.STANDING, None, AsyncMock(return_value="id"))
+    assert control.JobControl(Settings(), notes.append).detach(attended) == ("id", "")
+    assert ("CONVOY_MAX_OPEN_JOBS" in str(notes)) is (state == "queued")

@@ -53,11 +53,14 @@ class Audience:
     owner: str = ""
     """The owner whose groups they can name without `OWNER/`."""
 
+    @property
+    def program(self) -> str:
+        return "convoy container" if self.medium is Medium.CONTAINER else "convoy"
+
     def write(self, command: AdvisedCommand) -> str:
         """Return a command line. For a forge, whose readers have only a browser, return a clause."""
-        program = "convoy container" if self.medium is Medium.CONTAINER else "convoy"
         subject = command.subject.removeprefix(f"{self.owner}/")
-        words = (program, command.verb, shlex.quote(subject) if subject else "", command.arguments)
+        words = (self.program, command.verb, shlex.quote(subject) if subject else "", command.arguments)
         line = " ".join(filter(None, words))
         if self.medium is not Medium.FORGE:
             return line

@@ -140,7 +140,7 @@ class FixWatch:
                 print_note("Stopping the agents, and publishing what is ready")
                 has_ended = await cancel_and_wait(fleet, job.job_id)
                 then = Interrupted.IS_KEPT if has_ended else Interrupted.UNFINISHED
-            print_note(then.format(job=job.job_id))
+            print_note(then.describe(job.job_id))
 
     @contextmanager
     def _noting_left(self) -> Iterator[None]:

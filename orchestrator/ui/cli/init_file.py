@@ -10,6 +10,7 @@ import msgspec
 import typer
 
 from codeconvoy.orchestrator.actions.project.detection import missing_accounts
+from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.common import is_interactive, print_note, stdout
@@ -121,7 +122,7 @@ def write_defaults(
     for missing in missing_accounts(load_settings(), chosen.agents):
         stdout().print(plain(f"{missing.reason}.\n{lead}: {missing.remedy}"), soft_wrap=True)
         lead = "Then"
-    stdout().print(f'{lead}: convoy run "your first goal" "your second goal"')
+    stdout().print(f'{lead}: {current_audience().program} run "your first goal" "your second goal"')
 
 
 def _print_rows(rows: Iterable[tuple[str, str]]) -> None:

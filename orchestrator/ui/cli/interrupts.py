@@ -24,10 +24,10 @@ def interruptible(job_id: str, then: Interrupted = Interrupted.GOES_ON) -> Itera
     try:
         yield
     except asyncio.CancelledError:
-        _report(then.format(job=job_id))
+        _report(then.describe(job_id))
         raise
     except RedisError:
-        _report(Interrupted.NO_FLEET.format(job=job_id))
+        _report(Interrupted.NO_FLEET.describe(job_id))
         raise
 
 
@@ -56,9 +56,9 @@ async def attend(fleet: Fleet, submitting: Awaitable[str], watch: Watch, then: I
             if await cancel_and_wait(fleet, job_id):
                 with suppress(OSError):  # the terminal may be gone
                     if (await watch(job_id)).status is not JobStatus.SUCCEEDED:
-                        _report(then.format(job=job_id))
+                        _report(then.describe(job_id))
             else:
-                _report(unfinished.format(job=job_id))
+                _report(unfinished.describe(job_id))
         raise typer.Exit(128 + received.result())
 
 

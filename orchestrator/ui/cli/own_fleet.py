@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from enum import StrEnum
 
+from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind
 from codeconvoy.schemas.job.state import JobState
 
@@ -10,16 +11,19 @@ from codeconvoy.schemas.job.state import JobState
 class Interrupted(StrEnum):
     """What becomes of a job if the command that watches it is interrupted, as a message."""
 
-    GOES_ON = "Job {job} is still running. Watch it: convoy watch {job}\nCancel it: convoy cancel {job}"
-    IS_KEPT = "Interrupted. Edits are kept, and nothing more is spent until you run: convoy retry {job}"
+    GOES_ON = "Job {job} is still running. Watch it: {convoy} watch {job}\nCancel it: {convoy} cancel {job}"
+    IS_KEPT = "Interrupted. Edits are kept, and nothing more is spent until you run: {convoy} retry {job}"
     UNFINISHED = (
-        "Job {job} may not have published its work. Publish it: convoy cancel {job}\n"
-        "Or continue it: convoy retry {job}"
+        "Job {job} may not have published its work. Publish it: {convoy} cancel {job}\n"
+        "Or continue it: {convoy} retry {job}"
     )
     NO_FLEET = (
-        "The fleet has stopped or can't be reached. Watch job {job} again when it runs: convoy watch {job}"
+        "The fleet has stopped or can't be reached. Watch job {job} again when it runs: {convoy} watch {job}"
     )
     IS_LOST = "Job {job} ends with its fleet, and can't be continued, since a mock broker keeps nothing"
+
+    def describe(self, job_id: str) -> str:
+        return self.format(job=job_id, convoy=current_audience().program)
 
 
 FATES = {
@@ -30,4 +34,4 @@ FATES = {
 
 
 def open_job_lines(jobs: Iterable[JobState]) -> list[str]:
-    return [Interrupted.UNFINISHED.format(job=job.job_id) for job in jobs if not job.ended]
+    return [Interrupted.UNFINISHED.describe(job.job_id) for job in jobs if not job.ended]

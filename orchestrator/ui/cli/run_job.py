@@ -11,6 +11,7 @@ from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
 from codeconvoy.orchestrator.actions.submit import Preview, workspace_of
 from codeconvoy.orchestrator.client.control import AttendedJob, JobControl
 from codeconvoy.orchestrator.client.pull_watch import CiState
+from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, Routine, counted, plain
 from codeconvoy.orchestrator.ui.cli.boards import show_link
@@ -143,7 +144,8 @@ def submit_detached(spec: JobSpec, output: Output) -> None:
     else:
         _show_submitted(stderr(), job_preview, job_id, workspace)
         if FATES[job.fleet_kind] is not Interrupted.GOES_ON:
-            stderr().print(f"Watch it: convoy watch {job_id[:SHORT_ID]}. Stop the fleet: convoy down")
+            convoy = current_audience().program
+            stderr().print(f"Watch it: {convoy} watch {job_id[:SHORT_ID]}. Stop the fleet: {convoy} down")
         stdout().print(job_id)
 
 

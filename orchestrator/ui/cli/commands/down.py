@@ -76,7 +76,7 @@ async def _cancel_jobs(fleet: Fleet, roles: Collection[str]) -> list[str]:
     notices = []
     for job_id, has_ended in zip(ids, ends, strict=True):
         notice = Interrupted.IS_KEPT if has_ended else Interrupted.UNFINISHED
-        notices.append(notice.format(job=job_id))
+        notices.append(notice.describe(job_id))
     return notices
 
 

@@ -2,12 +2,15 @@
 
 import pytest
 
+from codeconvoy.orchestrator.ui.cli.init_file import read_replaced, write_defaults
+from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted
 from codeconvoy.orchestrator.views.groups.group import view_group
 from codeconvoy.schemas.advice import FORGE, PREFIX_VARIABLE, AdvisedCommand, Remedy, advise_tell
 from codeconvoy.schemas.group.record import GroupMember, JobGroup
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec
 from codeconvoy.schemas.pull_records import PullReport
+from codeconvoy.workers.project_settings.defaults import JobDefaults
 
 
 @pytest.mark.parametrize(
@@ -37,3 +40,11 @@ def test_a_forge_gets_a_comment_or_else_the_operators_command():
 
 def test_the_report_of_an_earlier_version_keeps_its_text():
     assert PullReport(detail="it is red: convoy retry j").explain(FORGE) == "it is red: convoy retry j"
+
+
+def test_the_commands_after_init_and_an_interruption_reach_the_container(tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv(PREFIX_VARIABLE, "1")
+    write_defaults(read_replaced(tmp_path / "convoy.toml"), JobDefaults(), ())
+    assert "convoy container run" in capsys.readouterr().out
+    notes = " ".join(fate.describe("j") for fate in Interrupted)
+    assert notes.count("convoy container ") == notes.count("convoy ") > 0

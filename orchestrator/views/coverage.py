@@ -19,6 +19,8 @@ def command_rows(settings: ProjectSettings) -> Iterator[tuple[str, str]]:
 
 def trial_rows(setup: ProjectSetup) -> Iterator[tuple[str, str]]:
     yield "tests", str(setup.counts or "not counted, since there is no test report")
+    if setup.settings.check and setup.counts is None:
+        yield "warning", "the check may run no test: break some code, and see whether it fails"
     yield "time", f"{duration(setup.seconds)} for the check, {duration(setup.scratch_seconds)} from scratch"
     if setup.broken_file:
         yield "proof", f"a bug planted in {setup.broken_file} made tests fail"

@@ -109,6 +109,7 @@ def test_init_tries_what_it_has_detected_and_keeps_an_existing_file(convoy, web)
         "Wrote",
         "check",
         "tests",
+        "warning",
         "time",
         "Next:",
     ]

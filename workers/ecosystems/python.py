@@ -1,7 +1,6 @@
 """Python: pip, uv, Poetry, PDM, Hatch, Pipenv, tox, pytest, unittest, Django, and the linters."""
 
 import configparser
-import re
 import tomllib
 from os.path import exists, isabs
 from typing import Any
@@ -55,8 +54,6 @@ _PIP_ARGUMENT = (
 """Matches the arguments of `pip install` that neither build the project nor name an unknown file."""
 _PIP_FILE = ".config/pip/pip.conf"
 _UV_INDEXES = ("index", "default-index", "index-url", "extra-index-url", "no-index")
-_UV_HOST = re.compile(r"[\w.-]+(?::\d+)?")
-"""uv refuses its whole file if it can't parse a host, such as an IPv6 address."""
 
 
 def _read_pip(settings: ToolSettings) -> None:
@@ -119,23 +116,19 @@ def _read_uv(settings: ToolSettings) -> None:
 def _inherit_from_pip(uv: dict[str, Any], pip_file: str) -> None:
     """Give `uv pip` the sources of pip. uv ignores pip's settings, and would ask PyPI for private packages.
 
-    `uv sync` does not read the table `pip`, so no lock file changes.
+    `uv sync` does not read this table, so no lock file changes.
     """
     pip = dict(ASSIGNMENT.findall(pip_file))
     links = pip.get("find-links", "").split()
-    flags = {key for key in pip if configparser.RawConfigParser.BOOLEAN_STATES.get(pip[key].lower())}
     sources = {
         "index-url": pip.get("index-url"),
         "extra-index-url": pip.get("extra-index-url", "").split(),
         # pip skips a missing folder, whereas uv fails.
         "find-links": [link for link in links if "://" in link or (isabs(link) and exists(link))],
-        "no-index": "no-index" in flags,
-        "prerelease": "allow" if "pre" in flags and "prerelease" not in uv else None,
+        "no-index": configparser.RawConfigParser.BOOLEAN_STATES.get(pip.get("no-index", "").lower()),
     }
     if inherited := {key: value for key, value in sources.items() if value}:
         uv["pip"] = inherited | uv.get("pip", {})
-    if hosts := list(filter(_UV_HOST.fullmatch, pip.get("trusted-host", "").split())):
-        uv.setdefault("allow-insecure-host", hosts)  # the table `pip` has no such key
 
 
 def _linter(name: str, own_file: str, *keys: str) -> tuple[SettingsFile, ...]:

@@ -35,75 +35,64 @@ nav:
       - start/getting-started.md
       - start/tutorial.md
       - start/coding-agents.md
-      - start/project.md
+      - guides/container.md
   - Guides:
-      - Run jobs:
+      - Goals on your machine:
           - guides/results.md
-          - guides/reports.md
-          - guides/attachments.md
+          - guides/agents.md
           - guides/terminal.md
-          - guides/team.md
-          - guides/campaigns.md
-          - guides/separate.md
-          - guides/tickets.md
-          - guides/merging.md
-          - guides/groups.md
           - guides/gate.md
-          - guides/several-projects.md
-          - guides/weakened-tests.md
           - guides/conflicts.md
-          - guides/branches.md
-          - guides/pull-requests.md
-          - guides/bulk-edits.md
-          - guides/troubleshooting.md
-          - guides/known-issues.md
-      - Set up:
+          - guides/agent-teams.md
           - guides/toolchains.md
           - guides/models.md
-          - guides/clouds.md
-          - guides/extending.md
-          - guides/mcp.md
-          - guides/python.md
-          - guides/submitting.md
-      - Operate:
           - guides/local-fleet.md
-          - guides/container.md
+      - Tickets for a team:
+          - guides/tickets.md
+          - guides/pull-requests.md
+          - guides/merging.md
+      - A fleet on Kafka:
+          - guides/submitting.md
+          - guides/bulk-edits.md
           - guides/deployment.md
-          - guides/clones.md
           - guides/shared-fleet.md
-          - guides/pools.md
-          - guides/github-app.md
-          - guides/kubernetes.md
           - guides/runbook.md
-          - guides/retention.md
+      - Problems and upgrades:
+          - guides/troubleshooting.md
+          - guides/known-issues.md
           - guides/upgrading.md
-          - guides/upgrading-0.1.md
+      - Less common needs:
+          - guides/campaigns.md
+          - guides/groups.md
+          - guides/mcp.md
+          - guides/roles.md
+          - guides/kubernetes.md
+          - guides/pools.md
+          - guides/retention.md
   - Reference:
       - reference/commands.md
+      - reference/project.md
+      - reference/settings.md
       - reference/json.md
       - reference/python-api.md
-      - reference/project.md
-      - reference/job-file.md
-      - reference/settings.md
-      - reference/agents.md
-      - reference/models.md
-      - reference/roles.md
-      - reference/checkouts.md
+      - reference/glossary.md
       - reference/results.md
+      - reference/agents.md
+      - reference/board.md
       - reference/gate.md
       - reference/conflicts.md
-      - reference/campaigns.md
-      - reference/groups.md
-      - reference/toolchains.md
-      - reference/board.md
+      - reference/checkouts.md
+      - reference/models.md
+      - reference/tickets.md
       - reference/pull-requests.md
-      - reference/ci-checks.md
-      - reference/merge-queue.md
+      - reference/merging.md
+      - reference/job-file.md
       - reference/fleets.md
       - reference/metrics.md
-      - reference/limits.md
       - reference/compatibility.md
-      - reference/glossary.md
+      - reference/campaigns.md
+      - reference/groups.md
+      - reference/roles.md
   - Design:
       - design/architecture.md
       - design/guarantees.md

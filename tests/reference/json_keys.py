@@ -1275,7 +1275,7 @@ class GroupTarget(Shape, source=TargetRow):
 
     target = CommonKeys.target
     name = "The part of `target` that differs from the other targets."
-    state = "One of the [states of a target](../guides/groups.md#the-table)."
+    state = "One of the [states of a target](groups.md#states)."
     reason = "What it waits for, or why it has not succeeded."
     job_id = "Its current job; empty if it has none."
     problems = "The number that the finder has last listed on its base; null if that has not run."

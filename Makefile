@@ -96,10 +96,10 @@ bench: programs $(VENV)/.dev ## measure how fast it is, each figure beside its b
 	$(BIN)/python -m tests.bench $(FIGURES) --lines build/bench.jsonl
 
 picture: programs $(VENV)/.dev ## record the pictures of the README: the terminal, the board, a ticket and the metrics
-	$(BIN)/python -m tests.picture
-	$(BIN)/python -m tests.board_picture
-	$(BIN)/python -m tests.tickets_picture
-	$(BIN)/python -m tests.metrics_picture
+	$(BIN)/python -m tests.pictures.run
+	$(BIN)/python -m tests.pictures.board
+	$(BIN)/python -m tests.pictures.ticket
+	$(BIN)/python -m tests.pictures.metrics
 
 reference: $(VENV)/.dev ## renew the generated files: schemas/*.avsc, docs/asyncapi.yaml and the reference pages
 	$(BIN)/python -m tests.support.avro_schemas

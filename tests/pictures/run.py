@@ -28,12 +28,13 @@ from tests.support.agents.coding_agents import installed_agents
 from tests.support.models.agent_model import perform, prompts_in, results
 from tests.support.models.llm_server import Asked, ModelServer
 from tests.support.models.llm_shapes import Said
+from tests.support.pages import ROOT
 from tests.support.processes.fleets import until
 from tests.support.processes.tmux import terminal
 from tests.support.samples.git_repos import repository
 from tests.support.servers.ports import CLOSED
 
-PICTURE = Path(__file__).parents[1] / "docs" / "pictures" / "run.svg"
+PICTURE = ROOT / "docs" / "pictures" / "run.svg"
 COLUMNS = 100
 ROWS = 40
 START_SECONDS = 300.0

@@ -12,7 +12,7 @@ from dataclasses import replace
 import yaml
 from playwright.sync_api import expect
 
-from tests.picture import CHARACTERS_OF_A_TOKEN, GOALS, PICTURE, shop
+from tests.pictures.run import CHARACTERS_OF_A_TOKEN, GOALS, PICTURE, shop
 from tests.support.models.agent_model import perform, prompts_in
 from tests.support.models.llm_server import Asked
 from tests.support.models.llm_shapes import Said

@@ -14,7 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.picture import ANSWER, CHARACTERS_OF_A_TOKEN, PICTURE, PRICES, START_SECONDS, STEPS, shop
+from tests.pictures.run import ANSWER, CHARACTERS_OF_A_TOKEN, PICTURE, PRICES, START_SECONDS, STEPS, shop
 from tests.soak.backlog.scenario import forge_access
 from tests.support.models.agent_model import perform, prompts_in
 from tests.support.models.llm_server import Asked

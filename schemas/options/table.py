@@ -121,44 +121,6 @@ class JobOptions(TypedDict, total=False):
         ),
     ]
 
-    until: Annotated[
-        str | None,
-        Option(
-            Panel.CAMPAIGN,
-            "Work on the problems that this command lists, until none is left.",
-            metavar="COMMAND",
-            in_group=InGroup.FIXED,
-        ),
-    ]
-    groundwork: Annotated[
-        str | None,
-        Option(
-            Panel.CAMPAIGN,
-            "A first task, such as a shared helper. The others wait for it, and see its diff.",
-            metavar="GOAL",
-            field="groundwork",
-            in_group=InGroup.FIXED,
-        ),
-    ]
-    pilot: Annotated[
-        int | None,
-        Option(
-            Panel.CAMPAIGN,
-            "Do this many tasks, show their diff and a forecast, and wait for approval.",
-            metavar="TASKS",
-            min=0,
-            field="pilot",
-        ),
-    ]
-    forbid_silencing: Annotated[
-        bool,
-        Option(
-            Panel.CAMPAIGN,
-            "Refuse changes that hide problems, for example with `noqa`.",
-            field="forbid_silencing",
-        ),
-    ]
-
     check: Annotated[
         str | None,
         Option(
@@ -221,6 +183,44 @@ class JobOptions(TypedDict, total=False):
             field="gate",
             convert=not_,
             in_group=InGroup.FIXED,
+        ),
+    ]
+
+    until: Annotated[
+        str | None,
+        Option(
+            Panel.CAMPAIGN,
+            "Work on the problems that this command lists, until none is left.",
+            metavar="COMMAND",
+            in_group=InGroup.FIXED,
+        ),
+    ]
+    groundwork: Annotated[
+        str | None,
+        Option(
+            Panel.CAMPAIGN,
+            "A first task, such as a shared helper. The others wait for it, and see its diff.",
+            metavar="GOAL",
+            field="groundwork",
+            in_group=InGroup.FIXED,
+        ),
+    ]
+    pilot: Annotated[
+        int | None,
+        Option(
+            Panel.CAMPAIGN,
+            "Do this many tasks, show their diff and a forecast, and wait for approval.",
+            metavar="TASKS",
+            min=0,
+            field="pilot",
+        ),
+    ]
+    forbid_silencing: Annotated[
+        bool,
+        Option(
+            Panel.CAMPAIGN,
+            "Refuse changes that hide problems, for example with `noqa`.",
+            field="forbid_silencing",
         ),
     ]
 

@@ -10,6 +10,7 @@ from typing import Any
 
 import typer
 
+from codeconvoy.orchestrator.ui.cli.short_help import short_help_with
 from codeconvoy.workers.operating_system import require_linux
 
 
@@ -71,11 +72,18 @@ _UNPARSED: Mapping[str, Any] = {
     "add_help_option": False,
     "context_settings": {"ignore_unknown_options": True, "allow_extra_args": True},
 }
+_RUN_HELP = short_help_with(
+    "--agent --model --budget --check --attach --plan --review --until --issue --pr --ci --detach"
+)
+_TICKETS_HELP = short_help_with(
+    "--label --agent --model --budget --max-targets --max-prs --ci --merge --pr-reviewer --once --dry-run"
+)
+_RETRY_HELP = short_help_with("--budget --rule --max-time --max-rounds --internet")
 
 COMMANDS: Mapping[str, Command | Group] = {
     "init": Command("init", "init", HelpSection.START, is_local=True),
     "up": Command("up", "up", HelpSection.START, is_local=True),
-    "run": Command("run", "run", HelpSection.START),
+    "run": Command("run", "run", HelpSection.START, _RUN_HELP),
     "submit": Command("run", "submit_job", HelpSection.START),
     "watch": Command("jobs", "watch", HelpSection.START),
     "jobs": Command("jobs", "jobs", HelpSection.JOBS),
@@ -85,8 +93,8 @@ COMMANDS: Mapping[str, Command | Group] = {
     "board": Command("board", "board", HelpSection.START),
     "mcp": Command("mcp", "mcp", HelpSection.START),
     "plan": Command("plan", "plan", HelpSection.START),
-    "tickets": Command("tickets", "tickets", HelpSection.JOBS),
-    "retry": Command("retry", "retry_job", HelpSection.JOBS),
+    "tickets": Command("tickets", "tickets", HelpSection.START, _TICKETS_HELP),
+    "retry": Command("retry", "retry_job", HelpSection.JOBS, _RETRY_HELP),
     "update": Command("update", "update_result", HelpSection.JOBS),
     "tasks": Command("tasks", "tasks", HelpSection.JOBS),
     "task": Group(
@@ -147,22 +155,36 @@ COMMANDS: Mapping[str, Command | Group] = {
 }
 """The commands by name, in the order in which each section of `convoy help all` lists them."""
 
-EVERYDAY: Mapping[str, str] = {
-    "init": "Detect how to install and test this project",
-    "run": 'Give each goal an agent: convoy run "Add paging" "Fix test_retry"',
-    "status": "Show which goals are ready, what needs you, and what comes next",
-    "watch": "Follow a job to its end",
-    "board": "Watch, answer and decide in the browser",
-    "tell": "Send a message to an agent, also after its job has ended",
-    "answer": "Answer the question of an agent",
-    "approve": "Accept a change on which the reviewers disagree, or: reject",
-    "cancel": "Stop a job, or one of its agents",
-    "retry": "Continue what has failed or was stopped",
-    "diff": "Show the result of a job",
-    "update": "Bring the result up to date with your branch",
-    "apply": "Bring the result into your branch",
-    "undo": "Drop a goal, or a whole job",
-    "why": "Show who wrote a line, and why",
-    "doctor": "Check this machine and the fleet, which runs your jobs",
+EVERYDAY: Mapping[str, Mapping[str, str]] = {
+    "Goals on your machine: say what you want, and get one branch, the result": {
+        "init": "Detect how to install and test this project",
+        "run": 'Give each goal an agent: convoy run "Add paging" "Fix test_retry"',
+        "diff": "Show the result of a job",
+        "update": "Bring the result up to date with your branch",
+        "apply": "Bring the result into your branch",
+        "undo": "Drop a goal, or a whole job",
+    },
+    "Tickets for a team: label an issue, and get a pull request": {
+        "tickets": "Keep working on labelled issues: convoy tickets acme/shop",
+        "pr": "Fix, merge or close the pull requests",
+    },
+    "A fleet on Kafka: keep workers running, and let any program submit jobs": {
+        "up": "Start Kafka, Redis and a whole fleet on this machine",
+        "host": "Run the core components on your own Kafka and Redis",
+        "worker": "Add a worker for one role: convoy worker claude-code",
+        "submit": "Submit a job file, and print the job's id",
+    },
+    "In all three, follow and steer the work": {
+        "status": "Show which goals are ready, what needs you, and what comes next",
+        "watch": "Follow a job to its end",
+        "board": "Watch, answer and decide in the browser",
+        "tell": "Send a message to an agent, also after its job has ended",
+        "answer": "Answer the question of an agent",
+        "approve": "Accept a change on which the reviewers disagree, or: reject",
+        "cancel": "Stop a job, or one of its agents",
+        "retry": "Continue what has failed or was stopped",
+        "why": "Show who wrote a line, and why",
+        "doctor": "Check this machine and the fleet, which runs your jobs",
+    },
 }
-"""The commands that `convoy --help` lists. It has to fit 24 lines, and loads none of them."""
+"""The commands that `convoy --help` lists, by heading. It has to fit 40 lines, and loads none of them."""

@@ -94,7 +94,7 @@ def check_goals(goals: Sequence[str]) -> None:
             raise BadInput("GOAL", f"{goal!r} is a number, not a goal", remedy)
         if goal == "help":
             raise BadInput("GOAL", "'help' is not a goal", "See `convoy help run`")
-        if goal in EVERYDAY:
+        if any(goal in commands for commands in EVERYDAY.values()):
             raise BadInput("GOAL", f"{goal!r} is a command, not a goal", f"Leave out `run`: convoy {goal}")
 
 

@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.ui.cli.command_table import EVERYDAY
 
 _SHORT_HELP = """\
 Usage: convoy COMMAND [OPTIONS]
-Run many coding agents on one git repository, and get one branch: the result.
+Run many coding agents on one git repository. There are three ways in.
 
 {commands}
 
@@ -23,8 +23,11 @@ class RootCommand(TyperGroup):
 
     @override
     def format_help(self, ctx: Any, formatter: Any) -> None:
-        commands = "\n".join(f"  {name:<9}{summary}" for name, summary in EVERYDAY.items())
-        typer.echo(_SHORT_HELP.format(commands=commands))
+        sections = (
+            "\n".join((heading, *(f"  {name:<9}{summary}" for name, summary in commands.items())))
+            for heading, commands in EVERYDAY.items()
+        )
+        typer.echo(_SHORT_HELP.format(commands="\n\n".join(sections)))
 
     @override
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:

@@ -42,7 +42,7 @@ class RunOptions:
         typer.Option(
             "--separate",
             help="With --pr, open one pull request for each goal. They form a group, with one --budget.",
-            rich_help_panel=Panel.GROUP,
+            rich_help_panel=Panel.PULL_REQUEST,
         ),
     ] = False
     name: Annotated[

@@ -5,6 +5,8 @@ from typing import Annotated
 import typer
 from typer.core import TyperGroup
 
+from codeconvoy.orchestrator.ui.cli.short_help import FULL_HELP
+
 ALL = "all"
 
 
@@ -14,7 +16,7 @@ def show_help(
         list[str] | None, typer.Argument(metavar="COMMAND", help=f"A command, or `{ALL}` to list them all.")
     ] = None,
 ) -> None:
-    """List the commands, or explain one.
+    """List the commands, or explain one with all its options.
 
     ```sh
     convoy help all
@@ -26,4 +28,4 @@ def show_help(
     if words == [ALL]:
         TyperGroup.format_help(root.command, root, root.make_formatter())
     else:
-        root.command.main([*(words or ()), "--help"], root.info_name)
+        root.command.main([*(words or ()), "--help"], root.info_name, obj=FULL_HELP)

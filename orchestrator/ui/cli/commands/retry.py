@@ -46,6 +46,7 @@ def retry_job(
     Coding agents continue from their edits and conversations. If no fleet is running, one is started.
     The job keeps its limits, unless you give others.
     With a group's name, all its unfinished targets continue, and --budget is the group's new total.
+
     The exit code is 0 if all work is done, else 1. For a task of a running job, the command doesn't wait.
 
     ```sh

@@ -60,12 +60,13 @@ def tickets(
 
     Progress, questions and failures appear on the issue, where people reply with `/convoy TEXT`.
     The command polls until it is stopped, and can be started again at any time.
+
     With --once or --dry-run, the exit code is 1 if a repository or an issue could not be handled.
 
     ```sh
     convoy tickets acme/shop --dry-run
     convoy tickets acme/shop --merge
-    convoy tickets acme/shop acme/api --label convoy --name backlog --ci --budget 300 --max-prs 5
+    convoy tickets acme/shop acme/api --ci --budget 300 --max-prs 5
     ```
     """
     # The forges are slow to import.

@@ -7,7 +7,7 @@ import typer
 from typer.testing import CliRunner
 
 from codeconvoy.orchestrator.ui.cli import commands_for, make_app
-from codeconvoy.orchestrator.ui.cli.command_table import COMMANDS, EVERYDAY
+from codeconvoy.orchestrator.ui.cli.command_table import COMMANDS
 
 
 def paths(command, *path):
@@ -20,7 +20,7 @@ def paths(command, *path):
 def test_values_have_names_and_flags_have_none():
     app = make_app()
     pages = {
-        path: CliRunner().invoke(app, [*path, "--help"], env={"COLUMNS": "200"}).output
+        path: CliRunner().invoke(app, ["help", *path], env={"COLUMNS": "200"}).output
         for path in paths(typer.main.get_command(app))
     }
     assert [path for path, page in pages.items() if re.search(r"<(bool|str|int|float|path|list)", page)] == []
@@ -35,12 +35,39 @@ def shown(*arguments):
     return result.output
 
 
+def assert_fits_a_screen(text):
+    assert len(text.splitlines()) <= 40
+    assert max(map(len, text.splitlines())) <= 80
+
+
 def test_the_short_help_fits_one_screen_and_the_long_one_has_every_command():
     short = shown("--help")
     assert short == shown("-h") == shown("help")
-    assert len(short.splitlines()) < 24
-    assert max(map(len, short.splitlines())) < 80
-    assert set(EVERYDAY) < set(COMMANDS) == set(re.findall(r"(?m)^│ (\w+) ", shown("help", "all")))
+    assert_fits_a_screen(short)
+    listed = set(re.findall(r"(?m)^  (\w+) ", short))
+    assert {"run", "tickets", "up", "worker"} < listed < set(COMMANDS)
+    assert set(COMMANDS) == set(re.findall(r"(?m)^│ (\w+) ", shown("help", "all")))
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("name", ["run", "tickets", "retry"])
+def test_a_long_command_shows_its_everyday_options_and_the_way_to_all(name):
+    short = shown(name, "-h")
+    assert short == shown(name, "--help")
+    assert_fits_a_screen(short)
+    assert "--budget DOLLARS" in short
+    assert f"\n  convoy {name} " in short, "it has examples"
+
+    full = shown(*re.findall(r"`convoy (.*?)`", short)[-1].split())
+    parameters = typer.main.get_command(make_app([name])).commands[name].params
+    flags = {flag for one in parameters for flag in one.opts if flag.startswith("--")}
+    assert flags < set(re.findall(r"(?m)^│ (--\S+)", full))
+
+
+def test_an_option_that_the_short_help_omits_is_completed():
+    assert "--quorum" not in shown("run", "-h")
+    typed = {"_CONVOY_COMPLETE": "complete_bash", "COMP_WORDS": "convoy run --quo", "COMP_CWORD": "2"}
+    assert CliRunner().invoke(make_app(["run"]), env=typed).output.split() == ["--quorum"]
 
 
 def test_every_way_to_ask_explains_a_command():

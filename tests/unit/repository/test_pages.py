@@ -261,7 +261,8 @@ def test_the_tables_of_a_job_have_all_fields_with_their_defaults() -> None:
     page = (DOCS / "reference/job-file.md").read_text()
     table = re.findall(r"^\| `(\S+)` \| .+ \| (?:`(.+)` )?\|$", page, re.MULTILINE)
     fields = dict(rows(inspect.type_info(JobSpec)))
-    for filled_in in re.findall(r"`(\S+)`", page.partition("## Filled in by `convoy`")[2]):
+    section = page.partition("## Filled in by `convoy`")[2].partition("\n## ")[0]
+    for filled_in in re.findall(r"`(\S+)`", section):
         parts = [name for name in fields if re.match(rf"{re.escape(filled_in)}\b", name)]
         assert parts, filled_in
         fields = {name: default for name, default in fields.items() if name not in parts}
@@ -269,7 +270,7 @@ def test_the_tables_of_a_job_have_all_fields_with_their_defaults() -> None:
 
 
 def test_submissions_are_as_described() -> None:
-    page = (DOCS / "guides/submitting.md").read_text()
+    page = (DOCS / "reference/fleets.md").read_text()
     assert f"up to {MAX_KEY_BYTES:,} bytes" in page
     assert f"up to {MAX_BYTES:,}." in page
     read_job((DOCS / "examples" / "submit" / "job.json").read_bytes(), load_roles())
@@ -290,7 +291,11 @@ def test_the_list_of_folders_is_complete() -> None:
     assert shown == {*rooms, "deploy", "tests"}
 
 
-def test_the_glossary_is_in_order() -> None:
-    terms = re.findall(r"^\*\*(.+)\*\*: ", (DOCS / "reference/glossary.md").read_text(), re.MULTILINE)
-    assert terms == sorted(set(terms))
+def test_each_section_of_the_glossary_is_in_order() -> None:
+    terms = []
+    for section in (DOCS / "reference/glossary.md").read_text().split("\n## "):
+        listed = re.findall(r"^\*\*(.+)\*\*: ", section, re.MULTILINE)
+        assert listed == sorted(listed)
+        terms += listed
+    assert len(terms) == len(set(terms))
     assert len(terms) > 30

@@ -14,7 +14,7 @@ Run many coding agents on one git repository. There are three ways in.
 
 {commands}
 
-Without an id, a command means the result of your current branch.
+Without an id, a command acts on the agents' work for your current branch.
 `convoy help COMMAND` explains a command, and `convoy help all` lists them all."""
 
 

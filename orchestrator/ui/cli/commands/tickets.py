@@ -49,7 +49,7 @@ def tickets(
         ),
     ] = None,
     is_once: Annotated[
-        bool, typer.Option("--once", help="Poll once. Without a standing fleet, also wait for the work.")
+        bool, typer.Option("--once", help="Poll once. If this starts the fleet, also wait for the work.")
     ] = False,
     is_dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Show what a poll would do, and change nothing.")

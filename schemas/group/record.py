@@ -243,6 +243,7 @@ def member_of(job: JobState) -> GroupMember | None:
         shown_state=membership.shown_state,
         ci=ci_of(job.spec),
         merge_switch=job.pull.merge_switch,
+        finished=membership.finished,
     )
     if job.spec.ticket:
         member = msgspec.structs.replace(
@@ -251,7 +252,6 @@ def member_of(job: JobState) -> GroupMember | None:
             title=_title_of(job.spec),
             budget_usd=None if job.spec.goals and not job.spec.budget.usd else job.spec.budget.usd,
             revision=f"{_revision(job)} {membership.stated_at}",
-            finished=membership.finished,
         )
     if not job.ended:  # the rest reads all tasks, and this runs for each fact
         return member

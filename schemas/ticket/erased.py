@@ -4,7 +4,6 @@ That is kept in the keys of a mark of `convoy forget` or `prune`.
 """
 
 from collections.abc import Iterable
-from functools import reduce
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.group.record import member_of
@@ -23,12 +22,18 @@ def issue_keys(jobs: Iterable[JobState]) -> frozenset[str]:
     return frozenset(keys)
 
 
-def progress_in(keys: Iterable[str], owner: str, group: str, issue: str) -> IssueProgress | None:
-    """Return how far a group's erased jobs have followed an issue; None if there were none."""
-    digest = _digest_of(owner, group, issue)
-    own = (key.split() for key in keys if key.startswith(digest))
-    found = [IssueProgress(event=int(event), comment=int(comment)) for _, event, comment in own]
-    return reduce(IssueProgress.joined, found) if found else None
+def progress_in(
+    keys: Iterable[str], owner: str, group: str, issues: Iterable[str]
+) -> dict[str, IssueProgress]:
+    """Return how far a group's erased jobs have followed each of these issues, if there were any."""
+    names = {_digest_of(owner, group, issue): issue for issue in issues}
+    found: dict[str, IssueProgress] = {}
+    for key in keys:
+        if issue := names.get(key.partition(" ")[0]):
+            _, event, comment = key.split()
+            progress = IssueProgress(event=int(event), comment=int(comment))
+            found[issue] = progress.joined(found.get(issue, progress))
+    return found
 
 
 def _digest_of(owner: str, group: str, issue: str) -> str:

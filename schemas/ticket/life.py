@@ -53,6 +53,14 @@ class AcknowledgeLabel:
 
 
 @dataclass(frozen=True, slots=True)
+class ShowErasure:
+    """Replace the status comment of a ticket whose jobs are deleted, since its advice no longer works."""
+
+    event: int
+    digest = "erased"
+
+
+@dataclass(frozen=True, slots=True)
 class ResumeTicket:
     """Continue the target's work, because of a label or a comment."""
 
@@ -99,7 +107,7 @@ class DeleteComment:
 
 
 TargetAction = ResumeTicket | TellAgent | DropTicket | RefreshPull | RecordProgress | RecordEnd
-CommentAction = AcknowledgeLabel | IssueNotice | TicketStatus | DeleteComment
+CommentAction = AcknowledgeLabel | ShowErasure | IssueNotice | TicketStatus | DeleteComment
 TicketAction = StartTicket | TargetAction | CommentAction
 _REJECTION = (
     "Your pull request was closed without a merge. Its edits are still in your copy, and will be proposed "
@@ -124,7 +132,7 @@ def next_action(seen: SeenIssue, record: TicketRecord | None) -> TicketAction | 
         if comment != seen.comment(comment.key):
             return DeleteComment(comment.id)
     if record is None:
-        return _first_action(seen) or _decline_erased(seen)
+        return _first_action(seen) or _decline_erased(seen) or show_erasure(seen)
     rules: Sequence[Callable[[SeenIssue, TicketRecord], TicketAction | None]] = (
         _withdraw,
         _decline_late,
@@ -164,6 +172,8 @@ def refusal_of(action: StartTicket | ResumeTicket | TellAgent, reason: str) -> I
 
 def _first_action(seen: SeenIssue) -> TicketAction | None:
     if (labelling := _pending_label(seen)) is None:
+        return None
+    if seen.erased and labelling.event <= seen.erased.event:  # a user may have deleted the status comment
         return None
     if labelling.doubt:
         return _distrust(seen, labelling)
@@ -232,6 +242,14 @@ def _decline_late(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
     if _needs_late_answer(seen, last):
         return IssueNotice(NoticeKind.DECLINED, last.id, reason)
     return RecordProgress(IssueProgress(comment=last.id))
+
+
+def show_erasure(seen: SeenIssue) -> ShowErasure | None:
+    """Correct the status on an open issue whose jobs are deleted, unless it has been started again."""
+    if seen.erased is None or not seen.is_wanted or seen.shown_event > seen.erased.event:
+        return None
+    shown = seen.comment(STATUS_KEY)
+    return None if shown and shown.digest == ShowErasure.digest else ShowErasure(seen.erased.event)
 
 
 def _decline_erased(seen: SeenIssue) -> IssueNotice | None:

@@ -121,7 +121,8 @@ def phase_of(record: TicketRecord) -> TicketPhase:
         return TicketPhase.UNAPPROVED
     if phase is TicketPhase.QUEUED and record.target.blockers:
         return TicketPhase.BLOCKED
-    if phase is TicketPhase.FAILED and record.question:
+    obstacles = record.target.current.obstacles  # the question itself is read only for a visit of its issue
+    if phase is TicketPhase.FAILED and (record.question or obstacles.asking_goals or obstacles.blocked_goals):
         return TicketPhase.ASKING
     return phase
 

@@ -1,4 +1,4 @@
-"""Three months of a backlog that is never idle, on the real folds, with a weekly `convoy prune`."""
+"""Five months of a backlog that is never idle, on the real folds, with a weekly `convoy prune`."""
 
 import asyncio
 import time
@@ -15,10 +15,10 @@ from msgspec import structs
 from codeconvoy.orchestrator.admin.audit.audit import Sources, audit
 from codeconvoy.orchestrator.admin.operations import forget
 from codeconvoy.orchestrator.admin.pruning import completion, prune
-from codeconvoy.orchestrator.admin.pruning.log_scan import is_mark
 from codeconvoy.orchestrator.admin.pruning.report import report_of
 from codeconvoy.orchestrator.admin.pruning.survey import FleetSurvey
 from codeconvoy.orchestrator.fleet import fleet as fleet_module
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.upkeep.groups.admissions import Admissions
 from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.errors import PartitionLost
@@ -26,7 +26,7 @@ from codeconvoy.schemas.group import history
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus, TargetChanged
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline
 from codeconvoy.workers.llm.safeguards.budget_scopes import DAY_MS
-from codeconvoy.workers.runtime.projection.workspace_layout import FORGOTTEN
+from codeconvoy.workers.runtime.bus.forgotten import TICKETS as PRUNED
 from codeconvoy.workers.runtime.store.partition_state import INDEX
 from tests.support.fakes.broker import MemoryBroker
 from tests.support.samples.git_repos import git, repository, tree_of
@@ -36,8 +36,9 @@ from tests.support.worlds.offline_fleet import OfflineFleet
 
 pytestmark = [pytest.mark.extended, pytest.mark.journey]
 
-WEEKS = 13
-FATES = ("applied", "merged", "abandoned")
+WEEKS = 21
+"""Work is deleted from the fifth week on, and its marks from the 11th. From the 17th, as many go as come."""
+FATES = ("applied", "squashed", "abandoned")
 """Each week has one ticket of each kind. No log records a merge with git."""
 TICKETS = WEEKS * len(FATES)
 GROUP = GroupSpec(name="backlog", usd=TICKETS + 0.5)
@@ -91,6 +92,10 @@ class AgingBacklog(MemoryFleet):
         assert (await self.end_of(name)).status is JobStatus.SUCCEEDED
         if fate == "abandoned":
             self.abandoned.append(name)
+        elif fate == "squashed":
+            git(self.repo, "merge", "--squash", f"convoy/{name}")
+            git(self.repo, "commit", "--message", "Renew a file")
+            git(self.repo, "branch", "-D", f"convoy/{name}")
         else:
             git(self.repo, "merge", f"convoy/{name}")
         if fate == "applied":
@@ -110,14 +115,15 @@ class AgingBacklog(MemoryFleet):
             entries[:offset] = [replace(entry, record=None) for entry in entries[:offset]]
 
     async def sizes(self):
-        """Count the records and the stored fields, without the marks that stay of deleted work."""
+        """Count the records, the stored fields, and the marks among the records."""
         records = [entry.record for log in self.bus.broker.logs.values() for entry in log.entries]
         fields = 0
         for store in self.stores.values():
             for number in range(self.topics.partitions):
-                names = {name async for name, _ in store.scan(number, "") if not name.startswith(FORGOTTEN)}
+                names = {name async for name, _ in store.scan(number, "")}
                 fields += len(names.union(await store.find(number, [INDEX])))
-        return len([record for record in records if record and not is_mark(record)]), fields
+        topics = [record.topic for record in records if record]
+        return len(topics), fields, topics.count(self.topics.dead_letters)
 
     async def faults(self):
         sources = Sources(self.bus, self.codec, self.topics, self.store, self.workspaces(), self.cache)
@@ -166,7 +172,7 @@ def test_the_data_of_a_busy_backlog_stops_growing_and_its_budget_holds(backlog):
             group = await backlog.jobs().group("", GROUP.name)
             assert (group.spec.usd, group.ledger.total.usd) == (GROUP.usd, week * len(FATES))
             sizes.append(await backlog.sizes())
-            print(f"week {week}: records and fields {sizes[-1]}")
+            print(f"week {week}: records, fields and marks {sizes[-1]}")
         backlog.stores.clear()
         async with backlog.running():
             await backlog.settle()
@@ -176,7 +182,48 @@ def test_the_data_of_a_busy_backlog_stops_growing_and_its_budget_holds(backlog):
 
     asyncio.run(run())
     for series in zip(*sizes, strict=True):
-        assert max(series[-4:]) <= 1.1 * max(series[4:8])
+        assert max(series[-3:]) <= 1.01 * max(series[-6:-3])
     assert backlog.given_up[:8] == [f"convoy/{name} in {backlog.repo}" for name in backlog.abandoned[:8]]
     for name in backlog.abandoned:
         assert tree_of(backlog.repo, f"convoy/{name}")[f"{name}.txt"][1].startswith(b"new")
+
+
+class Killed(BaseException):
+    pass
+
+
+@pytest.mark.parametrize("cut_topics", [(), ("dead-letters",)])
+def test_an_idle_backlog_leaves_only_its_totals_although_a_cut_is_interrupted(
+    backlog, monkeypatch, cut_topics
+):
+    def cut_and_die(offsets):
+        AgingBacklog.cut(
+            backlog, {at: offset for at, offset in offsets.items() if at.topic.endswith(cut_topics)}
+        )
+        raise Killed
+
+    async def run():
+        async with backlog.running():
+            old = await backlog.file_ticket()
+            await backlog.work_on(old, "applied")
+        for is_killed in (True, True, False, True, False):
+            assert await backlog.workspaces().is_forgotten(old) or backlog.days in (0, 4 * 31)
+            backlog.days += 31
+            async with backlog.running():
+                with monkeypatch.context() as patch, suppress(Killed):
+                    if is_killed:
+                        patch.setattr(backlog, "cut", cut_and_die)
+                    await backlog.prune()
+                await completion.complete_interrupted(backlog.connect(), print)
+            assert not await backlog.faults()
+            backlog.stores.clear()
+            async with backlog.running():
+                await backlog.settle()
+            assert not await backlog.jobs().summaries()
+        assert not await backlog.workspaces().is_forgotten(old)
+        assert len((await reader_of(backlog.connect()).marks()).hidden.keys_on(PRUNED)) == 1
+        async with backlog.running():
+            await backlog.file_ticket()
+        assert (await backlog.jobs().group("", GROUP.name)).ledger.total.usd == 1
+
+    asyncio.run(run())

@@ -15,7 +15,7 @@ from dataclasses import replace
 from functools import partial
 
 import msgspec
-from cachetools import LRUCache
+from cachetools import TTLCache
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import AnswerKind
@@ -68,6 +68,7 @@ from codeconvoy.workers.relocation import (
 )
 from codeconvoy.workers.result.last_check import ReadControl, may_be_workers_fault, run_last_check
 from codeconvoy.workers.result.passes import has_ever_passed
+from codeconvoy.workers.runtime.bus.forgotten import MARK_MS
 from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, WorkspaceView
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import Snapshots
@@ -117,7 +118,8 @@ class Gate:
         self._width = width
         self._workspaces = files.workspaces
         self._writer = checks.writer
-        self._memories = LRUCache[str, CheckMemory](MAX_REMEMBERED)
+        # Once its mark has expired, a forgotten workspace looks like a new one of the same name.
+        self._memories: TTLCache[str, CheckMemory] = TTLCache(MAX_REMEMBERED, MARK_MS / 1000)
         """The remembered runs of each workspace's check."""
 
     async def serve(self, workspace: str, proposal: int) -> None:

@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.comment_commands import COMMAND_HELP, OUTSIDER_ADVICE, PASS_ON_ADVICE
 from codeconvoy.schemas.next_step import NextStep, StepKind
+from codeconvoy.schemas.ticket.life import ShowErasure
 from codeconvoy.schemas.ticket.seen import OwnComment, SeenIssue, TicketMerging, TicketRecord
 from codeconvoy.schemas.ticket.status import STATUS_KEY, IssueNotice, NoticeKind, TicketPhase, TicketStatus
 from codeconvoy.workers.git.forge.markdown import block, inline, marker, prose, prose_line
@@ -134,6 +135,12 @@ def receipt_text(digest: str, seen: SeenIssue, *, merges: bool) -> str:
     stamp = _stamp(seen.shown_event, digest, seen.last_old_comment)
     parts = ("**codeconvoy: Label seen**", _RECEIPT, _MERGE_RECEIPT if merges else "", _STEER, stamp)
     return "\n\n".join(filter(None, parts))
+
+
+def erasure_text(erasure: ShowErasure, seen: SeenIssue) -> str:
+    stamp = _stamp(erasure.event, erasure.digest, seen.last_old_comment)
+    text = f"The fleet has deleted its data about this ticket. Branches and pull requests stay. {_RESTART}"
+    return f"**codeconvoy: No longer tracked**\n\n{text}\n\n{stamp}"
 
 
 def status_text(status: TicketStatus) -> str:

@@ -97,7 +97,7 @@ class Refold(Generic[S]):
         changes[LIVE] = b"1"
         forgotten = {record.key for record in records if hidden.covers(record)}
         if self.position == 0:
-            forgotten.update(self._consumer.forgotten_keys(hidden, number))
+            changes.update(self._consumer.dump_marks(hidden, number))
         for key in forgotten:
             changes.update(self._consumer.dump_forgotten(key, hidden.ends_of(self._at.topic, key)))
         for key, state in after.items():

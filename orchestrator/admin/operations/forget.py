@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
 from codeconvoy.orchestrator.admin.operations.group_handover import find_heir, hand_on_group, read_groups
 from codeconvoy.orchestrator.fleet.client_records import write, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
 from codeconvoy.orchestrator.fleet.pools import fleet_pools
 from codeconvoy.orchestrator.hosting.processes.access import access_by_process
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
@@ -34,11 +34,17 @@ from codeconvoy.schemas.ticket.erased import issue_keys
 from codeconvoy.schemas.topics import Topics, check_queue, file_key, partition_of, split_file_key
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.llm.safeguards.budget_scopes import group_name
-from codeconvoy.workers.runtime.bus.forgotten import ISSUES, Ends, ForgetMark, MarkedKeys
+from codeconvoy.workers.runtime.bus.forgotten import GROUPS, ISSUES, Ends, ForgetMark
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.engine.archive import ARCHIVED, archived_in
 from codeconvoy.workers.runtime.engine.recent_outputs import PREFIX as SENT
-from codeconvoy.workers.runtime.projection.job_index import by_workspace, job_of
+from codeconvoy.workers.runtime.projection.job_index import (
+    ERASED_JOB,
+    HISTORY,
+    by_workspace,
+    dump_erased,
+    job_of,
+)
 from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
 from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
@@ -46,7 +52,7 @@ from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
 from codeconvoy.workers.runtime.projection.workspace_index import entries_of
 from codeconvoy.workers.runtime.projection.workspace_layout import (
     FORGOTTEN,
-    dump_forgotten,
+    dump_marks,
     head_field,
     head_in,
 )
@@ -129,13 +135,13 @@ class Known:
     """The keys on `results`: those of the tasks, and of the attachments that no other workspace has."""
     roles: frozenset[str] = frozenset()
     group_scopes: frozenset[str] = frozenset()
-    """The names of the budgets of the groups that have no other jobs, and so end with these."""
+    """The names of the budgets of the groups that have no other jobs. The log restores them."""
     origins: tuple[str, ...] = ()
     """The other workspaces that these jobs have carried goals from, unless they are forgotten; sorted."""
     handed_on: Mapping[str, CostsForgotten] = dataclasses.field(default_factory=dict)
     """The costs that each job of another workspace has to remember, since it shares their ceiling."""
     group_usd: Mapping[str, float] = dataclasses.field(default_factory=dict)
-    """The dollars that each of the groups that end has spent, by its name."""
+    """The dollars that each of the groups without other jobs has spent, by its name."""
     issue_keys: frozenset[str] = frozenset()
 
     @property
@@ -263,12 +269,12 @@ async def erase_states(fleet: Fleet, known: Known) -> int:
         BadInput: the workspace has got another job meanwhile.
         PartitionLost: a process takes a partition back again and again.
     """
-    await hand_on_groups(fleet, known.jobs)
+    group_keys = await hand_on_groups(fleet, known.jobs)
     for job_id, costs in known.handed_on.items():
         await write_fact(fleet, job_id, costs, known.workspace)
-    await _mark(fleet, known, is_final=False)
+    await _mark(fleet, known, group_keys, is_final=False)
     erased = await stop_repeats(fleet, known.erasure)
-    await _mark(fleet, known, is_final=True)
+    await _mark(fleet, known, group_keys, is_final=True)
     return erased + await erase_fields(fleet, known.erasure)
 
 
@@ -280,30 +286,32 @@ async def stop_repeats(fleet: Fleet, erasure: Erasure) -> int:
 
 
 async def erase_fields(fleet: Fleet, erasure: Erasure) -> int:
-    """After the final marks, erase the states. Return the number of fields."""
-    hidden = (await reader_of(fleet).marks()).hidden
-    erased = 0
-    for name in STORES:
-        find = partial(_erasure_of, erasure, name)
-        if name == WORKSPACES:
-            find = partial(_erasure_of_projection, erasure, hidden, fleet.topics)
-        erased += await _change_all(fleet, name, find)
-    return erased
+    """After the final marks, erase the states, and the fields of expired marks. Return their number."""
+    log = reader_of(fleet)
+    finders: dict[str, FindChanges] = {name: partial(_erasure_of, erasure, name) for name in STORES}
+    # These read the marks after the partition is taken, or they might undo another command's work.
+    finders[WORKSPACES] = partial(_erasure_of_workspaces, erasure, log)
+    finders[JOBS] = partial(_erasure_of_jobs, erasure, log)
+    return sum([await _change_all(fleet, name, find) for name, find in finders.items()])
 
 
-async def hand_on_groups(fleet: Fleet, leaving: frozenset[str]) -> None:
-    """Give each group's limits and spending to a job that stays, since these jobs may hold the only copy."""
-    for group in await read_groups(await _jobs_of(fleet), leaving):
-        await hand_on_group(fleet, group, leaving, partial(_jobs_of, fleet))
+async def hand_on_groups(fleet: Fleet, leaving: frozenset[str]) -> list[str]:
+    """Give each group's limits and spending to a job that stays. Return the keys of groups without one."""
+    return [
+        erased.key
+        for group in await read_groups(await _jobs_of(fleet), leaving)
+        if (erased := await hand_on_group(fleet, group, leaving, partial(_jobs_of, fleet)))
+    ]
 
 
-async def _mark(fleet: Fleet, known: Known, *, is_final: bool) -> None:
+async def _mark(fleet: Fleet, known: Known, group_keys: Collection[str], *, is_final: bool) -> None:
     topics = fleet.topics
     ends = await _read_ends(fleet, known)
     if await _is_projected(fleet) and (new := await _jobs_using(fleet.jobs(), known.workspace, known.jobs)):
         reason = f"job {new[0].job_id} has begun in {known.workspace!r} meanwhile"
         raise BadInput("WORKSPACE", reason, "It is not forgotten. Try again after the job's end")
-    keys = {**known.erasure.keys_by_topic(topics), ISSUES: known.issue_keys}
+    # The lasting keys come first: once the jobs are hidden, an interrupted command can't find them again.
+    keys = {GROUPS: group_keys, ISSUES: known.issue_keys, **known.erasure.keys_by_topic(topics)}
     marks = marks_of(keys, ends, is_final=is_final)
     await write(fleet, [mark.outgoing(topics.dead_letters) for mark in marks])
 
@@ -383,10 +391,11 @@ async def _erasure_of(
     return dict.fromkeys(fields) | await _recent_outputs_of(erasure, store, partition)
 
 
-async def _erasure_of_projection(
-    erasure: Erasure, hidden: MarkedKeys, topics: Topics, store: RedisStore, partition: int
+async def _erasure_of_workspaces(
+    erasure: Erasure, log: LogReader, store: RedisStore, partition: int
 ) -> dict[str, bytes | None]:
     """Return the changes that leave the projection of workspaces as a rebuild would."""
+    topics = log.topics
     changes = await _erasure_of(erasure, WORKSPACES, store, partition)
     for name in erasure.workspaces:
         if partition == partition_of(name, topics.partitions):
@@ -394,8 +403,23 @@ async def _erasure_of_projection(
             if head is None and archived is not None:
                 head = archived_in(archived).kept.get(head_field(name))
             changes.update(dict.fromkeys(entries_of(name, head_in(head).base)))
-            changes.update(dump_forgotten(name, hidden.ends_of(topics.proposals, name)))
-    return changes
+    stored = {name: value async for name, value in store.scan(partition, FORGOTTEN)}
+    at = TopicPartition(topics.proposals, partition)
+    return changes | _changes_between(stored, dump_marks((await log.marks()).hidden, at, topics.partitions))
+
+
+async def _erasure_of_jobs(
+    erasure: Erasure, log: LogReader, store: RedisStore, partition: int
+) -> dict[str, bytes | None]:
+    """Return the changes that leave the projection of jobs as a rebuild would."""
+    histories = await store.find(partition, [HISTORY])
+    stored = {entry: value for entry, value in histories.items() if job_of(entry) == ERASED_JOB}
+    wanted = dump_erased((await log.marks()).hidden.keys_on(GROUPS), partition, log.topics.partitions)
+    return await _erasure_of(erasure, JOBS, store, partition) | _changes_between(stored, wanted)
+
+
+def _changes_between(old: Mapping[str, bytes], new: Mapping[str, bytes]) -> dict[str, bytes | None]:
+    return {name: new.get(name) for name in {*old, *new} if old.get(name) != new.get(name)}
 
 
 def check_alone(known: Known, *, is_local: bool = False) -> None:

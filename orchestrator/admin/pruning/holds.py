@@ -67,8 +67,7 @@ def hold_of_group(group: JobGroup, pulls: Mapping[str, PullRecord]) -> PruneHold
         target = group.targets[name]
         if step.is_busy or step.needs_retry or (target.issue and not is_finished(target, step)):
             return PruneHold.UNFINISHED_GROUP
-    # Its next job would find the whole budget unspent.
-    return PruneHold.GROUP_BUDGET if group.spec.usd and group.ledger.total.usd else None
+    return None
 
 
 def needed_members(

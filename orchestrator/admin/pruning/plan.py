@@ -42,7 +42,6 @@ class PruneHold(StrEnum):
     STOPPED_GOAL = "stopped_goal"
     UNREACHABLE_REMOTE = "unreachable_remote"
     UNFINISHED_GROUP = "unfinished_group"
-    GROUP_BUDGET = "group_budget"
     NEW_ATTACHMENT = "new_attachment"
     TODAYS_SPENDING = "todays_spending"
     RECENT = "recent"
@@ -80,6 +79,10 @@ class PartitionUse:
     offsets: dict[RecordUse, list[int]] = field(default_factory=dict)
     borrowed: dict[PruneSubject, int] = field(default_factory=dict)
     """The first offset of another workspace's list of files that a subject reads."""
+
+    @property
+    def start(self) -> int:
+        return min(map(min, self.offsets.values()), default=self.end)
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,19 +5,20 @@
 3. If all of these are still finished, one final mark decides. Otherwise the run ends, and another begins.
 4. `completion` erases the states, and ends the run.
 5. The partitions are cut. No fold uses those records any more, so any part of the cuts may be missing.
+   If marks expire, that happens within another run, whose completion erases their fields.
 """
 
 import asyncio
 import uuid
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from redis.asyncio.lock import Lock
 
 from codeconvoy.orchestrator.admin.operations import forget
 from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
 from codeconvoy.orchestrator.admin.pruning.completion import complete_runs, locked, write_marks
-from codeconvoy.orchestrator.admin.pruning.holds import group_subject
 from codeconvoy.orchestrator.admin.pruning.log_scan import is_mark
+from codeconvoy.orchestrator.admin.pruning.old_marks import plan_marks
 from codeconvoy.orchestrator.admin.pruning.plan import PrunePlan, SubjectKind
 from codeconvoy.orchestrator.admin.pruning.survey import FleetSurvey
 from codeconvoy.orchestrator.admin.pruning.watch import request_cleaning
@@ -25,8 +26,15 @@ from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.group.record import ticket_digest
 from codeconvoy.schemas.ticket.erased import issue_keys
-from codeconvoy.workers.runtime.bus.forgotten import ISSUES, TICKETS, ForgetMark
-from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.bus.forgotten import (
+    GROUPS,
+    ISSUES,
+    TICKETS,
+    ForgetMark,
+    mark_in,
+    partition_of_marks,
+)
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
 
 ATTEMPTS = 3
 
@@ -61,8 +69,7 @@ async def prune(
             raise Unavailable("prune", "another command has erased data meanwhile", "Run this one again")
         plan = await _remove_subjects(survey, agreed, lock)
         await request_cleaning(fleet, survey.before)
-        await _copy_marks(survey, plan)
-        await asyncio.to_thread(admin.cut, {at: cut.offset for at, cut in plan.cuts.items() if cut.records})
+        await _cut(survey, plan, admin)
     return plan
 
 
@@ -93,28 +100,44 @@ async def _open_run(survey: FleetSurvey, plan: PrunePlan, run: str) -> None:
     fleet = survey.fleet
     erasure = forget.Erasure(*map(plan.names, (SubjectKind.WORKSPACE, SubjectKind.JOB, SubjectKind.RESULT)))
     jobs = [survey.jobs[job_id] for job_id in erasure.jobs if job_id in survey.jobs]
-    leaving_groups = frozenset(
-        job.job_id
-        for job in jobs
-        if (group := job.membership.group) and group_subject(job.owner, group.name) in plan.kept
-    )
-    await forget.hand_on_groups(fleet, leaving_groups)
+    groups = await forget.hand_on_groups(fleet, erasure.jobs)
     # An issue is not refused: its status comment shows that the label has had its effect.
     tickets = {ticket_digest(job.spec) for job in jobs if job.spec and job.spec.ticket and not job.spec.issue}
-    keys = {**erasure.keys_by_topic(fleet.topics), TICKETS: tickets, ISSUES: issue_keys(jobs)}
+    keys = {GROUPS: groups, TICKETS: tickets, ISSUES: issue_keys(jobs), **erasure.keys_by_topic(fleet.topics)}
     await write_marks(fleet, forget.marks_of(keys, survey.ends, is_final=False, run=run))
     await forget.stop_repeats(fleet, erasure)
 
 
-async def _copy_marks(survey: FleetSurvey, plan: PrunePlan) -> None:
-    """Append the marks that would be deleted together with dead letters."""
+async def _cut(survey: FleetSurvey, plan: PrunePlan, admin: BrokerAdmin) -> None:
+    fleet = survey.fleet
+    await complete_runs(fleet, survey.log)  # another command may have been killed just before the survey
+    offsets = {at: cut.offset for at, cut in plan.cuts.items() if cut.records}
+    at = partition_of_marks(fleet.topics.dead_letters)
+    end = survey.ends.get(at.topic, {}).get(at.partition, 0)
+    records = [record async for record in survey.log.records(at, 0, end)]
+    marks = plan_marks(records, offsets.get(at, 0), await survey.read_oldest(), fleet.now())
+    if marks.offset:
+        offsets[at] = marks.offset
+    await _copy_marks(survey, offsets, marks.copies)
+    if marks.has_expired:
+        await write_marks(fleet, [ForgetMark("", (), {}, is_final=True, run=uuid.uuid4().hex)])
+    await asyncio.to_thread(admin.cut, offsets)
+    await complete_runs(fleet, survey.log)
+
+
+async def _copy_marks(
+    survey: FleetSurvey, offsets: Mapping[TopicPartition, int], needed: Sequence[ForgetMark]
+) -> None:
+    """Append the needed marks, and all others below these offsets that are of `dlq` or unreadable."""
+    topic = survey.fleet.topics.dead_letters
     copies = [
         Outgoing(at.topic, record.key, record.value, record.headers, at.partition)
-        for at, cut in plan.cuts.items()
-        if at.topic == survey.fleet.topics.dead_letters
-        async for record in survey.log.records(at, 0, cut.offset)
-        if is_mark(record)
+        for at, offset in offsets.items()
+        if at.topic == topic
+        async for record in survey.log.records(at, 0, offset)
+        if is_mark(record) and mark_in(record) is None
     ]
+    copies += (mark.outgoing(topic) for mark in needed)
     if copies:
         await write(survey.fleet, copies)
         await asyncio.sleep(forget.SETTLE_SECONDS)  # for a reader that has seen the end before the copies

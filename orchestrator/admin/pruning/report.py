@@ -33,10 +33,6 @@ _CAUSES = {
     PruneHold.UNFINISHED_GROUP: _Cause(
         "{subject} is unfinished", "Its owner finds the next step with `convoy status GROUP`"
     ),
-    PruneHold.GROUP_BUDGET: _Cause(
-        "{subject} has spent a part of its budget",
-        "If it gets no more jobs, run `convoy forget` for each workspace that is kept for it",
-    ),
     PruneHold.NEW_ATTACHMENT: _Cause(
         "{subject} was stored for a job that may still come", "Prune again 24 hours after its upload"
     ),

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable, Mapping, Sequence, Set
 
+from codeconvoy.orchestrator.admin.operations.dead_letters import letters_in
 from codeconvoy.orchestrator.admin.operations.forget import read_ends
 from codeconvoy.orchestrator.admin.pruning import holds
 from codeconvoy.orchestrator.admin.pruning.log_scan import LogScan
@@ -26,7 +27,9 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.llm.safeguards.budget_scopes import DAY_MS
+from codeconvoy.workers.runtime.bus.dead_letter import all_letters
 from codeconvoy.workers.runtime.bus.forgotten import Ends
+from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.projection.job_projector import JOBS
 from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
 
@@ -68,6 +71,16 @@ class FleetSurvey:
 
     def plan(self, allowed: Set[PruneSubject] | None = None) -> PrunePlan:
         return plan_pruning(self._subjects, self._scan.partitions, self.before, allowed)
+
+    async def read_oldest(self) -> dict[TopicPartition, int]:
+        """Return the oldest offset of each log and queue. A dead letter counts as its origin."""
+        topic = self.fleet.topics.dead_letters
+        oldest = {at: use.start for at, use in self._scan.partitions.items()}
+        for letter in letters_in(await all_letters(self.fleet.bus, topic), self.fleet.codec).values():
+            origin = letter.header
+            at = TopicPartition(origin.topic, origin.partition)
+            oldest[at] = min(origin.offset, oldest.get(at, origin.offset))
+        return {at: offset for at, offset in oldest.items() if at.topic != topic}
 
     async def update(self) -> None:
         """Read up to the present.

@@ -94,8 +94,8 @@ class TicketLog(Protocol):
         """Return the working set and the tickets with these numbers, with all that is on the log by now."""
         ...
 
-    async def read_erased(self, issue: str) -> IssueProgress | None:
-        """Return how far the group's erased jobs have followed an issue; None if there were none."""
+    async def read_erased(self, issues: Collection[str]) -> Mapping[str, IssueProgress]:
+        """Return how far the group's erased jobs have followed each of these issues, if there were any."""
         ...
 
     async def with_words(self, record: TicketRecord) -> TicketRecord:

@@ -3,7 +3,7 @@
 import asyncio
 import dataclasses
 import uuid
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 
 from msgspec.structs import replace
@@ -34,13 +34,16 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import read_group_p
 from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
 from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.group.budget import decide_budget
 from codeconvoy.schemas.group.command import ci_of, goal_of, with_merge_switch
+from codeconvoy.schemas.group.erased import groups_in
+from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.group.wishes import switch_merging
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.steering.task_commands import takes_messages
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import TargetChanged
-from codeconvoy.schemas.job_spec import CiSpec, JobSpec, Retry
+from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, JobSpec, Retry
 from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, MAX_RULES_BYTES
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.ticket.erased import progress_in
@@ -55,7 +58,7 @@ from codeconvoy.schemas.ticket.life import (
 )
 from codeconvoy.schemas.ticket.seen import IssueCommand, TicketRecord
 from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
-from codeconvoy.workers.runtime.bus.forgotten import ISSUES
+from codeconvoy.workers.runtime.bus.forgotten import GROUPS, ISSUES
 from codeconvoy.workers.runtime.projection.task_records import latest_draft
 
 LOCK_SECONDS = 15.0
@@ -116,9 +119,9 @@ class FleetTickets(TicketLog):
         return TicketBacklog(group, await read_group_pulls(self._jobs, group)) if group else TicketBacklog()
 
     @override
-    async def read_erased(self, issue: str) -> IssueProgress | None:
+    async def read_erased(self, issues: Collection[str]) -> Mapping[str, IssueProgress]:
         marks = await self._log.marks()
-        return progress_in(marks.hidden.keys_on(ISSUES), self._plan.owner, self._plan.group.name, issue)
+        return progress_in(marks.hidden.keys_on(ISSUES), self._plan.owner, self._plan.group.name, issues)
 
     @override
     async def with_words(self, record: TicketRecord) -> TicketRecord:
@@ -155,7 +158,16 @@ class FleetTickets(TicketLog):
         spec = self._plan.job_of(replace(issue, progress=progress), goal)
         if group := (await self.read(())).group:  # a user may have changed its budget meanwhile
             spec = replace(spec, group=group.spec)
+        elif spec.group is not None:
+            spec = replace(spec, group=await self._with_kept_budget(spec.group))
         await self._submit(spec, f"ticket-{spec.workspace}")
+
+    async def _with_kept_budget(self, asked: GroupSpec) -> GroupSpec:
+        """Return the limits for a group without a job. A user's change of its budget outlives its jobs."""
+        groups = groups_in((await self._log.marks()).hidden.keys_on(GROUPS))
+        if erased := groups.get((self._plan.owner, asked.name)):
+            return replace(asked, usd=decide_budget(JobGroup((), erased.history), asked.usd))
+        return asked
 
     @override
     async def brief(self, record: TicketRecord, source: NewsSource) -> None:

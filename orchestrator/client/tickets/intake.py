@@ -4,7 +4,7 @@ A poll lists each repository's open issues. Beyond that it reads only changed is
 the list, and blockers. The intake keeps nothing but a cache of what it has read.
 """
 
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
@@ -16,6 +16,7 @@ from msgspec import structs
 from codeconvoy.orchestrator.actions.pull_requests.issue_reader import digest_of
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.orchestrator.actions.tickets.comments import (
+    erasure_text,
     headline_of,
     notice_text,
     receipt_text,
@@ -42,12 +43,14 @@ from codeconvoy.schemas.ticket.life import (
     DropTicket,
     RecordProgress,
     ResumeTicket,
+    ShowErasure,
     StartTicket,
     TargetAction,
     TellAgent,
     TicketAction,
     next_action,
     refusal_of,
+    show_erasure,
 )
 from codeconvoy.schemas.ticket.seen import BlockerState, SeenIssue, TicketRecord
 from codeconvoy.schemas.ticket.status import (
@@ -104,6 +107,8 @@ class _Visit(NamedTuple):
                 await self.forge.add_issue_comment(self.issue, notice_text(comment, self.record))
             case AcknowledgeLabel():
                 await self._show(receipt_text(comment.digest, self.seen, merges=self.merges))
+            case ShowErasure():
+                await self._show(erasure_text(comment, self.seen))
             case TicketStatus():
                 await self._show(status_text(comment))
 
@@ -168,6 +173,7 @@ class _Poll:
         """Those of the last reading of the log. Issues of several repositories may share a number."""
         self._users: dict[str, TrustedUsers] = {}
         self._blockers: dict[str, BlockerState] = {}
+        self._erased: Mapping[str, IssueProgress] = {}
 
     async def run(self) -> PollReport:
         intake = self._intake
@@ -182,7 +188,13 @@ class _Poll:
         intake.readings = {
             name: one for name, one in intake.readings.items() if one.issue == listed.get(name)
         }
-        unchanged = {name for name, reading in intake.readings.items() if reading.is_confirmed}
+        if intake.log is not None:
+            self._erased = await intake.log.read_erased(listed)
+        unchanged = {
+            name
+            for name, reading in intake.readings.items()
+            if reading.is_confirmed and not show_erasure(replace(reading.seen, erased=self._erased.get(name)))
+        }
         changed = [name for name in listed if name not in unchanged]
         self._numbers = {listed[name].number for name in changed}
         await self._read_log()
@@ -246,8 +258,8 @@ class _Poll:
             record = self._report.backlog.records.get(name)
             if record is not None and intake.log is not None:
                 record = await intake.log.with_words(record)
-            elif seen.commands and intake.log is not None:
-                seen = replace(seen, erased=await intake.log.read_erased(name))
+            else:
+                seen = replace(seen, erased=self._erased.get(name))
             action = next_action(await self._with_surroundings(forge, seen, record), record)
             if action is None:
                 if record is None:
@@ -344,7 +356,7 @@ class _Poll:
                 )
             case AcknowledgeLabel(start) if self._writer is None:
                 comment = await self._start(visit, start)
-            case AcknowledgeLabel() | IssueNotice() | TicketStatus() | DeleteComment():
+            case AcknowledgeLabel() | ShowErasure() | IssueNotice() | TicketStatus() | DeleteComment():
                 comment = action
             case StartTicket():
                 comment = await self._start(visit, action)

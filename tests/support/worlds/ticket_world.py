@@ -253,8 +253,8 @@ class TicketJobs:
             [job for job in self.members if job.target not in finished or int(job.ticket) in numbers]
         )
 
-    async def read_erased(self, issue):
-        return self.erased.get(issue)
+    async def read_erased(self, issues):
+        return {issue: self.erased[issue] for issue in issues if issue in self.erased}
 
     async def with_words(self, record):
         job = record.target.current

@@ -20,6 +20,10 @@ TICKETS = "tickets"
 """Takes the place of the topic in a mark whose keys are the digests of pruned tickets."""
 ISSUES = "issues"
 """Takes the place of the topic in a mark with the keys of `schemas.ticket.erased`."""
+GROUPS = "groups"
+"""Takes the place of the topic in a mark with the keys of `schemas.group.erased`."""
+MARK_MS = 30 * 24 * 3600 * 1000
+"""The least time for which a mark stays. A task stays on its queue for a week."""
 
 Ends = Mapping[str, Mapping[int, int]]
 """The next offset of each partition that has records, by topic."""
@@ -37,10 +41,20 @@ class ForgetMark(msgspec.Struct, frozen=True, omit_defaults=True):
     run: str = ""
     """The run of `convoy prune` that has written the mark. No job starts while one is open."""
     ends_run: bool = False
+    written_at: int = 0
+    """The time of its first record. That record leaves it out."""
 
     def outgoing(self, dead_letters: str) -> Outgoing:
         at = partition_of_marks(dead_letters)
         return Outgoing(at.topic, self.topic, msgspec.json.encode(self), {FORGET: b"1"}, at.partition)
+
+
+def mark_in(record: Record) -> ForgetMark | None:
+    if FORGET in record.headers:
+        with suppress(msgspec.DecodeError):  # a foreign record must not stop every fold
+            mark = decoding.from_json(record.value, type=ForgetMark)
+            return msgspec.structs.replace(mark, written_at=mark.written_at or record.timestamp)
+    return None
 
 
 def partition_of_marks(dead_letters: str) -> TopicPartition:
@@ -119,9 +133,8 @@ class ForgetMarks:
         """Add the marks that are new since the last call."""
         if self._position < end:
             async for record in read(self.at, self._position, end):
-                if FORGET in record.headers:
-                    with suppress(msgspec.DecodeError):  # a foreign record must not stop every fold
-                        self._add(decoding.from_json(record.value, type=ForgetMark))
+                if mark := mark_in(record):
+                    self._add(mark)
         self._position = end
 
     def _add(self, mark: ForgetMark) -> None:

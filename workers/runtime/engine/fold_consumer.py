@@ -69,9 +69,9 @@ class FoldConsumer(Protocol[S]):
         """Whether the fold has to wait while `convoy prune` erases workspaces."""
         return False
 
-    def forgotten_keys(self, hidden: MarkedKeys, partition: int) -> Sequence[str]:
-        """Return the keys for which `dump_forgotten` has fields, even if their records were deleted."""
-        return ()
+    def dump_marks(self, hidden: MarkedKeys, partition: int) -> Mapping[str, bytes]:
+        """Return the fields that follow from the marks alone, even if all records were deleted."""
+        return {}
 
     def dump_forgotten(self, key: str, ends: Ends) -> Mapping[str, bytes]:
         """Return the fields that remain of a key whose records before `ends` were forgotten."""

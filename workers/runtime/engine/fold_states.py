@@ -221,7 +221,7 @@ class FoldStates(Generic[S]):
             changes.update(self._fold.dump(key, batch.before[key], state))
             changes.update(partition.note_wait(key, self._fold.wait(state)))
         if partition.position == 0:
-            batch.forgotten.update(self._fold.forgotten_keys(self.marks.hidden, number))
+            changes.update(self._fold.dump_marks(self.marks.hidden, number))
         for key in batch.forgotten:
             changes.update(self._fold.dump_forgotten(key, self.marks.hidden.ends_of(self._fold.topic, key)))
         if partition.needs_mark(batch.position):

@@ -10,7 +10,7 @@
     ~m:ACCOUNT JOB          it shares the ceiling of this earlier job
     ~g:NAME OWNER JOB       it is in the working set of this group; holds its `GroupMember`
     ~k:OWNER KEY NAME JOB   it is for a ticket with this key, finished or not; holds its `GroupMember`
-    ~e:NAME OWNER RANK JOB  it holds a `GroupHistory` of this group
+    ~e:NAME OWNER RANK JOB  it holds a `GroupHistory` of this group; `ERASED_JOB` if a mark does
     ~q:NAME OWNER JOB       it waits for its turn in this group, or the fleet has yet to look at its change
     ~r:OWNER JOB            it is open, and is neither queued nor waits in a group
     ~u:OWNER PLACE JOB      it is queued; the next job to start has the lowest place
@@ -22,17 +22,19 @@ The entries are in the partition of their job. The latest job has the lowest ran
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
 
 from codeconvoy.schemas import decoding, ids
 from codeconvoy.schemas.git_hosts import host_part
+from codeconvoy.schemas.group.erased import groups_in
 from codeconvoy.schemas.group.record import GroupMember, member_of
 from codeconvoy.schemas.group_records import GroupHistory
 from codeconvoy.schemas.job.life_cycle.project_setup import setup_key
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.pull_request.record import PullJob, pull_job_of
+from codeconvoy.schemas.topics import partition_of
 from codeconvoy.workers.runtime.store.partition_state import INDEX
 
 SUMMARY = f"{INDEX}j:"
@@ -40,6 +42,9 @@ WAITING = f"{INDEX}q:"
 OPEN = f"{INDEX}r:"
 QUEUED = f"{INDEX}u:"
 OPEN_PULL = f"{INDEX}o:"
+HISTORY = f"{INDEX}e:"
+ERASED_JOB = "~"
+"""It sorts after any id, so a job's own history applies as long as the job exists."""
 _END = "\x1f"
 _ID_CHARS = 8
 _COMMIT = re.compile("[0-9a-f]{40}")
@@ -112,7 +117,7 @@ def by_ticket(owner: str, key: str, group: str = "") -> str:
 
 
 def history_of(owner: str, name: str) -> str:
-    return f"{INDEX}e:{name}{_END}{owner}{_END}"
+    return f"{HISTORY}{name}{_END}{owner}{_END}"
 
 
 def by_setup(key: str) -> str:
@@ -203,6 +208,20 @@ def dump(before: JobState | None, after: JobState) -> dict[str, bytes | None]:
     return {name: new.get(name) for name in old | new if old.get(name) != new.get(name)}
 
 
+def dump_erased(keys: Iterable[str], partition: int, partitions: int) -> dict[str, bytes]:
+    """Return the entries of erased groups. Each replaces that of its last job, in the same partition."""
+    entries: dict[str, bytes] = {}
+    for group in groups_in(keys).values():
+        if partition_of(group.last_job, partitions) == partition:
+            entries |= _of_history(group.owner, group.name, ERASED_JOB, group.history)
+    return entries
+
+
+def _of_history(owner: str, name: str, job_id: str, history: GroupHistory) -> dict[str, bytes]:
+    rank = f"{_LAST_MS - history.number:011x}{_END}"
+    return {history_of(owner, name) + rank + job_id: msgspec.msgpack.encode(history)}
+
+
 def _of_job(job: JobState) -> dict[str, bytes]:
     # Older workers have reported on tasks without a job, under an empty id.
     if not (job.facts and job.job_id):
@@ -248,8 +267,7 @@ def _of_member(job: JobState) -> dict[str, bytes]:
         entries[by_ticket(job.owner, member.ticket, name) + job.job_id] = encoded
     history = job.membership.history
     if history.number:
-        rank = f"{_LAST_MS - history.number:011x}{_END}"
-        entries[history_of(job.owner, name) + rank + job.job_id] = msgspec.msgpack.encode(history)
+        entries |= _of_history(job.owner, name, job.job_id, history)
     if member.has_left:
         return entries
     entries[by_group(job.owner, name) + job.job_id] = encoded

@@ -9,6 +9,7 @@ from codeconvoy.schemas.job import fold as job_fold
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.runtime.bus.forgotten import GROUPS, MarkedKeys
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.records import decoded
 from codeconvoy.workers.runtime.engine.archive import ArchivingFold
@@ -69,6 +70,10 @@ class JobProjector(JobConsumer, Silent[JobState]):
     @override
     def dump(self, key: str, before: JobState | None, after: JobState) -> Mapping[str, bytes | None]:
         return {**super().dump(key, before, after), **job_index.dump(before, after)}
+
+    @override
+    def dump_marks(self, hidden: MarkedKeys, partition: int) -> Mapping[str, bytes]:
+        return job_index.dump_erased(hidden.keys_on(GROUPS), partition, self.partitions)
 
     @override
     def step(self, state: JobState, record: Record, now: int) -> tuple[JobState, Sequence[Outgoing]]:

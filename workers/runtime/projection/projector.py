@@ -118,8 +118,8 @@ class WorkspaceProjector(workspace_fields.WorkspaceFold[ProjectedWorkspace], Sil
         return changes
 
     @override
-    def forgotten_keys(self, hidden: MarkedKeys, partition: int) -> Sequence[str]:
-        return hidden.keys_in(TopicPartition(self.topic, partition), self.partitions)
+    def dump_marks(self, hidden: MarkedKeys, partition: int) -> Mapping[str, bytes]:
+        return workspace_fields.dump_marks(hidden, TopicPartition(self.topic, partition), self.partitions)
 
     @override
     def dump_forgotten(self, key: str, ends: Ends) -> Mapping[str, bytes]:

@@ -5,7 +5,7 @@
     n:WORKSPACE:NAME        the spellings of a name (see `path_names`)
     r:WORKSPACE:TASK        the latest round of a task
     e:WORKSPACE:JOB         how far the end of a job has come
-    forgotten:WORKSPACE     the ends of the logs when all of these were last erased
+    forgotten:WORKSPACE     the ends of the logs when all of these were last erased, until that mark expires
 
 So the cost of a record depends on the fields that it reads, not on the size of the workspace or its log.
 A missing field is cached as a default value, which is never written.
@@ -38,7 +38,8 @@ from codeconvoy.schemas.workspace.state import (
     Round,
     Workspace,
 )
-from codeconvoy.workers.runtime.bus.forgotten import Ends
+from codeconvoy.workers.runtime.bus.forgotten import Ends, MarkedKeys
+from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.bus.records import ReadAhead
 from codeconvoy.workers.runtime.engine.archive import ArchivingFold
 from codeconvoy.workers.runtime.engine.fold_consumer import Wanted
@@ -120,6 +121,13 @@ def forgotten_field(workspace: str) -> str:
 
 def dump_forgotten(workspace: str, ends: Ends) -> dict[str, bytes]:
     return {forgotten_field(workspace): _pack(ends)}
+
+
+def dump_marks(hidden: MarkedKeys, proposals: TopicPartition, partitions: int) -> dict[str, bytes]:
+    fields: dict[str, bytes] = {}
+    for workspace in hidden.keys_in(proposals, partitions):
+        fields |= dump_forgotten(workspace, hidden.ends_of(proposals.topic, workspace))
+    return fields
 
 
 def ends_in(raw: bytes | None) -> Ends:

@@ -111,10 +111,8 @@ def _check_and_confirm(settings: Settings, workspace: str, *, topics: bool, yes:
         check_alone(known, is_local=is_local)
         if is_local and is_up(settings.data):
             raise BadInput("--topics", f"a fleet is running in {settings.data}", "Stop it: convoy down")
-    for group, usd in known.group_usd.items():
-        print_note(
-            f"Note: group {group} will no longer count the {dollars(usd)} that it has spent: no job is left"
-        )
+        for group, usd in known.group_usd.items():
+            print_note(f"Note: group {group} will no longer count the {dollars(usd)} that it has spent")
     what = f"workspace {plain(workspace)} and its {counted(len(known.jobs), 'job')}"
     if not yes:
         also = "ALL topics of this fleet will be deleted" if topics else "The records in Kafka will stay"

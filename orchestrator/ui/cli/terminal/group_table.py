@@ -39,7 +39,8 @@ def group_lines(view: GroupView, now: int) -> Iterator[str]:
     yield from target_lines(view, now)
     if earlier := sum(view.earlier_tickets.values()):
         status = AdvisedCommand("status", f"{qualify_group(view.owner, view.group)}:TICKET")
-        yield f"… and {earlier:,} finished earlier. To see one: {current_audience().write(status)}"
+        command = current_audience().write(status)
+        yield f"… and {earlier:,} finished earlier. To see one that was not deleted: {command}"
     for first, *others in view.shared_failures.values():
         names = ", ".join(row.name for row in others)
         yield from aligned([(f"{first.name}, and likewise {names}: {first.reason}",)])

@@ -4,8 +4,10 @@ import dataclasses
 import re
 
 import pytest
+from prometheus_client import CollectorRegistry
 
 from codeconvoy.orchestrator.actions.tickets.comments import notice_text
+from codeconvoy.orchestrator.service.ticket_metrics import TicketMetrics
 from codeconvoy.schemas.comment_commands import MAX_ANSWERED_OUTSIDERS
 from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.ticket.status import IssueNotice, NoticeKind
@@ -46,6 +48,31 @@ def test_only_a_new_command_on_an_erased_ticket_of_this_group_gets_an_answer(is_
     assert say(world) == []
     assert say(world, "/convoy retry") == answers
     assert not world.jobs.members
+
+
+def test_the_status_of_an_erased_ticket_advises_only_what_works():
+    world = begin()
+    say(world, "/convoy stop")
+    assert "/convoy retry" in world.shop.posted(1)[0]
+    world.jobs.erased[FIRST] = world.jobs.records[FIRST].target.progress
+    world.jobs.members.clear()
+    assert say(world) == []
+    assert "/convoy" not in world.shop.posted(1)[0]
+    world.shop.comments[1].clear()
+    say(world, "I have deleted the comments with the secret")
+    assert not world.jobs.members
+    world.shop.label(1)
+    say(world)
+    assert world.jobs.members
+
+
+@pytest.mark.parametrize(
+    ("end", "state"), [("question", "asking"), ("blocked", "asking"), ("failure", "failed")]
+)
+def test_the_metrics_tell_a_question_from_a_failure(end, state):
+    registry = CollectorRegistry()
+    TicketMetrics(registry, "backlog", 0).count_tickets(begin(end).jobs.records.values(), {})
+    assert registry.get_sample_value("convoy_tickets", {"group": "backlog", "state": state}) == 1
 
 
 def test_only_a_plain_comment_below_the_question_answers_it():

@@ -298,6 +298,35 @@ def test_a_running_group_does_not_get_its_money_back(memory, is_redis_empty):
     asyncio.run(run())
 
 
+@pytest.mark.parametrize(("ticket", "is_redis_empty"), [("7", False), ("7", True), ("", False)])
+def test_a_group_keeps_its_budget_and_spending_without_a_job(memory, ticket, is_redis_empty):
+    async def spend(**limits):
+        spec = msgspec.structs.replace(
+            memory.spec("goal"), group=GroupSpec(name="group", **limits), ticket=ticket
+        )
+        call = CallBegun(call_id="c", task_id="", round=1, worst=Amounts(nano_usd=3))
+        async with memory.running():
+            for fact in (submitted(spec), call, CancelRequested(requested_by="ann")):
+                await memory.tell("w", fact)
+            await memory.end_of("w")
+        return await memory.jobs().group("", "group")
+
+    async def run():
+        await spend(usd=5, rules=("secret",))
+        for spent in (6, 9):
+            async with memory.running():  # as a command that is killed before its marks
+                await forget.hand_on_groups(memory.connect(), frozenset("w"))
+            await memory.forget()
+            assert not await memory.jobs().summaries()
+            if is_redis_empty:
+                memory.stores.clear()
+            group = await spend()
+            assert (group.spec.usd, group.spec.rules, group.ledger.total.nano_usd) == (5, (), spent)
+            assert not await memory.faults()
+
+    asyncio.run(run())
+
+
 def test_a_job_that_has_passed_through_a_forgotten_workspace_stays_whole(memory):
     async def run():
         async with memory.running():

@@ -82,14 +82,14 @@ def test_a_goal_stays_while_it_has_a_draft_or_pending_changes(state, age, worksp
     [
         (PAID, None),
         ({"group": replace(GROUP, usd=5)}, None),
-        (PAID | {"group": replace(GROUP, usd=5)}, PruneHold.GROUP_BUDGET),
+        (PAID | {"group": replace(GROUP, usd=5)}, None),
         ({"status": JobStatus.RUNNING}, PruneHold.UNFINISHED_GROUP),
         ({"status": JobStatus.FAILED}, PruneHold.UNFINISHED_GROUP),
         (ISSUE, PruneHold.UNFINISHED_GROUP),
         (ISSUE | {"shown_state": "clean"}, None),
     ],
 )
-def test_a_group_stays_while_it_is_unfinished_or_its_spending_counts(fields, hold):
+def test_a_group_stays_while_it_is_unfinished(fields, hold):
     member = GroupMember(job_id="job", target="/a", group=GROUP, status=JobStatus.SUCCEEDED)
     assert holds.hold_of_group(JobGroup([replace(member, **fields)]), {}) is hold
 

@@ -206,14 +206,15 @@ def test_a_group_keeps_its_spending_and_refuses_a_pruned_ticket(fleet, monkeypat
 
         async def fold_handover(*arguments):
             async with fleet.running():
-                await hand_on(*arguments)
+                return await hand_on(*arguments)
 
         hand_on = forget.hand_on_groups
         monkeypatch.setattr(forget, "hand_on_groups", fold_handover)
         survey = await fleet.survey()
         plan = await prune._remove_subjects(survey, survey.plan(), AsyncMock())
-        assert plan.names(SubjectKind.JOB) == {"x"}, plan.kept
+        assert plan.names(SubjectKind.JOB) == {"x", "y"}, plan.kept
         async with fleet.running():
+            await fleet.tell("z", submitted(fleet.spec("z", group=GroupSpec(name="group"), ticket="z")))
             await fleet.write(Outgoing(fleet.topics.submissions, "again", msgspec.json.encode(specs["x"])))
         group = await fleet.jobs().group("", "group")
         assert (group.spec.usd, group.ledger.total.nano_usd) == (5, 6)

@@ -83,7 +83,6 @@ class ScriptedSurvey:
         self.fleet = fleet
         self.log = reader_of(fleet)
         self.jobs = {}
-        self.kept = {}
         self.cuts = {}
         self.admin = Mock()
         self._removable = list(removable)
@@ -91,10 +90,11 @@ class ScriptedSurvey:
     async def update(self):
         self._removable = self._removable[1:] or self._removable
 
+    async def read_oldest(self):
+        return {}
+
     def plan(self, allowed=None):
-        return PrunePlan(
-            {PruneSubject(SubjectKind.JOB, name) for name in self._removable[0]}, self.kept, self.cuts
-        )
+        return PrunePlan({PruneSubject(SubjectKind.JOB, name) for name in self._removable[0]}, {}, self.cuts)
 
     def prune(self):
         return asyncio.run(prune(self, self.plan(), self.admin, print))
@@ -168,18 +168,20 @@ def test_a_run_gives_up_if_its_plan_keeps_changing(fleet, steps):
     assert (steps.erase_fields.called, survey.admin.cut.called) == (False, False)
 
 
-def test_a_group_that_stays_is_handed_on_and_only_tickets_without_an_issue_are_refused(fleet, steps):
+def test_groups_are_handed_on_and_only_tickets_without_an_issue_are_refused(fleet, steps):
     survey = ScriptedSurvey(fleet, "abc")
     issue = TicketIssue(name="#7", event=1, progress=IssueProgress(event=1, comment=9))
     specs = {"a": spec(ticket="a"), "b": spec(ticket="b", issue=issue), "c": spec()}
     for name, own in specs.items():
         survey.jobs[name] = JobState(job_id=name, spec=own, membership=Membership(group=GroupSpec(name=name)))
-    survey.kept = {PruneSubject(SubjectKind.GROUP, "b"): None}
     survey.prune()
     hidden = read_marks(fleet).hidden
     assert [name for name, own in specs.items() if hidden.has(TICKETS, ticket_digest(own))] == ["a"]
-    assert steps.hand_on_groups.await_args.args[1] == {"b"}
-    assert [progress_in(hidden.keys_on(ISSUES), "", group, "#7") for group in "ab"] == [None, issue.progress]
+    assert steps.hand_on_groups.await_args.args[1] == set(specs)
+    assert [progress_in(hidden.keys_on(ISSUES), "", group, ["#7"]) for group in "ab"] == [
+        {},
+        {"#7": issue.progress},
+    ]
 
 
 def test_the_marks_among_deleted_dead_letters_are_copied(fleet, monkeypatch):

@@ -30,8 +30,9 @@ from codeconvoy.schemas.tasks import GateWork, ImportWork
 from codeconvoy.schemas.topics import file_key
 from codeconvoy.schemas.workspace.base_tree import MAX_LISTING_AGE_MS
 from codeconvoy.workers.llm.safeguards.budget_scopes import DAY_MS
+from codeconvoy.workers.runtime.bus.dead_letter import dead_letter
 from codeconvoy.workers.runtime.bus.forgotten import ForgetMark
-from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
 from codeconvoy.workers.runtime.projection.job_projector import JOBS
 from tests.support.models.scripted_provider import clock, virtually
 from tests.support.worlds.idle_fleet import TOPIC_NAMES, TOPICS, append, append_fact, idle_fleet
@@ -252,3 +253,11 @@ def test_a_fold_that_lags_is_awaited_for_a_limited_time(fleet, survey, offsets):
         await survey.update()
 
     virtually(run)
+
+
+def test_a_dead_letter_counts_as_a_record_of_its_queue(fleet, survey):
+    task = Record(TOPICS.tasks("agent"), 0, 7, "lane", CODEC.encode(TASK), {})
+    append(fleet, dead_letter(CODEC, TOPICS.dead_letters, task, "poison", "", 5, "agent", 0))
+    append(fleet, proposal())
+    virtually(survey.update)
+    assert virtually(survey.read_oldest) == {task.at: 7, TopicPartition(TOPICS.proposals, 0): 0}

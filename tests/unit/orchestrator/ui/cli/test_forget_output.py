@@ -35,5 +35,5 @@ def test_the_cost_that_a_group_loses_is_named_before_the_question(monkeypatch, t
     monkeypatch.setattr(forget, "with_fleet", lambda *_, **__: known)
     monkeypatch.setattr("sys.stdin", io.StringIO("n\n"))
     with pytest.raises(typer.Abort):
-        forget.forget("shop")
+        forget.forget("shop", topics=True)
     assert "group types will no longer count the $1.50" in capsys.readouterr().err

@@ -95,7 +95,7 @@ class ResultFacts:
     is_idle: bool = False
     """No fleet works on the open job."""
     absent_in_pool: str = ""
-    """A queue of a pool that has no worker, and that `stalled_job` waits for."""
+    """The commands, as a phrase, that start the workers which `stalled_job` lacks in its pool."""
     absent_agent: str = ""
     """A coding agent that `stalled_job` waits for, and that has no running worker."""
     stalled_job: str = ""
@@ -126,6 +126,9 @@ class ResultFacts:
     ready_job: str = ""
     first_ready_job: str = ""
     refused_goal: str = ""
+    """The last goal of a refused result."""
+    has_other_refused_goals: bool = False
+    """A refusal does not record which of its goals is at fault."""
     outdated_job: str = ""
     """A job whose goals can't be applied before an update."""
     has_conflict: bool = False
@@ -192,7 +195,7 @@ _OPEN_WORK = (
         lambda it: it.absent_in_pool,
         StepKind.WAIT,
         AdvisedCommand("watch", "{stalled_job}"),
-        before="start `convoy worker {absent_in_pool}`, since the job's pool has no such worker",
+        before="start {absent_in_pool}, since the job's pool has no such worker",
     ),
     _Row(
         lambda it: it.absent_agent,
@@ -276,6 +279,12 @@ _FINISHED_WORK = (
         StepKind.APPLY,
         AdvisedCommand("apply", "{ready_job}?"),
         before="make the check pass on your own branch, or add --no-check",
+    ),
+    _Row(
+        lambda it: it.has_other_refused_goals,
+        StepKind.TELL,
+        advise_tell("{refused_goal}"),
+        before="find the goal at fault, and use its id if it is not {refused_goal}",
     ),
     _Row(lambda it: it.refused_goal, StepKind.TELL, advise_tell("{refused_goal}")),
     _Row(lambda it: it.ready_job, StepKind.APPLY, AdvisedCommand("apply", "{ready_job}?")),

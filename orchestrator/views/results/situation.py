@@ -59,7 +59,8 @@ def _with_open_work(facts: ResultFacts, inbox: "BranchInbox") -> ResultFacts:
     group = jobs[-1].membership.group if jobs and jobs[-1].waits_for_group else None
     for view in inbox.open_views:
         if queues := absent_in_pool(view.observed):
-            facts = replace(facts, absent_in_pool=queues[0], stalled_job=view.job.job_id[:SHORT_ID])
+            commands = " and ".join(f"`convoy worker {queue}`" for queue in queues)
+            facts = replace(facts, absent_in_pool=commands, stalled_job=view.job.job_id[:SHORT_ID])
         elif absent := set(view.observed.absent_roles).intersection(view.observed.coding_roles):
             facts = replace(facts, absent_agent=min(absent), stalled_job=view.job.job_id[:SHORT_ID])
     return replace(
@@ -136,6 +137,7 @@ def _with_finished_work(facts: ResultFacts, inbox: "BranchInbox") -> ResultFacts
         ready_job=view.job.job_id[:SHORT_ID],
         first_ready_job=_first(goal.jobs[-1].job_id for goal in inbox.to_apply),
         refused_goal=_first(goal.goal_id for goal in reversed(inbox.refused_goals)),
+        has_other_refused_goals=len(inbox.refused_goals) > 1,
         outdated_job=_first(goal.jobs[-1].job_id for goal in inbox.to_update),
         sync_command=inbox.divergence.command if inbox.needs_sync else "",
         catch_up_command=inbox.divergence.catch_up,

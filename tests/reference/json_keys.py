@@ -261,7 +261,7 @@ class Attachment(Shape, source=attachments.Attachment):
 
 
 class Report(Shape):
-    """What a coding agent has [reported](../guides/agents.md#read-its-report) on its goal, in all of its turns and jobs."""
+    """A coding agent's [report](../guides/agents.md#read-its-report) on its goal, over all its jobs."""
 
     did: str = "What the agent did."
     tested: str = "How it tested that."

@@ -264,7 +264,8 @@ def test_finished_tickets_cost_no_request(world):
     world.settle()
     world.requests.clear()
     assert world.settle().backlog.records == {}
-    assert Counter(world.requests) == {"labelled_issues": 2 * (4 + 1), "read": 4}  # once for closed ones
+    listings = 2 * (4 + 1)  # once for closed ones
+    assert Counter(world.requests) == {"labelled_issues": listings, "read": 4, "read_erased": 4}
 
 
 def test_a_dry_run_changes_nothing(world):

@@ -104,7 +104,7 @@ def play_week(directory, seed, play=take_steps):
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", rotated(seeds(WEEKS), 2))
+@pytest.mark.parametrize("seed", rotated(seeds(WEEKS), 2, once_failed=[10]))
 def test_a_week(tmp_path, monkeypatch, seed):
     run_checks_on_host(monkeypatch)
     play_week(tmp_path, seed)

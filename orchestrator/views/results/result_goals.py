@@ -202,6 +202,8 @@ def _settle(
                 )
             return undone
         return followed
+    if goal.state is GoalState.UNDONE:  # it was restored since, or only a follow-up was dropped
+        goal = replace(goal, state=GoalState.LANDED, reason=GoalState.LANDED.value)
     if is_finished:
         return replace(followed, view=_on_branch(attempts, goal, workspace, changes, branch))
     finished = [attempt for _, attempt in attempts if attempt.state.is_done]

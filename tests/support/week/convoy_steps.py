@@ -106,10 +106,8 @@ class ConvoyUser:
         print("    mend and retry:", job.reason)
         self.user.mend_tests()
         jobs = self.jobs
-        assert (
-            agreed_command(jobs, jobs.wait(read_inbox(jobs.fleet, jobs.repo)))
-            == f"convoy retry {job.job_id[:8]}"
-        )
+        inbox = jobs.wait(read_inbox(jobs.fleet, jobs.repo))
+        assert agreed_command(jobs, inbox) == f"convoy retry {job.job_id[:8]}", inbox.next_step
         return jobs.finish(jobs.wait(plan_retry(jobs.fleet, job)))
 
     def run(self, verbs=VERBS, most=3, least=1):

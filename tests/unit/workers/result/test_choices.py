@@ -381,6 +381,7 @@ def test_a_drop_is_taken_back_without_a_model(jobs, names, fields):
         assert states(jobs)[0] == "dropped"
         take_back(jobs, csv)
         assert set(states(jobs)) == {"ready"}
+        assert all(goal.view.state.is_done for goal in status(jobs).goals)
     jobs.apply()
     assert texts_of(jobs.repo, "HEAD") == with_features(names)
     assert len(jobs.rounds) == len(names) + 1

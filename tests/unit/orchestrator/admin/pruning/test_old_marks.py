@@ -4,7 +4,9 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.admin.pruning.old_marks import plan_marks
-from codeconvoy.workers.runtime.bus.forgotten import MARK_MS, TICKETS, ForgetMark
+from codeconvoy.schemas.group.erased import ErasedGroup
+from codeconvoy.schemas.group_records import GroupHistory
+from codeconvoy.workers.runtime.bus.forgotten import GROUPS, MARK_MS, TICKETS, ForgetMark
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
 
 MARK = ForgetMark("jobs", ["job"], {"jobs": {0: 3}, "queue": {0: 9}}, is_final=True, run="run")
@@ -47,3 +49,14 @@ def test_pruned_tickets_stay_in_one_mark_unless_their_run_was_not_decided():
     marks = [replace(MARK, topic=TICKETS, keys=[key], is_final=key != "c") for key in "abc"]
     (copy,) = plan(*marks).copies
     assert (copy.topic, list(copy.keys), copy.is_final) == (TICKETS, ["a", "b"], True)
+
+
+def test_a_partition_that_was_empty_keeps_no_mark():
+    assert plan(replace(MARK, ends={"jobs": {0: 3}}), oldest_task=0).has_expired
+
+
+def test_a_group_that_was_erased_twice_keeps_its_later_totals():
+    earlier = ErasedGroup("ann", "backlog", "job-z", GroupHistory(number=1)).key
+    later = ErasedGroup("ann", "backlog", "job-a", GroupHistory(number=2)).key
+    (copy,) = plan(replace(MARK, topic=GROUPS, keys=[earlier, later]), MARK).copies
+    assert list(copy.keys) == [later]

@@ -59,8 +59,11 @@ def test_a_long_command_shows_its_everyday_options_and_the_way_to_all(name):
     assert f"\n  convoy {name} " in short, "it has examples"
 
     full = shown(*re.findall(r"`convoy (.*?)`", short)[-1].split())
-    parameters = typer.main.get_command(make_app([name])).commands[name].params
-    flags = {flag for one in parameters for flag in one.opts if flag.startswith("--")}
+    command = typer.main.get_command(make_app([name])).commands[name]
+    assert short.startswith("Usage:")
+    assert command.help.splitlines()[0] in " ".join(short.split())
+    assert "Default: None" not in short
+    flags = {flag for one in command.params for flag in one.opts if flag.startswith("--")}
     assert flags < set(re.findall(r"(?m)^│ (--\S+)", full))
 
 

@@ -42,6 +42,7 @@ from codeconvoy.workers.runtime.projection.job_index import (
     ERASED_JOB,
     HISTORY,
     by_workspace,
+    diff_fields,
     dump_erased,
     job_of,
 )
@@ -405,7 +406,7 @@ async def _erasure_of_workspaces(
             changes.update(dict.fromkeys(entries_of(name, head_in(head).base)))
     stored = {name: value async for name, value in store.scan(partition, FORGOTTEN)}
     at = TopicPartition(topics.proposals, partition)
-    return changes | _changes_between(stored, dump_marks((await log.marks()).hidden, at, topics.partitions))
+    return changes | diff_fields(stored, dump_marks((await log.marks()).hidden, at, topics.partitions))
 
 
 async def _erasure_of_jobs(
@@ -415,11 +416,7 @@ async def _erasure_of_jobs(
     histories = await store.find(partition, [HISTORY])
     stored = {entry: value for entry, value in histories.items() if job_of(entry) == ERASED_JOB}
     wanted = dump_erased((await log.marks()).hidden.keys_on(GROUPS), partition, log.topics.partitions)
-    return await _erasure_of(erasure, JOBS, store, partition) | _changes_between(stored, wanted)
-
-
-def _changes_between(old: Mapping[str, bytes], new: Mapping[str, bytes]) -> dict[str, bytes | None]:
-    return {name: new.get(name) for name in {*old, *new} if old.get(name) != new.get(name)}
+    return await _erasure_of(erasure, JOBS, store, partition) | diff_fields(stored, wanted)
 
 
 def check_alone(known: Known, *, is_local: bool = False) -> None:

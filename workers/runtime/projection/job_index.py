@@ -205,6 +205,11 @@ def dump(before: JobState | None, after: JobState) -> dict[str, bytes | None]:
     for earlier, state in after.tasks.changed_since(was.tasks).values():
         old |= dict.fromkeys(_of_task(was, earlier), b"")
         new |= dict.fromkeys(_of_task(after, state), b"")
+    return diff_fields(old, new)
+
+
+def diff_fields(old: dict[str, bytes], new: dict[str, bytes]) -> dict[str, bytes | None]:
+    """Return the writes that turn `old` into `new`. None deletes a field."""
     return {name: new.get(name) for name in old | new if old.get(name) != new.get(name)}
 
 

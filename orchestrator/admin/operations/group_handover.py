@@ -46,8 +46,8 @@ async def hand_on_group(
 ) -> ErasedGroup | None:
     """Add the costs of some jobs to their group's history, and give that to a job that stays.
 
-    If none stays, the last job gets it, so that no cost counts twice if the command is interrupted. Only then
-    is there a result, which the caller has to keep in a mark.
+    If none stays, the last job gets it, so that no cost counts twice if the command is interrupted. In that
+    case, return the group's totals, which the caller has to keep in a mark.
 
     Git workers extend the history too. So this takes their lock, and reads the group again at the log's end.
 

@@ -42,7 +42,7 @@ class ForgetMark(msgspec.Struct, frozen=True, omit_defaults=True):
     """The run of `convoy prune` that has written the mark. No job starts while one is open."""
     ends_run: bool = False
     written_at: int = 0
-    """The time of its first record. That record leaves it out."""
+    """When the mark was first written. Only copies store this: the original has its record's timestamp."""
 
     def outgoing(self, dead_letters: str) -> Outgoing:
         at = partition_of_marks(dead_letters)

@@ -267,6 +267,7 @@ def test_status_shows_a_job_whose_pull_request_has_no_report_yet(jobs, monkeypat
     assert "pr        pulls/1\ndiff " in shown
     status.status(Output.JSON, name=job.job_id)
     assert json.loads(capsys.readouterr().out)["job_id"] == job.job_id
+    jobs.write = lambda _: asyncio.Event().wait()  # or the job could end before `status` reads it
     status.status(name=jobs.submit("b.txt"))
     assert "next      convoy watch" in capsys.readouterr().out
 

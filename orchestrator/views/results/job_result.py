@@ -27,7 +27,8 @@ from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.next_step import decide_step
 from codeconvoy.workers.git.contents import read_contents
-from codeconvoy.workers.git.rebase.versions import Version
+from codeconvoy.workers.git.rebase.operation import MergeTerms
+from codeconvoy.workers.git.rebase.versions import Version, replay_without
 from codeconvoy.workers.merge.object_store import CONTEXT_LINES, object_store
 from codeconvoy.workers.result.file_versions import own_steps, reverted
 from codeconvoy.workers.result.goals import latest_tasks
@@ -40,6 +41,8 @@ from codeconvoy.workers.runtime.projection.undoes import is_undo, undone_by_path
 
 NAMED = 5
 """The most files or jobs that a note lists."""
+_SHOWN_ONLY = MergeTerms(is_checked=True, read_attributes=lambda _: None)
+"""The old side of a diff is never committed, so it may come from the rules that need a check."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -347,6 +350,8 @@ def _sides(versions: Sequence[SeenFile], own: set[int], undone: set[int]) -> _Fi
     versions = versions[: 1 + max((i for i, file in enumerate(versions) if file.change in kept), default=0)]
     first, last = (Version(file.entry, file.content) for file in (versions[0], versions[-1]))
     without = reverted(last, own_steps(versions, own, undone))
+    if without is None:  # a revert also fails on adjacent lines, as in a changelog
+        without = replay_without(versions, kept, _SHOWN_ONLY)
     if without is None:
         return _FileSides(first, last, is_mixed=True)
     return _FileSides(without, last)

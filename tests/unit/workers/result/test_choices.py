@@ -10,6 +10,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 import typer
 
+from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.actions.applying.merge_check import GoalRefused
 from codeconvoy.orchestrator.actions.publishing import undo as undoing
 from codeconvoy.orchestrator.actions.publishing.choices import GoalNeeded
@@ -188,6 +189,32 @@ def test_a_goal_is_dropped_after_its_neighbour_was_applied_alone(jobs):
     jobs.apply()
     assert texts_of(jobs.repo, "HEAD") == with_features(["json", "math"])
     assert states(jobs) == ["dropped", "applied", "applied"]
+
+
+def edited_lines(patch):
+    return [line for line in patch.splitlines() if line.startswith(("+", "-"))]
+
+
+@pytest.mark.parametrize("is_last_dropped", [False, True])
+def test_the_diff_lacks_a_goal_that_was_applied_from_between_its_neighbours(jobs, is_last_dropped):
+    _, json, _, time = run_in_turn(jobs, *NAMES)
+    jobs.apply(json)
+    if is_last_dropped:
+        jobs.undo(time)
+    diff = jobs.wait(read_diff(jobs.fleet, None, jobs.repo))
+    jobs.apply(squash=True)
+    assert edited_lines(diff.patch.decode()) == edited_lines(git(jobs.repo, "diff", "HEAD~"))
+    assert not any("work of others" in note for note in diff.notes)
+
+
+@pytest.mark.parametrize(("verb", "is_mixed"), [("note", False), ("sign", True)])
+def test_a_goals_diff_has_a_neighbours_work_only_if_they_share_a_line(jobs, verb, is_mixed):
+    csv, _ = run_in_turn(jobs, f"{verb} csv", f"{verb} json")
+    jobs.tell(csv, f"{verb} math")
+    diff = jobs.wait(read_diff(jobs.fleet, csv, jobs.repo))
+    edits = "".join(edited_lines(diff.patch.decode()))
+    assert [name in edits for name in ("csv", "json", "math")] == [True, is_mixed, True]
+    assert any("work of others" in note for note in diff.notes) is is_mixed
 
 
 def test_a_union_merge_brings_no_line_of_a_neighbour(jobs):

@@ -1,0 +1,115 @@
+"""Finds the lines that a moved block has become in the editor's version of its file."""
+
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence, Set
+
+from codeconvoy.workers.merge.moved_code.lines import (
+    Block,
+    Lines,
+    diff_lines,
+    indentation,
+    is_blank,
+    is_similar,
+)
+
+
+class Alignment:
+    """Maps the positions between the lines of a text to those of an edited version."""
+
+    def __init__(self, old: Lines, new: Lines) -> None:
+        self.old = old
+        self.new = new
+        self.hunks = diff_lines(old, new)
+
+    def locate(self, position: int) -> range:
+        """Return the new lines at a position: none, an insertion, or those that could lie on either side."""
+        index = bisect_left(self.hunks, position, key=lambda hunk: hunk.old.stop)
+        if index == len(self.hunks):
+            return _at(position + len(self.new) - len(self.old))
+        hunk = self.hunks[index]
+        if position == hunk.old.stop:
+            return _at(hunk.new.stop) if hunk.old else hunk.new
+        if position <= hunk.old.start:
+            return _at(position + hunk.new.start - hunk.old.start)
+        return self._split(hunk, position)
+
+    def _split(self, hunk: Block, position: int) -> range:
+        """Find a position inside a hunk, if the lines on one side of it are only touched, as by a rename."""
+        above = position - hunk.old.start
+        below = hunk.old.stop - position
+        if self._are_similar(hunk.old[:above], hunk.new[:above]):
+            return _at(hunk.new.start + above)
+        if self._are_similar(hunk.old[-below:], hunk.new[-below:]):
+            return _at(hunk.new.stop - below)
+        return hunk.new
+
+    def _are_similar(self, old: range, new: range) -> bool:
+        pairs = zip(old, new, strict=False)
+        return len(old) == len(new) and all(is_similar(self.old[one], self.new[two]) for one, two in pairs)
+
+
+def _at(position: int) -> range:
+    return range(position, position)
+
+
+def find_cuts(old: Lines, new: Lines, blocks: Sequence[range], *, is_deleted: bool) -> Iterator[Block]:
+    """Yield each block with the editor's lines for it. Leave it out if an edit has blurred its border.
+
+    Args:
+        old: the file in the base.
+        new: the editor's version.
+        blocks: the lines that have moved, in their order.
+        is_deleted: the mover has deleted the file, so new definitions can't stay in it.
+    """
+    edit = Alignment(old, new)
+    inserted = {at for hunk in edit.hunks if all(is_blank(old, line) for line in hunk.old) for at in hunk.new}
+    cuts = []
+    for block in blocks:
+        above = edit.locate(block.start)
+        below = edit.locate(block.stop)
+        if inserted.issuperset([*above, *below]):
+            cuts.append(Block(block, range(_extend_up(new, above), below.start)))
+    moved = {number for cut in cuts for number in cut.new}
+    free = (inserted | {number for number, line in enumerate(new) if line.isspace()}) - moved
+    reached = 0
+    for block, cut in cuts:
+        stop = _extend_down(new, cut.stop, free, moved, is_deleted=is_deleted)
+        # A cut above a line that is indented further would tear a definition apart.
+        depth = max(_next_depth(old, block.start), _next_depth(old, block.stop))
+        if reached <= cut.start <= stop and max(_next_depth(new, cut.start), _next_depth(new, stop)) <= depth:
+            reached = stop
+            filled = [number for number in range(cut.start, stop) if not is_blank(new, number)]
+            yield Block(block, range(filled[0], filled[-1] + 1) if filled else _at(stop))
+
+
+def _extend_up(lines: Lines, inserted: range) -> int:
+    """Return the start of a block with the new lines that begin its paragraph, such as a decorator."""
+    starts = range(inserted.stop, inserted.start - 1, -1)
+    return next((start for start in starts if is_blank(lines, start - 1)), inserted.stop)
+
+
+def _extend_down(lines: Lines, stop: int, free: Set[int], moved: Set[int], *, is_deleted: bool) -> int:
+    """Return the end of a block with the new lines that belong to it, such as a further method."""
+    start = stop
+    number = stop
+    while number in free:
+        if not is_blank(lines, number):
+            parent = _find_parent(lines, number)
+            belongs = number == stop if parent is None else parent in moved or parent >= start
+            if not (belongs or is_deleted):
+                break
+            stop = number + 1
+        number += 1
+    return stop
+
+
+def _find_parent(lines: Lines, number: int) -> int | None:
+    """Return the nearest line above that is indented less."""
+    depth = len(indentation(lines[number]))
+    above = reversed(range(number)) if depth else ()
+    return next((at for at in above if len(indentation(lines[at])) < depth and not is_blank(lines, at)), None)
+
+
+def _next_depth(lines: Lines, start: int) -> int:
+    below = (lines[number] for number in range(start, len(lines)))
+    return next((len(indentation(line)) for line in below if not line.isspace()), 0)

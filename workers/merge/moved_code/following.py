@@ -1,0 +1,144 @@
+"""Makes the moves of each side in the base and in the other side, too."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import groupby
+from typing import NamedTuple
+
+from codeconvoy.workers.merge.file_history import split_lines
+from codeconvoy.workers.merge.moved_code.cuts import Alignment, find_cuts
+from codeconvoy.workers.merge.moved_code.lines import Lines, is_blank
+from codeconvoy.workers.merge.moved_code.moves import Files, MovedBlock, find_moved_blocks
+from codeconvoy.workers.merge.moved_code.restyling import restyle
+from codeconvoy.workers.merge.sides import Sides
+
+_Version = dict[str, Lines]
+
+
+class _Transfer(NamedTuple):
+    """A block to cut and paste."""
+
+    block: MovedBlock
+    cut: range
+    """The block's lines in the editor's file."""
+    base: Lines
+    """The lines to paste into the base."""
+    edited: Lines
+    """The lines to paste into the editor's side."""
+
+
+def follow_moves(files: Mapping[str, Sides]) -> Mapping[str, Sides]:
+    """Return new sides for some text files, whose ordinary merge carries edits to the moved code."""
+    base, ours, theirs = (_read_version(files, side) for side in range(3))
+    blocks = [*_repeat_moves(base, ours, theirs), *_repeat_moves(base, theirs, ours)]
+    paths = sorted({path for block in blocks for path in (block.source, block.target)})
+    return {
+        path: _join_lines(files[path], [side.get(path) for side in (base, ours, theirs)]) for path in paths
+    }
+
+
+def _read_version(files: Mapping[str, Sides], side: int) -> _Version:
+    return {path: split_lines(text) for path, sides in files.items() if (text := sides[side]) is not None}
+
+
+def _join_lines(given: Sides, versions: Iterable[Lines | None]) -> Sides:
+    """Join the lines of each version. If the merged file is to lack its last newline, all of them lack it."""
+    base, ours, theirs = (bool(text and not text.endswith(b"\n")) for text in given)
+    is_unended = theirs if ours == base else ours
+    texts = [None if lines is None else b"".join(lines) for lines in versions]
+    if is_unended:
+        texts = [text and text.removesuffix(b"\n").removesuffix(b"\r") for text in texts]
+    return Sides(*texts)
+
+
+def _repeat_moves(base: _Version, mover: Files, editor: _Version) -> list[MovedBlock]:
+    """Make the mover's moves out of edited files in `base` and `editor`, and return them."""
+    transfers = list(_plan_transfers(base, mover, editor))
+    for source in {transfer.block.source for transfer in transfers}:
+        leaving = [transfer for transfer in transfers if transfer.block.source == source]
+        base[source] = _cut(base[source], [transfer.block.old for transfer in leaving])
+        editor[source] = _cut(editor[source], [transfer.cut for transfer in leaving])
+    transfers.sort(key=lambda transfer: (transfer.block.target, transfer.block.new.start))
+    for target, group in groupby(transfers, key=lambda transfer: transfer.block.target):
+        arriving = list(group)
+        if target in base:
+            base[target], editor[target] = _paste(base[target], mover[target], editor[target], arriving)
+        else:
+            base[target] = _splice(mover[target], [(each.block.new, each.base) for each in arriving])
+            editor[target] = _splice(mover[target], [(each.block.new, each.edited) for each in arriving])
+    return [transfer.block for transfer in transfers]
+
+
+def _plan_transfers(base: Files, mover: Files, editor: Files) -> Iterator[_Transfer]:
+    sources = [path for path, old in base.items() if old not in (mover.get(path), editor.get(path, old))]
+    if not sources or not (moved := find_moved_blocks(base, mover, sources)):
+        return
+    rivals = find_moved_blocks(base, editor, {block.source for block in moved})
+    for source, group in groupby(moved, key=lambda block: block.source):
+        old = base[source]
+        new = editor[source]
+        # If both sides have moved a block to other files, neither place is the right one.
+        taken = {at for rival in rivals if rival.source == source != rival.target for at in rival.old}
+        blocks = {
+            block.old: block
+            for block in group
+            if (block.target in base) == (block.target in editor)
+            and not all(at in taken or is_blank(old, at) for at in block.old)
+        }
+        for lines, cut in find_cuts(old, new, list(blocks), is_deleted=source not in mover):
+            block = blocks[lines]
+            if texts := restyle(_take(old, lines), _take(new, cut), _take(mover[block.target], block.new)):
+                yield _Transfer(block, cut, *texts)
+
+
+def _take(lines: Lines, span: range) -> Lines:
+    return lines[span.start : span.stop]
+
+
+def _with_margins(lines: Lines, spans: Iterable[range]) -> Iterator[range]:
+    """Add to each span the blank lines above it, or those below if only spans are above."""
+    reached = 0
+    is_at_top = True
+    for span in spans:
+        start = max(span.start, reached)
+        stop = max(span.stop, reached)
+        while span and start > reached and lines[start - 1].isspace():
+            start -= 1
+        is_at_top = is_at_top and start == reached
+        while is_at_top and stop < len(lines) and lines[stop].isspace():
+            stop += 1
+        reached = stop
+        yield range(start, stop)
+
+
+def _cut(lines: Lines, spans: Iterable[range]) -> Lines:
+    return _splice(lines, [(span, ()) for span in _with_margins(lines, spans)])
+
+
+def _splice(lines: Lines, replacements: Iterable[tuple[range, Lines]]) -> Lines:
+    result: list[bytes] = []
+    reached = 0
+    for span, replacement in replacements:
+        result += [*lines[reached : span.start], *replacement]
+        reached = max(reached, span.stop)
+    return [*result, *lines[reached:]]
+
+
+def _paste(base: Lines, moved: Lines, edited: Lines, transfers: Sequence[_Transfer]) -> tuple[Lines, Lines]:
+    """Insert blocks into the base's and the editor's version of a file, where the mover has them."""
+    spans = [transfer.block.new for transfer in transfers]
+    to_base = Alignment(_cut(moved, spans), base)
+    to_editor = Alignment(base, edited)
+    into_base = []
+    into_editor = []
+    cut_lines = 0
+    for transfer, span in zip(transfers, _with_margins(moved, spans), strict=True):
+        above = moved[span.start : transfer.block.new.start]
+        below = moved[transfer.block.new.stop : span.stop]
+        position = to_base.locate(span.start - cut_lines).stop
+        into_base.append((range(position, position), [*above, *transfer.base, *below]))
+        # The editor's new lines come first, since they may continue the definition above.
+        position = to_editor.locate(position).stop
+        if transfer.edited:
+            into_editor.append((range(position, position), [*above, *transfer.edited, *below]))
+        cut_lines += len(span)
+    return _splice(base, into_base), _splice(edited, into_editor)

@@ -1,0 +1,52 @@
+"""Repeats what a mover has done to fit a block into its new place: indentation, line endings and `export`."""
+
+import re
+from collections import Counter
+
+from codeconvoy.workers.merge.moved_code.blocks import find_anchors, index_lines
+from codeconvoy.workers.merge.moved_code.lines import Lines, indentation
+
+_DECLARATION = re.compile(rb"([ \t]*)((?:export(?: default)?|pub(?:\(\w+\))?) )?([\w$ ]*)")
+"""Matches a line's indentation, its visibility, and its first words, such as `function total`."""
+
+
+def restyle(old: Lines, edited: Lines, moved: Lines) -> tuple[Lines, Lines] | None:
+    """Return the base's and the editor's version of a block in the style of the mover's.
+
+    Return None if a new line of the editor has less indentation than the mover has removed.
+    """
+    removed, added = _find_shift(old, moved)
+    if not all(line.startswith(removed) or line.isspace() for line in set(edited) - set(old)):
+        return None
+    public = _find_public(old)
+    exported = {start: new for start, new in _find_public(moved).items() if start not in public}
+
+    def adapt(line: bytes) -> bytes:
+        if line.startswith(removed) and not line.isspace():
+            line = added + line.removeprefix(removed)
+        if line_ending(old[0]) != line_ending(moved[0]):
+            line = line.removesuffix(line_ending(line)) + line_ending(moved[0])
+        return _DECLARATION.sub(lambda start: exported.get(start[0], start[0]), line, count=1)
+
+    return [adapt(line) for line in old], [adapt(line) for line in edited]
+
+
+def line_ending(line: bytes) -> bytes:
+    return b"\r\n" if line.endswith(b"\r\n") else b"\n"
+
+
+def _find_public(lines: Lines) -> dict[bytes, bytes]:
+    """Return the start of each public declaration, by the same text without its visibility."""
+    starts = (_DECLARATION.match(line) for line in lines)
+    return {start[1] + start[3]: start[0] for start in starts if start and start[2] and start[3]}
+
+
+def _find_shift(old: Lines, moved: Lines) -> tuple[bytes, bytes]:
+    """Return the indentation that most lines have lost, and the one that they have got instead."""
+    shifts = Counter({(b"", b""): 0})
+    for one, other in find_anchors(*(index_lines(lines, range(len(lines))) for lines in (old, moved))):
+        before = indentation(old[one])
+        after = indentation(moved[other])
+        kept = min(before, after, key=len)
+        shifts[before.removesuffix(kept), after.removesuffix(kept)] += 1
+    return shifts.most_common(1)[0][0]

@@ -255,7 +255,7 @@ def test_the_new_files_of_others_are_named_first(drafted, known):
 def test_a_list_of_only_some_files_counts_the_others(drafted):
     drafted.agent.world.edit({"a.py": b"", "b.py": b""}, summary="Add two")
     drafted.agent.world.edit({"a.py": b"1", "b.py": b"1", "src/core.py": b""}, summary="Change three")
-    assert "(src/core.py; 2 of its 3 files" in drafted.resume()[0]
+    assert "(2 of its 3 files not listed)\n  src/core.py\n" in drafted.resume()[0]
 
 
 def test_not_installed_at_the_gate(drafted, message):

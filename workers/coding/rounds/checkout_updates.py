@@ -1,20 +1,30 @@
 """Brings the changes of others into the checkout of a running agent, and tells the agent about them."""
 
+import asyncio
 import logging
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
+from contextlib import suppress
 from posixpath import dirname
 
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.events import Consistency
 from codeconvoy.schemas.job_spec import OnMove
 from codeconvoy.schemas.named_checks import shell_line
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
 from codeconvoy.workers.coding.rounds.others_work import change_title
+from codeconvoy.workers.coding.rounds.output_file import attach_diffs
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.wording import messages
+from codeconvoy.workers.coding.wording.file_diff import diff_file
 from codeconvoy.workers.coding.wording.first_message import paragraphs
-from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherChanges
+from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherChanges, whole_diffs
+from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.runtime.projection.protocol import Change
+
+MAX_DIFFS = 20
+"""The most diffs that are read for one message. Further files are only named."""
 
 logger = logging.getLogger(__name__)
 
@@ -26,6 +36,7 @@ class CheckoutUpdates:
         self._tools = tools
         self._task = run.task
         self._checkout = run.checkout
+        self._sandbox = run.sandbox
         self._unreachable = 0
         """The last snapshot to which the checkout could not be moved."""
         self._arrived: list[Change] = []
@@ -41,7 +52,7 @@ class CheckoutUpdates:
         try:
             return (
                 await self._move(collected)
-                or self._edits_outdated(collected)
+                or await self._edits_outdated(collected)
                 or await self.red_head_message()
             )
         except Unavailable:  # the next call finds the same changes
@@ -79,13 +90,12 @@ class CheckoutUpdates:
         for path in collected.searched.intersection(moved.updated):
             self._searched.setdefault(path, snapshot)
         self._arrived += arrived
-        changed = changed_since(known, arrived)
         return paragraphs(
-            messages.moved_message(changed) if changed else "",
+            await self._describe(changed_since(known, arrived), collected),
             messages.followed_message(moved.followed) if moved.followed else "",
         )
 
-    def _edits_outdated(self, collected: Collected) -> str:
+    async def _edits_outdated(self, collected: Collected) -> str:
         """Return a message if the agent edits a file whose older version a search may have shown it."""
         known = {
             edit.path: self._searched.pop(edit.path)
@@ -93,9 +103,36 @@ class CheckoutUpdates:
             if edit.path in self._searched
         }
         changed = changed_since(known, self._arrived) if known else {}
-        if changed:
-            return messages.moved_message(changed)
-        return ""
+        return await self._describe(changed, collected)
+
+    async def _describe(self, changed: OtherChanges, collected: Collected) -> str:
+        if not changed:
+            return ""
+        edited = {edit.path for edit in collected.edits}
+        is_merged = any(edited.intersection(change.paths) for change in changed.values())
+        changed = await add_diffs(self._tools.checkouts.files, self._task, changed, edited)
+        attached = await attach_diffs(self._sandbox, whole_diffs(changed))
+        return paragraphs(messages.moved_message(changed, is_merged=is_merged), attached)
+
+
+async def add_diffs(files: FileReader, task: Task, changes: OtherChanges, edited: Set[str]) -> OtherChanges:
+    """Add the changed lines, so that the agent need not read the files again. The `edited` come first."""
+    if task.terms.consistency is Consistency.STRONG:  # only a new read makes its proposal current
+        return changes
+    named = [(number, path) for number, change in changes.items() for path in change.paths]
+    named.sort(key=lambda file: file[1] not in edited)
+    described = dict(changes)
+    with suppress(BadInput, Unavailable):  # the checkout has moved, so the agent must at least get the names
+        for number, path in named[:MAX_DIFFS]:
+            versions = [await files.version(task.workspace, path, at) for at in (number - 1, number)]
+            old, new = await files.fill(task.workspace, versions)
+            if old.content is None or new.content is None:
+                continue
+            diff = await asyncio.to_thread(diff_file, path, old.content, new.content)
+            change = described[number]
+            paths = [other for other in change.paths if other != path]
+            described[number] = change._replace(paths=paths, diffs=[*change.diffs, diff])
+    return described
 
 
 def changed_since(known: Mapping[str, int], changes: Sequence[Change]) -> OtherChanges:
@@ -113,4 +150,7 @@ def describe_change(change: Change, paths: Sequence[str], own: Iterable[str]) ->
     folders = set(map(dirname, own))
     added = [path for path, before, _ in change.files if before is None]
     added.sort(key=lambda path: dirname(path) not in folders)
-    return OtherChange(change_title(change), paths, added=added, files=len(change.files))
+    gone = {path for path, _, after in change.files if after is None}
+    present = [path for path in paths if path not in gone]
+    deleted = [path for path in paths if path in gone]
+    return OtherChange(change_title(change), present, added=added, files=len(change.files), deleted=deleted)

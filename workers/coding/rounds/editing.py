@@ -64,6 +64,7 @@ from codeconvoy.workers.coding.wording.hand_edits import EDITED_BY_HAND, edited_
 from codeconvoy.workers.coding.wording.message_form import open_points_message
 from codeconvoy.workers.coding.wording.messages import still_red_message
 from codeconvoy.workers.coding.wording.script_message import AFTER_SCRIPT, unchanged_summary
+from codeconvoy.workers.coding.wording.undo_notice import UndoNotice
 from codeconvoy.workers.merge.markers import has_conflict, original_of
 from codeconvoy.workers.tasks.agent_work.concurrent_work import read_earlier_start
 from codeconvoy.workers.tasks.agent_work.proposals import proposal_of
@@ -335,7 +336,7 @@ class EditRound:
         except Exception:
             # The draft records where its work began, so the next round makes the same comparison.
             logger.exception("the draft of task %s is stored as its agent left it", self.task.task_id)
-            return Reconciled(collected, (), (), (), "")
+            return Reconciled(collected, (), (), (), UndoNotice())
 
     async def collect_draft(self) -> StoredResult:
         # The conversation comes first: it must not report an edit that the files lack.
@@ -348,7 +349,7 @@ class EditRound:
             reconciled = await self._reconcile_draft(collected)
             proposed = await self._proposer.propose(reconciled)
             if reconciled.questions:
-                objection = f"{objection}\n\n{reconciled.notice}".strip()
+                objection = paragraphs(objection, reconciled.notice.stored)
         writer = self.tools.writer
         redact = self.tools.redact
         script = self._state.script

@@ -22,7 +22,14 @@ from codeconvoy.workers.coding.rounds.drafts import stored_name
 from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
-from codeconvoy.workers.merge.markers import has_conflict, new_marker, original_of, without_examples
+from codeconvoy.workers.coding.wording.first_message import paragraphs
+from codeconvoy.workers.merge.markers import (
+    conflicts_by_line,
+    has_conflict,
+    new_marker,
+    original_of,
+    without_examples,
+)
 from codeconvoy.workers.merge.restoration import MARKED, Undoing
 
 _NAMED_PLACES = 10
@@ -36,7 +43,9 @@ def judge_edits(
     """Return why the edits in a checkout can't be proposed; None if they can. Reads files."""
     undecided = [edit.path for edit in collected.edits if edit.before is None and original_of(edit.path)]
     if undecided:
-        return Objection(f"it left {messages.listed(undecided)}", messages.set_aside_message(undecided))
+        return Objection(
+            f"it left {messages.listed(undecided)}", messages.set_aside_message(undecided), is_conflict=True
+        )
     agent_text = "\n".join((ended.progress.summary, ended.progress.answer, ended.progress.step))
     is_intended = any(line.lstrip("*_` ").startswith(INTENDED) for line in agent_text.splitlines())
     marked = [
@@ -93,7 +102,14 @@ def objection_to(
         return Objection(reason, messages.too_large_message(excess), is_final=True)
     if marked:
         named = messages.listed(marked)
-        return Objection(f"it left a conflict marker in {named}", messages.markers_message(named))
+        is_conflict = all(
+            has_conflict(edit.content or b"") for edit in collected.edits if edit.path in marked
+        )
+        return Objection(
+            f"it left a conflict marker in {named}",
+            messages.markers_message(named, is_conflict=is_conflict),
+            is_conflict=is_conflict,
+        )
     has_work = paths or progress.explains_no_change or _revises_pull_request(task, ended)
     if collected.left_out:
         named = messages.listed(messages.with_reasons(collected.left_out))
@@ -132,12 +148,15 @@ def unapplied_work(files: Sequence[LeftOut]) -> Objection:
     return Objection(reason, messages.side_work_message(named), is_final=True)
 
 
-def undoes_others(undoings: Sequence[Undoing]) -> Objection:
+def undoes_others(undoings: Sequence[Undoing], collected: Collected) -> Objection:
     """Object to edits that would undo the work of others. The caller adds the notice that shows this work."""
     named = _brief(messages.listed([undoing.path for undoing in undoings]), len(undoings))
     marked = [path for path, _, question in undoings if question == MARKED]
-    message = messages.conflict_message(marked, {}, ())
-    return Objection(f"it would undo the work of others in {named}", message)
+    conflicts = {
+        edit.path: conflicts_by_line(edit.content or b"") for edit in collected.edits if edit.path in marked
+    }
+    message = paragraphs(messages.conflict_message(marked, {}, ()), messages.markers_note(conflicts))
+    return Objection(f"it would undo the work of others in {named}", message, is_conflict=True)
 
 
 def _brief(named: str, count: int) -> str:

@@ -28,9 +28,9 @@ from codeconvoy.workers.coding.wording.messages import (
 )
 from codeconvoy.workers.coding.wording.other_changes import OtherChanges
 from codeconvoy.workers.coding.wording.undo_notice import (
-    BY_HOOK,
-    notice_message,
+    UndoNotice,
     undone_changes,
+    write_notice,
 )
 from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.merge.file_history import FileVersion, HistoryStep
@@ -67,7 +67,7 @@ class Reconciled:
     """The files in which `collected` differs from the checkout."""
     restored: Sequence[Undoing]
     overlaps: Sequence[Overlap]
-    notice: str
+    notice: UndoNotice
     """The message that explains `restored` to the agent."""
     adapted: Set[Notice] = frozenset()
     """The changes whose lines these edits may rewrite without a notice."""
@@ -140,13 +140,14 @@ class OthersWork:
             if path not in marked and any(f"{name}/".startswith(f"{path}/") for name in originals)
         }
         back = [path for path in paths if path not in marked and path not in aside]
+        undoings = [one._replace(question=MARKED) if one.path in marked else one for one in undoings]
         shown = undone_changes(undoings, self._titles(changes), work.contents, _contents(edits))
         refusals = {path: reason for path, reason in self._checkout.refusals.items() if path in marked}
         requests = (
             conflict_message(marked, aside, back),
             markers_note({path: conflicts_by_line(labelled[path].content or b"") for path in marked}),
             refusal_message(refusals),
-            confirm_message(to_confirm),
+            confirm_message(to_confirm, has_conflicts=bool(marked)),
         )
         return "\n\n".join(filter(None, requests)), shown
 
@@ -194,7 +195,7 @@ class OthersWork:
                 *overlaps_of(undone, changes, is_undone=True),
                 *overlaps_of(merged, changes, is_undone=False),
             ],
-            notice=notice_message(shown),
+            notice=write_notice(restoration.undoings, shown),
             adapted=adapted,
         )
 
@@ -209,7 +210,7 @@ class OthersWork:
             writes=[*writes.values()],
             restored=[*earlier.restored, *later.restored],
             overlaps=[*later.overlaps, *(overlap for overlap in earlier.overlaps if not overlap.is_undone)],
-            notice="\n\n".join(filter(None, (earlier.notice, later.notice and BY_HOOK, later.notice))),
+            notice=earlier.notice.followed_by(later.notice),
             adapted=later.adapted,
         )
 

@@ -1,22 +1,33 @@
-"""Gives an agent the whole output of a failed check, as a read-only file outside its checkout."""
+"""Gives an agent a text that is too long for a message, as a read-only file outside its checkout."""
 
 import logging
 
 from codeconvoy.schemas.excerpts import without_colours
+from codeconvoy.schemas.ids import blob_id
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 
 logger = logging.getLogger(__name__)
 
 
 async def attach_output(sandbox: Sandbox, output: str) -> str:
-    """Replace the file, and return the sentence that names it; empty if there is no such file."""
+    """Replace the file with a check's output, and return the sentence that names it."""
+    plain = await sandbox.in_thread(without_colours, output)
+    return await _attach(sandbox, "check-output.log", plain, "The whole output of the check's runs is in")
 
-    def write() -> str:
-        return sandbox.add_to_library("check-output.log", without_colours(output).encode(errors="replace"))
 
-    try:
-        path = await sandbox.in_thread(write)
-    except OSError as error:  # the message has the errors, so the agent can go on
-        logger.warning("the output of a check was not attached: %s", error)
+async def attach_diffs(sandbox: Sandbox, diffs: str) -> str:
+    """Add a file with the diffs of others, and return the sentence that names it."""
+    # A running agent may get a further notice before it reads the file of this one.
+    name = f"changes-{blob_id(diffs.encode(errors='replace'))[:8]}.diff"
+    return await _attach(sandbox, name, diffs, "If you need them, the whole diffs of these files are in")
+
+
+async def _attach(sandbox: Sandbox, name: str, text: str, introduction: str) -> str:
+    if not text:
         return ""
-    return f"The whole output of the check's runs is in {path}"
+    try:
+        path = await sandbox.in_thread(sandbox.add_to_library, name, text.encode(errors="replace"))
+    except OSError as error:  # the message has the lines that matter, so the agent can go on
+        logger.warning("%s was not attached: %s", name, error)
+        return ""
+    return f"{introduction} {path}"

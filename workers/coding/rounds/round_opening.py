@@ -12,8 +12,8 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.campaigns.examples import read_example
 from codeconvoy.workers.checkouts.checkouts import has_landed
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
-from codeconvoy.workers.coding.rounds.checkout_updates import changed_since, describe_change
-from codeconvoy.workers.coding.rounds.output_file import attach_output
+from codeconvoy.workers.coding.rounds.checkout_updates import add_diffs, changed_since, describe_change
+from codeconvoy.workers.coding.rounds.output_file import attach_diffs, attach_output
 from codeconvoy.workers.coding.rounds.round_state import RoundState
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.example_message import example_message
@@ -24,7 +24,7 @@ from codeconvoy.workers.coding.wording.first_message import (
     paragraphs,
     standing_rules,
 )
-from codeconvoy.workers.coding.wording.other_changes import OtherChanges
+from codeconvoy.workers.coding.wording.other_changes import OtherChanges, whole_diffs
 from codeconvoy.workers.coding.wording.pull_request_form import SMALL_EDITS, revision_request
 from codeconvoy.workers.coding.wording.script_message import script_message
 from codeconvoy.workers.git.commit_text import default_message
@@ -81,6 +81,9 @@ class RoundOpening:
             changed = await self._recall(stored, draft)
             drafted = draft.edits
         resolve, conflicting = await self._state.others.explain_conflicts(self._run.conflicts, drafted)
+        edited = {edit.path for edit in drafted}
+        if not resolve:
+            changed = await add_diffs(self._tools.checkouts.files, self._task, changed, edited)
         if not self._state.work.feedback or self._has_seen_feedback(stored):
             request = messages.continuation_message(self._run.inbox.unread)
         elif self._state.work.was_overtaken:
@@ -89,18 +92,19 @@ class RoundOpening:
             request = paragraphs(messages.again_message(self._task), await self._attach_gate_output())
             if self._task.terms.is_gated and isinstance(draft, Proposed):
                 # Changes that arrived during its turn were named only if it had read their files.
-                landed = await self._landed_since(draft.start, [edit.path for edit in drafted])
+                landed = await self._landed_since(draft.start, edited)
                 changed = {**landed, **changed}
         if resolve:
-            changed = self._beside_conflicts(changed, conflicting, {edit.path for edit in drafted})
+            changed = self._beside_conflicts(changed, conflicting, edited)
+        confirm = messages.confirm_message(self._checkout.to_confirm)
+        objection = stored.objection.removeprefix(confirm).strip()
         # The next draft holds the merged files. Unlike markers, they don't show that nobody has read them.
-        self._state.objection = paragraphs(
-            messages.confirm_message(self._checkout.to_confirm), stored.objection
-        )
+        self._state.objection = paragraphs(confirm, objection)
         lost = messages.lost_message(stored.left_out)
         followed = messages.followed_message(self._checkout.followed) if self._checkout.followed else ""
+        diffs = await attach_diffs(self._run.sandbox, whole_diffs(changed))
         return paragraphs(
-            request, resolve, stored.objection, lost, followed, messages.changes_message(changed)
+            request, resolve, objection, lost, followed, messages.changes_message(changed), diffs
         )
 
     async def _attach_gate_output(self) -> str:
@@ -197,6 +201,7 @@ class RoundOpening:
             joined[number] = change._replace(
                 paths=[path for path in paths if path not in edited],
                 added=[path for path in added if path not in edited],
+                deleted=[path for path in changed.get(number, change).deleted if path not in edited],
                 files=changed.get(number, change).files,
             )
         return joined

@@ -25,7 +25,7 @@ from codeconvoy.workers.coding.rounds.judgement import (
     undoes_others,
 )
 from codeconvoy.workers.coding.rounds.others_work import Reconciled
-from codeconvoy.workers.coding.rounds.output_file import attach_output
+from codeconvoy.workers.coding.rounds.output_file import attach_diffs, attach_output
 from codeconvoy.workers.coding.rounds.report_pictures import ReportPictures
 from codeconvoy.workers.coding.rounds.reporting import report_after
 from codeconvoy.workers.coding.rounds.round_state import READ_SECONDS, RoundState
@@ -100,9 +100,11 @@ class TurnJudge:
             self._state.objection = ""
             return reconciled
         await self._state.others.hand_back(reconciled)
-        self._state.objection = paragraphs(objection.message, reconciled.notice)
-        # The stored objection does not name the file, which a later round's sandbox lacks.
-        return replace(objection, message=paragraphs(objection.message, attached, reconciled.notice))
+        notice = reconciled.notice
+        # The stored objection names no attached file, which a later round's sandbox lacks.
+        self._state.objection = paragraphs("" if objection.is_conflict else objection.message, notice.stored)
+        diffs = await attach_diffs(self._run.sandbox, notice.diffs)
+        return replace(objection, message=paragraphs(objection.message, attached, notice.message, diffs))
 
     def _update_report(self, said: Sequence[LastMessage], *, has_edits: bool) -> None:
         written = ASSESSMENT.take(self._run)
@@ -165,9 +167,9 @@ class TurnJudge:
         collected = reconciled.collected
         side_work = await find_side_work(self._checkout, collected.edits)  # also reads the commits' messages
         if reconciled.questions:
-            return undoes_others(reconciled.questions)
+            return undoes_others(reconciled.questions, collected)
         if reconciled.restored and not collected.edits:  # all of its work was to undo that of others
-            return undoes_others(reconciled.restored)
+            return undoes_others(reconciled.restored, collected)
         if side_work:
             return unapplied_work(side_work)
         return await asyncio.to_thread(
@@ -185,7 +187,8 @@ class TurnJudge:
             return objection
         if objection is None:
             return Objection("it has left ignored or uncommitted files", notice, is_fault=False)
-        return replace(objection, message=f"{objection.message}\n\n{notice}")
+        # The notice is given only once, so a draft has to store it.
+        return replace(objection, message=paragraphs(objection.message, notice), is_conflict=False)
 
     async def _apply_hooks(
         self, hooks: AgentHooks, reconciled: Reconciled
@@ -195,7 +198,7 @@ class TurnJudge:
             again = partial(self._state.others.reconcile_again, reconciled, collected, changed)
             reconciled = await retry_while_unavailable(again, READ_SECONDS, "reading the workspace's changes")
         if refusal is None and reconciled.questions:
-            return reconciled, undoes_others(reconciled.questions)
+            return reconciled, undoes_others(reconciled.questions, reconciled.collected)
         return reconciled, refusal
 
     async def _run_check(self, tree: SnapshotTree, collected: Collected) -> tuple[Objection | None, str]:

@@ -32,6 +32,8 @@ class Objection:
     """The agent has neither edited nor answered."""
     is_idle: bool = False
     """The agent lacks work, and neither ignored files nor refused tools explain that."""
+    is_conflict: bool = False
+    """The files show the fault, so a later round explains it anew, and no draft stores the message."""
 
     @property
     def phrase(self) -> str:

@@ -143,7 +143,8 @@ def conflict_message(marked: Sequence[str], aside: Mapping[str, str], back: Sequ
     if marked:
         parts.append(
             f"Resolve the merge conflicts in {listed(marked)}. Keep the intent of both sides, and leave no "
-            f"conflict marker. What you drop of the other side is reported to the user. {_BOTH_SIDES}"
+            "conflict marker. Edit in place: outside the markers, both sides are merged already. What you "
+            f"drop of the other side is reported to the user. {_BOTH_SIDES}"
         )
     if locks := tuple(filter(is_lock_file, marked)):
         parts.append(f"Don't merge {listed(locks)} by hand: {REGENERATE}.")
@@ -186,36 +187,44 @@ def refusal_message(refusals: Mapping[str, str]) -> str:
     return ""
 
 
-def confirm_message(merged: Mapping[str, Sequence[str]]) -> str:
+def confirm_message(merged: Mapping[str, Sequence[str]], *, has_conflicts: bool = False) -> str:
     """Ask the agent to read the definitions that rules have merged, by path; empty if there are none."""
     places = listed(
         [f"{', '.join(f'`{name}`' for name in names)} in {path}" for path, names in merged.items()]
     )
     if not merged:
         return ""
-    return (
+    request = (
         f"Read {places} again. Others have changed the same code, and a program has merged both versions "
-        f"without understanding them. {_BOTH_SIDES} If all is right, end your turn without edits."
+        "without understanding them."
     )
+    if has_conflicts:  # the request to resolve those has the advice, and needs edits
+        return request
+    return f"{request} {_BOTH_SIDES} If all is right, end your turn without edits."
 
 
 def changes_message(changes: OtherChanges) -> str:
     """List what others have landed since the agent's last turn; empty if that is nothing."""
-    again = ""
-    if any(change.paths for change in changes.values()):
-        again = " Read the named files again before you rely on them."
-    heading = f"These changes of others have landed in the meantime, and are in your copy.{again}"
     if changes:
-        return f"{heading}\n{list_changes(changes)}"
+        return _list_below(
+            "These changes of others have landed in the meantime, and are in your copy.", changes
+        )
     return ""
 
 
-def moved_message(changes: OtherChanges) -> str:
-    """Tell a running agent of changes in files that it knows."""
-    return (
-        "Read the files below again before you rely on them, and finish your task. Others have changed them, "
-        f"and your copy now has both their work and yours. {_BOTH_SIDES}\n{list_changes(changes)}"
+def moved_message(changes: OtherChanges, *, is_merged: bool) -> str:
+    """Tell a running agent of changes in files that it knows. `is_merged`: it has edited one of them too."""
+    request = (
+        "Go on with your task, and keep the changes below, which others have made. Your copy has them now"
     )
+    ending = f", together with your edits. {_BOTH_SIDES}" if is_merged else "."
+    return _list_below(request + ending, changes)
+
+
+def _list_below(heading: str, changes: OtherChanges) -> str:
+    if any(change.paths for change in changes.values()):
+        heading += " Read the files in parentheses again before you rely on them."
+    return f"{heading}\n{list_changes(changes)}"
 
 
 def followed_message(targets: Mapping[str, str]) -> str:
@@ -282,17 +291,19 @@ def protected_message(named: str) -> str:
     )
 
 
-def markers_message(named: str) -> str:
-    return (
-        f"These files hold a conflict marker: {named}. Resolve the conflicts, and leave no marker. If the "
-        f"lines belong there, as in a fixture, end with a line that begins with '{INTENDED}'."
-    )
+def markers_message(named: str, *, is_conflict: bool) -> str:
+    """`is_conflict`: a merge has written the markers, so they can't belong there."""
+    request = f"Resolve the conflicts in {named}, and leave no conflict marker."
+    if is_conflict:
+        return request
+    exception = f"If the lines belong there, as in a fixture, end with a line that begins with '{INTENDED}'."
+    return f"{request} {exception}"
 
 
 def set_aside_message(paths: Sequence[str]) -> str:
     return (
-        f"These are your versions of files that conflict with the work of others: {listed(paths)}. Move each "
-        "to the place where it belongs, or delete it."
+        f"Move each of these files to the place where it belongs, or delete it: {listed(paths)}. They are "
+        "your versions of files that conflict with the work of others."
     )
 
 

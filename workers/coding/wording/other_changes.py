@@ -2,12 +2,16 @@
 
 from collections.abc import Mapping, Sequence
 from itertools import accumulate
+from textwrap import indent
 from typing import NamedTuple
 
 from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.workers.coding.wording.file_diff import FileDiff
 
 MAX_CHANGES = 50
 MAX_FILES_OF_CHANGE = 10
+MAX_DIFF_CHARS = 4_000
+"""The room for the lines of all files in one message. Further files are only named."""
 MAX_NOTICE_CHARS = 50_000
 """The maximum length of a notice. Some programs take it as one argument, which Linux limits to 128 KiB."""
 
@@ -18,12 +22,12 @@ class OtherChange(NamedTuple):
     title: str
     paths: Sequence[str] = ()
     """Files that are only named."""
-    diffs: Sequence[str] = ()
-    """The change's diff of each file that the agent has edited too."""
+    diffs: Sequence[FileDiff] = ()
     added: Sequence[str] = ()
     """The files that it has created. The agent can't have read them, and its own may clash with them."""
     files: int = 0
     """The number of all its files, so that a list of some does not look complete; 0 if unknown."""
+    deleted: Sequence[str] = ()
 
 
 OtherChanges = Mapping[int, OtherChange]
@@ -34,27 +38,45 @@ def list_changes(changes: OtherChanges) -> str:
     """List the changes with diffs, and then the latest of the others."""
     ordered = [changes[number] for number in sorted(changes)]
     named = [change for change in ordered if not change.diffs]
-    entries = [
-        entry
-        for change in (*(change for change in ordered if change.diffs), *named[-MAX_CHANGES:])
-        for entry in (_heading(change), *change.diffs)
-    ]
+    entries = []
+    room = MAX_DIFF_CHARS
+    for change in (*(change for change in ordered if change.diffs), *named[-MAX_CHANGES:]):
+        entries.append(_heading(change))
+        for diff in change.diffs:
+            entry = f"  {diff.path}: {diff.note}" if diff.note else f"  {diff.path}"
+            if 0 < len(diff.excerpt) <= room:
+                # Indented, so that no line of a file passes for one of the message.
+                entry += f"\n{indent(diff.excerpt, '    ')}"
+                room -= len(diff.excerpt)
+            entries.append(entry)
     shown = sum(1 for length in accumulate(map(len, entries)) if length <= MAX_NOTICE_CHARS)
     hidden = len(entries) - shown + len(named[:-MAX_CHANGES])
     more = [f"… and {hidden} more: see `git diff HEAD` and `git log`"] if hidden else []
     return "\n".join((*entries[:shown], *more)).rstrip()
 
 
+def whole_diffs(changes: OtherChanges) -> str:
+    """Return the diffs without cuts; empty if `list_changes` shows all of their lines."""
+    diffs = [(change.title, diff) for _, change in sorted(changes.items()) for diff in change.diffs]
+    has_room = sum(len(diff.excerpt) for _, diff in diffs) <= MAX_DIFF_CHARS
+    if has_room and all(diff.excerpt == diff.whole for _, diff in diffs):
+        return ""
+    return "".join(f"# {diff.path}: {title}\n{diff.whole}\n\n" for title, diff in diffs if diff.whole)
+
+
 def _heading(change: OtherChange) -> str:
-    added = set(change.added)
+    diffed = {diff.path for diff in change.diffs}
+    added = dict.fromkeys(path for path in change.added if path not in diffed)
     others = [path for path in change.paths if path not in added]
     lists = []
     if added:
-        lists.append(f"new: {first_names(change.added, MAX_FILES_OF_CHANGE)}")
+        lists.append(f"new: {first_names([*added], MAX_FILES_OF_CHANGE)}")
     if others:
         label = "changed: " if added else ""
         lists.append(label + first_names(others, MAX_FILES_OF_CHANGE))
-    if (unnamed := change.files - len(added) - len(others) - len(change.diffs)) > 0:
+    if change.deleted:
+        lists.append(f"deleted: {first_names(change.deleted, MAX_FILES_OF_CHANGE)}")
+    if (unnamed := change.files - len(added) - len(others) - len(change.deleted) - len(change.diffs)) > 0:
         lists.append(f"{unnamed} of its {change.files} files not listed" if change.files > 1 else "1 file")
     files = f" ({'; '.join(lists)})" if lists else ""
     return f"- {change.title}{files}"

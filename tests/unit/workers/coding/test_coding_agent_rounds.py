@@ -42,7 +42,7 @@ def test_strong_consistency_holds_for_what_was_read_in_earlier_rounds(
 
     assert agent.do_round(overtaken) is AnswerKind.SENT_BACK
     answer = agent.do_round(read if reads_again else lambda root: None)
-    assert "\n- edit config.py, old.py (config.py, old.py)" in agent.told
+    assert "\n- edit config.py, old.py (config.py; deleted: old.py)" in agent.told
     assert answer is (AnswerKind.LANDED if reads_again else AnswerKind.SENT_BACK)
 
 
@@ -149,7 +149,7 @@ def test_edits_that_were_merged_with_an_agent_s_own_are_news_to_it(tmp_path: Pat
     assert agent.content("two.py") == two(2, 2)
     agent.interrupt_round(lambda root: None)
     assert agent.do_round(write("a.py", b"x = 10\n")) is AnswerKind.LANDED
-    assert agent.told.endswith("\n- edit two.py (two.py)")
+    assert "\n- edit two.py\n  two.py\n" in agent.told
 
 
 def test_edits_of_an_interrupted_round_are_kept_though_the_one_before_has_landed(tmp_path: Path) -> None:

@@ -263,7 +263,7 @@ def test_an_agent_that_ignores_the_notice_undoes_nothing(tmp_path, case):
 def test_the_notice_shows_their_lines(tmp_path):
     race = Race(tmp_path, {"new": b"their words\n"})
     files = race.finish("echo mine > new", "sed -i '/^[<=>]/d' new")
-    assert "+their words" in race.told[1]
+    assert race.told[1].count("their words") == 1
     assert files["new"] == b"mine\ntheir words\n"
 
 

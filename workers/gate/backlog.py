@@ -53,6 +53,18 @@ class _Repair:
     deadline: float
 
 
+@dataclass(frozen=True, slots=True)
+class _Place:
+    """The place in the queue of a proposal that was sent back without proof."""
+
+    proposal: int
+    edits: int
+
+
+def _fingerprint(proposed: Proposed) -> int:
+    return hash(frozenset((edit.path, edit.result) for edit in proposed.edits))
+
+
 def _remember() -> LRUCache[object, float]:
     return LRUCache(MAX_REMEMBERED)
 
@@ -80,6 +92,10 @@ class Backlog:
     """The number of the latest message for which each task was sent back."""
     _urgent: set[int] = field(default_factory=set)
     """The proposals that overtake the proof of another one's blame."""
+    _vacated: LRUCache[str, _Place] = field(default_factory=lambda: LRUCache(MAX_REMEMBERED))
+    """The place that each task gets back if it proposes the same edits again."""
+    _regained: LRUCache[object, float] = field(default_factory=_remember)
+    """The offset of the earlier proposal whose place each proposal has."""
 
     @property
     def repairs(self) -> list[QueueEntry]:
@@ -100,6 +116,7 @@ class Backlog:
             task: repair for task, repair in self._repairs.items() if task in tasks or now < repair.deadline
         }
         queue = [entry for entry in queue if not self._waits_for_repair(entry)]
+        queue = sorted(queue, key=lambda entry: self._regained.get(entry.proposal, entry.proposal))
         quick = [entry for entry in queue if not self.is_slow(entry)]
         if new := tuple(entry for entry in quick if self._due(entry) == -math.inf):
             return tuple(entry for entry in new if entry.proposal in self._urgent) or new
@@ -112,9 +129,23 @@ class Backlog:
         for item in items:
             queued = item.record.payload
             assert isinstance(queued, Proposed), "only proposals are queued"
-            edits = hash(frozenset((edit.path, edit.result) for edit in queued.edits))
             delivered = queued.result.delivered if isinstance(queued.result, Worked) else 0
-            self._tickets.setdefault(item.entry.proposal, _Ticket(edits, order, delivered))
+            self._tickets.setdefault(item.entry.proposal, _Ticket(_fingerprint(queued), order, delivered))
+
+    def has_vacated_place(self, entry: QueueEntry) -> bool:
+        place = self._vacated.get(entry.task_id)
+        return place is not None and place.proposal < entry.proposal
+
+    def restore_place(self, entry: QueueEntry, proposed: Proposed) -> bool:
+        """Give a proposal its task's earlier place if its edits are the same. Return whether they are.
+
+        Of two changes that fail only together, the later one is blamed. A flaky test must not swap them.
+        """
+        place = self._vacated.pop(entry.task_id, None)
+        if place is None or place.edits != _fingerprint(proposed):
+            return False
+        self._regained[entry.proposal] = place.proposal
+        return True
 
     def is_slow(self, entry: QueueEntry) -> bool:
         """Return whether a run with exactly these edits was cut short, so that they get the whole limit."""
@@ -163,6 +194,7 @@ class Backlog:
             self._slow[self._tickets[entry.proposal].edits] = now
         elif doubt is Doubt.EARLY:
             self._early_in_a_row += 1
+            self._vacated[entry.task_id] = _Place(entry.proposal, self._tickets[entry.proposal].edits)
 
     def note_pass(self) -> None:
         self._early_in_a_row = 0

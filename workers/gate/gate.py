@@ -137,6 +137,7 @@ class Gate:
             memory = await self._memory_of(head)
             if memory.backlog.repairs:
                 await follow_authors(self._jobs, head.gate.queue, memory.backlog)
+            await self._restore_places(head, memory)
             chosen = memory.backlog.choose(head.gate.queue, _now())
             if not chosen or await self._expects_more(chosen, memory):
                 await asyncio.sleep(LOOK_SECONDS / 2)
@@ -234,6 +235,15 @@ class Gate:
     async def _read_queue(self, head: WorkspaceView) -> Sequence[QueueEntry]:
         now = await self._workspaces.view(head.name)
         return now.gate.queue if now else ()
+
+    async def _restore_places(self, head: WorkspaceView, memory: CheckMemory) -> bool:
+        """Put the proposals that have returned unchanged back in their places. Return whether one has."""
+        has_restored = False
+        for entry in filter(memory.backlog.has_vacated_place, head.gate.queue):
+            record = await self._records.proposal(head.name, entry.proposal)
+            if record is not None and isinstance(record.payload, Proposed):
+                has_restored |= memory.backlog.restore_place(entry, record.payload)
+        return has_restored
 
     async def _expects_more(self, chosen: Sequence[QueueEntry], memory: CheckMemory) -> bool:
         """Return whether a short wait may save a run."""
@@ -642,8 +652,9 @@ class Gate:
             gives_way = move.is_proof and await self._gives_way(stack, memory)
             if gives_way or await self._is_joined(stack.head, memory):
                 return False
-            now = await self._workspaces.view(stack.head.name) if is_slow else None
-            if now is not None and memory.backlog.choose(now.gate.queue, _now()) != (first,):
+            now = await self._workspaces.view(stack.head.name) or stack.head
+            may_be_overtaken = await self._restore_places(now, memory) or is_slow
+            if may_be_overtaken and memory.backlog.choose(now.gate.queue, _now())[:1] != (first,):
                 return False
             return await self._is_current(stack, max(1, *move.prefixes))
 

@@ -291,16 +291,29 @@ def _show_early(evidence: Evidence) -> Move | None:
 
 
 def _confirm_recheck(evidence: Evidence, run: CheckRun) -> RunChecks | None:
-    """Return the run that is needed before an agent sees a failed `recheck`; None if there is none."""
+    """Return the run that is needed before an agent sees a failed `recheck`; None if there is none.
+
+    A test that relies on others fails every `recheck`. The head shows that for an old test. A new one shows
+    it by its error: `0 == 1` by itself, but `2 == 1` in the whole run, where it has found a later bug.
+    """
     if not run.failed_tests.issuperset(run.tests):  # the agent would miss tests that fail only after others
         return _RUN_ALONE
     controls = [control for control in evidence.runs_on(0) if control.tests == run.tests]
-    if not controls:  # a test that relies on others fails on any tree
+    if not controls:
         arguments = tuple(sorted({run.arguments.get(test, "") for test in run.tests}))
         if _first_prefix_with_any(evidence, arguments):  # the head has none of these tests
-            return None
+            return None if _repeats_verdict(evidence, run) else _RUN_ALONE
         return RunChecks((0,), run.tests, arguments) if all(arguments) else _RUN_ALONE
+    if controls[-1].junit is None:  # the tests are new in an old file
+        return None if _repeats_verdict(evidence, run) else _RUN_ALONE
     return _RUN_ALONE if controls[-1].failed_tests else None
+
+
+def _repeats_verdict(evidence: Evidence, recheck: CheckRun) -> bool:
+    """Return whether each test of a `recheck` has failed with the same error in a whole run."""
+    verdicts = (run for prefix in evidence.prefixes for run in evidence.verdicts(prefix))
+    errors = {(failure.test, failure.error) for run in verdicts for failure in run.failures}
+    return all((failure.test, failure.error) in errors for failure in recheck.failures)
 
 
 def _plain_failures(evidence: Evidence) -> list[CheckRun]:

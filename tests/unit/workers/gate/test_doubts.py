@@ -22,7 +22,7 @@ def play(goals, base=GREEN, **project) -> GateJob:
 def test_the_queue_waits_for_the_end_of_an_outage(outage):
     goals = [Goal("careless", 0, [Trait.BROKEN, Trait.BROKEN, Trait.SOUND]), Goal("sound", 0, [Trait.SOUND])]
     job = play(goals, has_report=True, outage=outage, outage_seconds=75)
-    assert job.lost_rounds == ["careless"]
+    assert set(job.lost_rounds) == {"careless"}
     assert job.state.green == 2
 
 

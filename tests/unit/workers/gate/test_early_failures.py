@@ -44,16 +44,29 @@ def test_blame_is_proved_if_the_agent_disputes_it_or_fails_again(second, proof):
     assert (prefixes(job), job.lost_rounds) == ([1, *proof, 1], ["red"])
 
 
+def test_a_change_that_returns_unchanged_keeps_its_place():
+    goals = [Goal("unlucky", 0, [Trait.LEFT]), Goal("clashing", 30, [Trait.RIGHT, Trait.SOUND])]
+    job = play(*goals, outage=Outage.ONE_TEST, outage_seconds=20)
+    assert (len(job.answered_at["unlucky"]), job.lost_rounds) == (2, ["clashing"])
+
+
+def test_a_repaired_change_does_not_stop_the_run_of_later_ones():
+    job = play(Goal("red", 0, [Trait.BROKEN, Trait.SOUND]), Goal("sound", 30, [Trait.SOUND]))
+    assert job.answered_at["sound"][0] < job.answered_at["red"][1]
+
+
 def test_no_failure_is_shown_early_once_the_check_is_flaky():
     goals = [Goal("unlucky", 0, [Trait.SOUND]), Goal("red", 500, [Trait.BROKEN, Trait.SOUND])]
     job = play(*goals, outage=Outage.ONE_TEST, outage_seconds=20)
     assert (job.shown_early, job.lost_rounds) == (["unlucky"], ["red"])
 
 
-def test_an_outage_costs_only_a_few_agents_a_turn():
+@pytest.mark.parametrize(("answer_runs", "turns"), [(0.3, 1), (20, MAX_EARLY_IN_A_ROW)])
+def test_an_outage_costs_only_a_few_agents_a_turn(monkeypatch, answer_runs, turns):
+    monkeypatch.setattr("tests.simulation.gate_job.REPAIR_SHARE", answer_runs)
     goals = [Goal(f"new{number}", 0, [Trait.SOUND]) for number in range(6)]
     job = play(*goals, outage=Outage.CRASH, outage_seconds=9_999)
-    assert (len(job.shown_early), job.lost_rounds) == (MAX_EARLY_IN_A_ROW, [])
+    assert (len(job.shown_early), job.lost_rounds) == (turns, [])
 
 
 def test_a_correction_stops_the_proof_against_its_own_change():

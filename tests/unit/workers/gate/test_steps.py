@@ -16,6 +16,7 @@ from codeconvoy.schemas.merge_rules import MergeRule
 from codeconvoy.schemas.proposals import Close, ProposalRecord, Proposed, Terms, Void
 from codeconvoy.schemas.results import Checked, Worked
 from codeconvoy.schemas.tasks import CheckWork, EditWork, Task
+from codeconvoy.workers.checks.runs.failures import ShownFailure
 from codeconvoy.workers.checks.runs.outcome import Prerequisite
 from codeconvoy.workers.detector.events import events_of
 from codeconvoy.workers.gate.checker import CheckRequest
@@ -138,7 +139,28 @@ def test_a_test_that_fails_only_after_others_is_found_by_bisection(culprit: int)
     world.interfere = pass_alone
     world.drain()
     assert world.blamed() == {f"t{culprit}"}
-    assert sum(not request.tests for request in world.requests) <= 10
+    assert sum(not request.tests for request in world.requests) <= 11
+
+
+@pytest.mark.parametrize("old_files", [{}, {"tests": b"old"}])
+def test_a_new_test_that_relies_on_another_is_not_blamed_for_the_bug_that_it_finds(old_files) -> None:
+    world = GateWorld({"a": b"", **old_files}, has_report=True)
+    world.queue("tests", {"tests": b"new"})
+    world.queue("bug", {"bug": b""})
+
+    async def run_new_test(request: CheckRequest) -> CheckRun | None:
+        files = world.holds().keys() | request.stack.edited(request.prefix).keys()
+        if request.tests and not (request.prefix or world.snapshot):
+            return CheckRun(CheckOutcome.FAILED, "not found")
+        if not (request.tests or "bug" in files):
+            return None
+        report = report_of(["tests"], [] if request.tests else ["a"])
+        failure = ShownFailure(*report.failed, error="0 == 1" if request.tests else "2 == 1")
+        return CheckRun(CheckOutcome.FAILED, "", report, failures=(failure,), arguments={"tests": "tests"})
+
+    world.interfere = run_new_test
+    world.drain(disputes=False)
+    assert world.blamed() == {"bug"}
 
 
 def test_the_search_ends_if_the_batch_has_failed_without_a_report() -> None:

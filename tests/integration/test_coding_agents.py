@@ -169,7 +169,7 @@ def test_agents_follow_the_workspace_and_resolve_their_conflicts(place: Place) -
     tree = place.files(f"convoy/{place.directory.name}")
     assert sorted(tree["notes.txt"].split()) == [b"claude-code", b"codex", b"sed"]
     assert tree["run.sh"] == FILES["run.sh"], "of which only the mode has changed"
-    told = [one for one in server.asked[begun:] if "Others have changed them" in str(one.messages)]
+    told = [one for one in server.asked[begun:] if "which others have made" in str(one.messages)]
     assert {asked.api for asked in told} == {"messages", "responses"}
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Sequence, Set
 from itertools import islice
+from typing import NamedTuple
 
 import pygit2
 
@@ -20,16 +21,27 @@ _NAMED_FILES = 5
 _NAMED_COMMITS = 3
 _SUBJECT_CHARS = 72
 
+
+class GoalChoice(NamedTuple):
+    """The words for what the user has done with other goals."""
+
+    request: str
+    label: str
+    """Begins the title of the resulting difference, on conflict markers and above diffs."""
+
+
 _ADAPTED = "Other agents may have adapted their files or renamed them, so look at your copy again."
 _WITHOUT = (
-    "Make your goal work without it. If its lines appear on your side of a conflict, delete them: keep only "
-    f"your own. {_ADAPTED} Your files no longer have these changes:"
+    "Make your goal work without the changes below, on which it was built: the user has {} them. Your own "
+    "edits may still hold their lines, on your side of a conflict or in code that you have moved or copied. "
+    f"Take them back there too. {_ADAPTED}"
 )
-DROPPED = f"Your work was built on other work, which the user has dropped. {_WITHOUT}"
-POSTPONED = f"Your work was built on other work, which the user has postponed. {_WITHOUT}"
-PUT_BEFORE = (
-    "The user has put other work before yours. Make your goal build on that work, and leave it as it is. "
-    f"{_ADAPTED} Your files now have these changes:"
+DROPPED = GoalChoice(_WITHOUT.format("dropped"), "The removal of dropped work")
+POSTPONED = GoalChoice(_WITHOUT.format("postponed"), "The removal of postponed work")
+PUT_BEFORE = GoalChoice(
+    "Make your goal build on the changes below, and leave them as they are. The user has put them before "
+    f"yours. {_ADAPTED}",
+    "Work that was put before yours",
 )
 
 
@@ -50,13 +62,14 @@ def describe_new_commits(
     return "\n".join((f"{request} Your copy now has these commits:", *entries, *more))
 
 
-def describe_changes(request: str, changes: Sequence[Change]) -> str:
-    """List the changes of other goals for an author, below one of the requests above."""
-    lines = [request]
+def describe_changes(choice: GoalChoice, changes: Sequence[Change]) -> tuple[str, str]:
+    """Return the request that lists the changes of other goals for an author, and their title in one line."""
+    names = first_names([one_line(change.summary, _SUBJECT_CHARS) for change in changes], _NAMED_COMMITS)
+    lines = [choice.request]
     lines += [f"* {one_line(change.summary, _MESSAGE_CHARS)}" for change in changes[:_SHOWN]]
     if further := changes[_SHOWN:]:
         lines.append(f"… and {len(further)} more")
-    return "\n".join(lines)
+    return "\n".join(lines), f"{choice.label}: {names}"
 
 
 def describe_pushed_commits(repo: pygit2.Repository, tip: str, known: Sequence[str]) -> str:

@@ -3,6 +3,7 @@
 import contextlib
 import re
 from collections import deque
+from typing import NamedTuple
 from urllib.parse import unquote, urljoin, urlsplit
 
 from codeconvoy.workers.ecosystems.catalog import gather
@@ -18,6 +19,17 @@ _ARCHIVES = {
 }
 
 
+class FailedRequest(NamedTuple):
+    """Why a request from a sandbox was refused or has failed."""
+
+    cause: str
+    remedy: str
+    """The advice for the user, which an agent can't follow."""
+
+    def __str__(self) -> str:
+        return f"{self.cause}. {self.remedy}"
+
+
 class DownloadRules:
     """The rules for one sandbox. They need no look-up, so a refused name never reaches a name server."""
 
@@ -26,18 +38,20 @@ class DownloadRules:
         self._is_enabled = is_enabled
         self._redirects: deque[tuple[WebOrigin, str]] = deque(maxlen=_MAX_REDIRECTS)
 
-    def judge_server(self, origin: WebOrigin) -> str:
-        """Return why no request may go to a server, with the remedy; empty if some may."""
+    def judge_server(self, origin: WebOrigin) -> FailedRequest | None:
+        """Return why no request may go to a server; None if some may."""
         if not self._web.is_mirror(origin) and origin not in _ARCHIVES:
             if any(origin == target for target, _ in self._redirects):
-                return ""
+                return None
             return _no_registry(origin)
         if not self._is_enabled:
-            return f"'{origin}' was refused, since downloads are off. Set CONVOY_AGENT_DOWNLOADS=true"
-        return ""
+            return FailedRequest(
+                f"'{origin}' was refused, since downloads are off", "Set CONVOY_AGENT_DOWNLOADS=true"
+            )
+        return None
 
-    def judge_request(self, method: str, origin: WebOrigin, target: str) -> str:
-        """Return why a request is refused, with the remedy; empty if it is not."""
+    def judge_request(self, method: str, origin: WebOrigin, target: str) -> FailedRequest | None:
+        """Return why a request is refused; None if it is not."""
         path = target.partition("?")[0]
         if reason := self.judge_server(origin):
             return reason
@@ -45,8 +59,10 @@ class DownloadRules:
         if not (self._web.is_mirror(origin) or is_archive or (origin, unquote(path)) in self._redirects):
             return _no_registry(origin)
         if method in ("GET", "HEAD") or (method == "POST" and _is_query(target)):
-            return ""
-        return f"{method} to '{origin}' was refused: agents may only download. Publish from your own shell"
+            return None
+        return FailedRequest(
+            f"{method} to '{origin}' was refused: agents may only download", "Publish from your own shell"
+        )
 
     def allow_redirect(self, origin: WebOrigin, target: str, location: str) -> None:
         """Allow the one file to which a server has sent a request on. Many registries keep files on a CDN."""
@@ -60,6 +76,6 @@ def _is_query(target: str) -> bool:
     return target.endswith(_QUERIES) and not any(character in target for character in "?#;%")
 
 
-def _no_registry(origin: WebOrigin) -> str:
+def _no_registry(origin: WebOrigin) -> FailedRequest:
     remedy = "Add it to CONVOY_SANDBOX_MIRRORS, or allow the web with --internet"
-    return f"'{origin}' was refused: it is not a known package registry. {remedy}"
+    return FailedRequest(f"'{origin}' was refused: it is not a known package registry", remedy)

@@ -15,7 +15,7 @@ from pathlib import Path
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin
 from codeconvoy.workers.sandbox.certificates import JAVA_PASSWORD, Certificates, certificates_for
-from codeconvoy.workers.sandbox.downloads import DownloadRules
+from codeconvoy.workers.sandbox.downloads import DownloadRules, FailedRequest
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 from codeconvoy.workers.sandbox.streams import Streams, join
 from codeconvoy.workers.sandbox.toolchains.toolchains import CERTIFICATE_VARIABLES
@@ -46,7 +46,7 @@ class Forwarding:
         self._servers: list[asyncio.Server] = []
         self._connections: set[asyncio.Task[None]] = set()
         self._proxy: WebProxy | None = None
-        self.failures: list[str] = []
+        self.failures: list[FailedRequest] = []
         """Why the first connections to the web were refused or failed, each with a remedy."""
         self.was_used = False
         """A program has opened a connection."""

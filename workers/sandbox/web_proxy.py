@@ -18,7 +18,7 @@ from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.mirrors import DEFAULT_PORTS, WebOrigin, login_in
 from codeconvoy.workers.sandbox.addresses import permitted_address
 from codeconvoy.workers.sandbox.certificates import Certificates
-from codeconvoy.workers.sandbox.downloads import DownloadRules
+from codeconvoy.workers.sandbox.downloads import DownloadRules, FailedRequest
 from codeconvoy.workers.sandbox.streams import Streams, copy_stream, join
 from codeconvoy.workers.sandbox.toolchains.web_access import WebAccess
 from codeconvoy.workers.sandbox.web_contacts import WebContacts
@@ -44,7 +44,7 @@ _INTERIM = re.compile(rb"\S+ 1\d\d\b")
 class _RefusalError(Exception):
     """The proxy answers a request itself."""
 
-    def __init__(self, status: HTTPStatus, reason: str, *, as_json: bool = False) -> None:
+    def __init__(self, status: HTTPStatus, reason: FailedRequest, *, as_json: bool = False) -> None:
         self.status = status
         self.reason = reason
         self.as_json = as_json
@@ -58,7 +58,7 @@ class WebProxy:
         web: WebAccess,
         certificates: Certificates,
         refused: Collection[str],
-        failures: list[str],
+        failures: list[FailedRequest],
         downloads: DownloadRules | None = None,
         vendors: Collection[WebOrigin] = (),
     ) -> None:
@@ -205,7 +205,7 @@ class WebProxy:
         if address is None:
             self.has_refused_host = True
             remedy = "If it is a mirror, add its URL to CONVOY_SANDBOX_MIRRORS"
-            reason = f"'{origin.address}' is not a public web server. {remedy}"
+            reason = FailedRequest(f"'{origin.address}' is not a public web server", remedy)
             raise _RefusalError(HTTPStatus.FORBIDDEN, reason)
         with self._reaching(origin):
             async with asyncio.timeout(CONNECT_SECONDS):
@@ -242,10 +242,10 @@ class WebProxy:
             client[1].write(_response(HTTPStatus.BAD_REQUEST, "the request is malformed"))
         except _RefusalError as refusal:
             self._note_failure(refusal.reason)
-            client[1].write(_response(refusal.status, refusal.reason, as_json=refusal.as_json))
+            client[1].write(_response(refusal.status, str(refusal.reason), as_json=refusal.as_json))
 
-    def _note_failure(self, reason: str) -> None:
-        reason = reason[:_MAX_REASON_CHARS]
+    def _note_failure(self, reason: FailedRequest) -> None:
+        reason = reason._replace(cause=reason.cause[:_MAX_REASON_CHARS])
         if reason not in self._failures and len(self._failures) < _MAX_FAILURES:
             self._failures.append(reason)
 
@@ -256,7 +256,9 @@ class WebProxy:
         except (OSError, EOFError, ValueError) as error:
             self.contacts.note_failure(origin.address, is_mirror=self._web.is_mirror(origin))
             cause = str(error) or "timed out"
-            reason = f"can't connect to '{origin.address}': {cause}. Check HTTPS_PROXY and SSL_CERT_FILE"
+            reason = FailedRequest(
+                f"can't connect to '{origin.address}': {cause}", "Check HTTPS_PROXY and SSL_CERT_FILE"
+            )
             raise _RefusalError(HTTPStatus.BAD_GATEWAY, reason) from error
 
 

@@ -56,6 +56,7 @@ class Agent:
         self.place = CheckoutWorld(root, files | dict(more or {}))
         self.world = self.place.world
         self.told = ""
+        self.library: dict[str, bytes] = {}
         terms = Terms(consistency=Consistency.STRONG)
         work = EditWork(also=("b.py", "two.py"))
         self.task = replace(contexts.edit().task, workspace="w", round=0, terms=terms, work=work)
@@ -75,6 +76,10 @@ class Agent:
         landed = EarlierProposal(proposal=0, has_landed=answer.kind is AnswerKind.LANDED)
         self.task = replace(self.task, former=landed)
         return answer.kind
+
+    def _add_to_library(self, name: str, content: bytes) -> str:
+        self.library[f"/library/{name}"] = content
+        return f"/library/{name}"
 
     def content(self, path: str) -> bytes | None:
         """What the workspace holds."""
@@ -123,7 +128,7 @@ class Agent:
         program: Any = SimpleNamespace(preset=presets()["claude-code"], starts_over=False, can_resume=True)
         sandbox = SimpleNamespace(
             home=session.parents[3],
-            add_to_library=lambda name, content: f"/library/{name}",
+            add_to_library=self._add_to_library,
             in_thread=asyncio.to_thread,
         )
         calls = SimpleNamespace(spent=None)

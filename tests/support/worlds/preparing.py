@@ -90,7 +90,7 @@ class Project:
                     outcome = await project.run(script, await ways.to_registries())
                 assert outcome.has_passed, (outcome.output, ways.failures)
                 made, left_out = await collect_unfinished(checkout)
-                return ScriptRun(outcome.output, made, ways.failures, left_out)
+                return ScriptRun(outcome.output, made, [*map(str, ways.failures)], left_out)
 
         return asyncio.run(run())
 

@@ -27,11 +27,20 @@ REASONS = {
 }
 
 
+def sent_back(cause, reason):
+    feedback = as_feedback(BranchMoved(cause, reason)) if reason else cause
+    task = SimpleNamespace(feedback=(feedback,), terms=Terms(), carried=SimpleNamespace(cause=cause))
+    return again_message(task, {})
+
+
+def test_a_request_without_a_reason_stands_alone():
+    assert sent_back("Adapt your work.", None) == "Adapt your work."
+
+
 @pytest.mark.parametrize("name", CHOICES)
 def test_the_work_that_the_user_has_moved_is_named(message, name):
-    cause = describe_changes(CHOICES[name], [SimpleNamespace(summary="Add a fee")])
-    task = SimpleNamespace(feedback=(as_feedback(BranchMoved(cause, REASONS["conflict"])),), terms=Terms())
-    message(f"carried/{name}", again_message(task))
+    cause, title = describe_changes(CHOICES[name], [SimpleNamespace(summary="Add a fee")])
+    message(f"carried/{name}", f"{sent_back(cause, REASONS['conflict'])}\n\n>>>>>>> {title}")
 
 
 @pytest.mark.parametrize("name", REASONS)
@@ -43,8 +52,7 @@ def test_the_commits_that_touch_its_files_come_first(tmp_path, message, name):
     )
     tip = commit(repo, {"README": b"Shop\n"}, "Add a README\n\nConvoy-Workspace: w\nConvoy-Change: 1")
     commits = describe_new_commits(pygit2.Repository(str(repo)), "main", tip, [base], {"cart.py"})
-    task = SimpleNamespace(feedback=(as_feedback(BranchMoved(commits, REASONS[name])),), terms=Terms())
-    text = again_message(task).replace(renamed[:12], "1" * 12).replace(tip[:12], "2" * 12)
+    text = sent_back(commits, REASONS[name]).replace(renamed[:12], "1" * 12).replace(tip[:12], "2" * 12)
     message(f"carried/{name}", text)
 
 
@@ -59,8 +67,7 @@ def test_a_reviewers_commit_names_its_author(tmp_path, message):
     opened = pygit2.Repository(str(repo))
     commits = describe_new_commits(opened, "main", tip, [base], {"CHANGES.md"})
     cause = f"{commits}\n\n{describe_pushed_commits(opened, pushed, [tip])}"
-    feedback = as_feedback(BranchMoved(cause, "it conflicts in CHANGES.md"))
-    text = again_message(SimpleNamespace(feedback=(feedback,), terms=Terms()))
+    text = sent_back(cause, "it conflicts in CHANGES.md")
     message("carried/reviewers_commit", text.replace(tip[:12], "1" * 12).replace(pushed[:12], "2" * 12))
 
 
@@ -70,5 +77,5 @@ def test_a_test_that_follows_a_rename_need_not_be_restored(message):
         reason="the check failed, and the change now weakens test_total", weakened=[finding]
     )
     feedback = weakening_feedback(answer, names_sections=True)
-    task = SimpleNamespace(feedback=(feedback,), terms=Terms(was_questioned=True))
-    message("carried/adapted_test", again_message(task))
+    task = SimpleNamespace(feedback=(feedback,), terms=Terms(was_questioned=True), carried=None)
+    message("carried/adapted_test", again_message(task, {}))

@@ -15,7 +15,12 @@ from codeconvoy.workers.agents.model.prompts import build
 from codeconvoy.workers.coding.rounds.briefing import briefing_of
 from codeconvoy.workers.coding.rounds.reviewing import VOTE
 from codeconvoy.workers.coding.wording import review_messages
-from codeconvoy.workers.coding.wording.first_message import Network, first_message, standing_rules
+from codeconvoy.workers.coding.wording.first_message import (
+    Network,
+    first_message,
+    other_goals_note,
+    standing_rules,
+)
 from codeconvoy.workers.coding.wording.plan_format import plan_message
 from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.tasks.held_proposals import compare_files
@@ -109,9 +114,17 @@ def test_a_check_that_was_stopped_has_no_duration():
     assert briefed(preflight=stopped)[1].check_seconds == 0
 
 
-def test_a_goal_with_a_short_heading_is_described():
-    _, briefing = briefed(goals=[GOALS[0], "## Typed prompts\n\nGive prompt() overloads. Add a test."])
-    assert briefing.other_goals == ("Typed prompts: Give prompt() overloads",)
+def test_another_goal_keeps_the_instruction_after_its_first_sentence():
+    task, briefing = briefed(goals=[GOALS[0], "Job has seven similar properties.\n\nGenerate them."])
+    assert first_message(task, task.work, briefing).endswith("similar properties. Generate them.")
+
+
+def test_the_rest_of_a_long_goal_is_in_a_file():
+    task, briefing = briefed(goals=[GOALS[0], "It is slow. " * 50 + "Add an index."])
+    assert first_message(task, task.work, briefing).endswith(
+        "…\nMore of their text is in ~/convoy-other-tasks.txt."
+    )
+    assert other_goals_note(briefing).endswith("Add an index.")
 
 
 def test_another_goal_does_not_lose_half_of_its_sentence():

@@ -32,12 +32,15 @@ from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds.agent_check import CheckFailure
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.turns.inbox import Inbox
+from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.turn import Ended
+from codeconvoy.workers.coding.wording.first_message import Briefing
 from codeconvoy.workers.coding.wording.messages import background_message, continuation_message, loop_message
 from codeconvoy.workers.gate.evidence import CheckRun, Doubt, Evidence
 from codeconvoy.workers.gate.rejections import rejection_of
 from codeconvoy.workers.gate.search import SendBack
 from codeconvoy.workers.git.commit_text import title_of
+from codeconvoy.workers.sandbox.downloads import FailedRequest
 from tests.support.agents import contexts
 from tests.support.agents.agent_rounds import Agent, follow
 
@@ -112,6 +115,7 @@ class Author:
 
         editing = self.agent.begin(stop)
         editing.run.inbox = Inbox(messages)
+        editing.run.briefing = Briefing(checks={"": "pytest -q"})
         with pytest.raises(AgentError, match="stopped"):
             asyncio.run(editing.complete(self.agent.former))
         return f"{editing.run.told}\n\n{editing.run.inbox.take(is_resumed=True)}", editing.checkout.path
@@ -223,6 +227,36 @@ def test_undone_work(author, message):
     assert ">>>>>>> Add a timeout to prompt()\n" in (editing.checkout.path / PATH).read_text()
 
 
+def test_a_file_that_was_merged_while_it_runs(author, message):
+    editing = author.agent.begin(author.edit)
+    (editing.checkout.path / PATH).write_bytes(b"# Prompts\n" + termui())
+    author.land("timeout")
+    text = follow(editing)
+    message("sent_back/merged_while_running", text)
+    assert b"step=19" in author.agent.library[text.split()[-1]]
+
+
+@pytest.mark.extended
+def test_a_draft_stores_only_what_its_files_do_not_show(author):
+    editing = author.agent.begin(author.edit)
+    author.land("timeout")
+    follow(editing)
+    author.edit(editing.checkout.path)
+    assert "Resolve the merge conflicts" in author.objection(editing)
+    assert "docs/prompts.md" in editing._state.objection
+    assert PATH not in editing._state.objection
+    assert "/library/" not in editing._state.objection
+    assert "leave no conflict marker" in author.objection(editing)
+    assert not editing._state.objection
+
+
+def test_failed_requests(message):
+    failures = [FailedRequest(f"'https://{host}.invalid' was refused", "Use --internet") for host in "ab"]
+    refusals = Refusals(failures, conversation=Refusals(failures[:1]).take().encode())
+    message("sent_back/failed_requests", refusals.take())
+    assert not refusals.take()
+
+
 def objection_to(author, failure):
     async def fail(tree, edits):
         return failure
@@ -285,6 +319,7 @@ def test_overdue_at_the_gate(drafted, message):
         is_free=True,
     )
     feedback = as_feedback(check_feedback(answer, is_final=False))
+    drafted.agent.task = replace(drafted.agent.task, terms=Terms(has_failed_check=True))
     message("sent_back/overdue_gate", drafted.resume(feedback=(feedback,))[0])
 
 

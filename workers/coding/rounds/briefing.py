@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
-from textwrap import shorten
 
 from codeconvoy.schemas.errors import TornState, Unavailable
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
@@ -19,15 +18,14 @@ from codeconvoy.workers.coding.wording.first_message import MAX_OTHER_GOALS, Bri
 from codeconvoy.workers.coding.wording.pull_request_form import find_templates
 from codeconvoy.workers.ecosystems.catalog import command_for_some_tests
 from codeconvoy.workers.ecosystems.project import ProjectFiles
-from codeconvoy.workers.git.commit_text import message_from, title_of
+from codeconvoy.workers.git.trailers import one_line
 from codeconvoy.workers.result.directories import borrowed_check
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 
 DISPATCH_SECONDS = 2.0
 """The wait for the projection of a task's job, which may lag behind the task."""
 PAUSES = (0.02, 0.2)
-_TELLING_WORDS = 4
-_GOAL_CHARS = 160
+_MAX_GOAL_CHARS = 4_000
 
 
 async def read_jobs(jobs: Jobs, activities: RedisActivities, task: Task) -> list[JobState]:
@@ -71,7 +69,7 @@ def briefing_of(
         scratch_seconds=scratch_seconds,
         some_tests=tuple(dict.fromkeys(filter(None, selections))),
         network=network,
-        other_goals=tuple(_described(goal) for goal in goals[:MAX_OTHER_GOALS]),
+        other_goals=tuple(one_line(goal, _MAX_GOAL_CHARS) for goal in goals[:MAX_OTHER_GOALS]),
         more_goals=len(goals[MAX_OTHER_GOALS:]),
         has_ci=wanted is not None and wanted.ci is not None,
         has_pull_request=wanted is not None,
@@ -79,16 +77,6 @@ def briefing_of(
         began_green=own_preflight is not None and own_preflight.passed,
         borrowed_check=borrowed_check(own, base) if own and base else None,
     )
-
-
-def _described(goal: str) -> str:
-    """Return a goal's title, or its beginning if a title would be cut. A heading gets the next sentence."""
-    title, _, body = message_from(goal).partition("\n")
-    if (text := " ".join(body.split())) and text.startswith(title):
-        return shorten(text, _GOAL_CHARS, placeholder="…")
-    if body and len(title.split()) < _TELLING_WORDS:
-        return f"{title}: {title_of(body)}"
-    return title
 
 
 def _preflight_with(job: JobState, checks: dict[str, str]) -> Checked | None:

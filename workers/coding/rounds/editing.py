@@ -52,7 +52,7 @@ from codeconvoy.workers.coding.rounds.round_opening import RoundOpening
 from codeconvoy.workers.coding.rounds.round_proposer import RoundProposer
 from codeconvoy.workers.coding.rounds.round_state import READ_SECONDS, RoundState
 from codeconvoy.workers.coding.rounds.script import run_script, script_error
-from codeconvoy.workers.coding.rounds.turn_judge import ASSESSMENT, TurnJudge
+from codeconvoy.workers.coding.rounds.turn_judge import TurnJudge
 from codeconvoy.workers.coding.turns.activities import Activity
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.failures import Objection
@@ -239,7 +239,7 @@ class EditRound:
 
     async def _run_agent(self, description: str, message: str) -> Reconciled | Asked:
         message = paragraphs(message, self._opening.ask_for_revision())
-        ASSESSMENT.take(self.run)  # `prepare` fills the home, and runs the repository's code
+        self._judge.restore_assessment()
         outcome: Reconciled | Asked = await self.run.complete(
             description, self._judge_turn, self._with_open_points(message), self._updates.follow_workspace
         )
@@ -255,6 +255,7 @@ class EditRound:
                 self._state.objection = ""
             raise
         if isinstance(verdict, Objection):
+            self._judge.restore_assessment()
             return replace(verdict, message=self._with_open_points(verdict.message))
         return verdict
 

@@ -111,7 +111,7 @@ def _report_in(message: LastMessage, ending: TurnEnding) -> AgentReport:
         prose = message.summary
         notes = [*message.unknown_sections, *_quote(message, *REQUESTS)]
     did = _quote(message, Section.JUSTIFICATION)
-    is_assessed = ending.assessment is not None and message.has(Section.SUMMARY)
+    is_assessed = (ending.assessment is not None or ending.keeps_assessment) and message.has(Section.SUMMARY)
     if is_assessed or message.has(Section.CAVEATS) or message.has(Section.RESOLVED):
         did.insert(0, prose)
     elif prose:

@@ -49,8 +49,7 @@ class RoundOpening:
         run = self._run
         run.rules = standing_rules(self._state.may_ask, with_file=self._state.is_asked_to_assess)
         calls_model = run.program.preset.calls_model
-        if not calls_model:  # a script would take another goal in its message for its own
-            run.write_to_home(OTHER_GOALS_FILE, other_goals_note(run.briefing))
+        run.write_to_home(OTHER_GOALS_FILE, other_goals_note(run.briefing))
         description = first_message(self._task, self._state.work, run.briefing, calls_model=calls_model)
         if script := self._state.script:
             quota = self._task.terms.quota
@@ -74,6 +73,7 @@ class RoundOpening:
         draft = stored.proposal.payload
         if stored.session is not None:
             self._run.conversation.restore(stored.session)
+            self._run.refusals.conversation = stored.session.content
         self._state.unseen.continue_draft(stored)
         changed: OtherChanges = {}
         drafted: tuple[Edit, ...] = ()
@@ -89,7 +89,10 @@ class RoundOpening:
         elif self._state.work.was_overtaken:
             request = "" if resolve else messages.OVERTAKEN
         else:
-            request = paragraphs(messages.again_message(self._task), await self._attach_gate_output())
+            request = paragraphs(
+                messages.again_message(self._task, self._run.briefing.checks),
+                await self._attach_gate_output(),
+            )
             if self._task.terms.is_gated and isinstance(draft, Proposed):
                 # Changes that arrived during its turn were named only if it had read their files.
                 landed = await self._landed_since(draft.start, edited)

@@ -24,6 +24,8 @@ class TurnEnding:
     """The oldest first. There are several if a hook, news or the user made the agent go on."""
     has_edits: bool
     assessment: Assessment | None = None
+    keeps_assessment: bool = False
+    """The agent has left its earlier assessment as it was. That never overrides a request."""
 
     @property
     def request(self) -> Section | None:

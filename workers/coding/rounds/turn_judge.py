@@ -10,7 +10,12 @@ import msgspec
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.reports import AgentReport, Section
 from codeconvoy.schemas.results import Asked
-from codeconvoy.workers.agents.assessment import ASSESSMENT_NOUN, Assessment, parse_assessment
+from codeconvoy.workers.agents.assessment import (
+    ASSESSMENT_NOUN,
+    AssessedOutcome,
+    Assessment,
+    parse_assessment,
+)
 from codeconvoy.workers.agents.last_message import LastMessage, read_last_message
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.checkouts.side_work import find_side_work
@@ -65,9 +70,19 @@ class TurnJudge:
         """The last turn that the report covers. After a full disk, a turn is judged again."""
         self._assessment: Assessment | None = None
         """The assessment of that turn."""
+        self._restored: bytes | None = None
+        """The file with the earlier assessment, as the turn has found it."""
         self._idle_words = ""
         """The message of the previous turn, if that changed nothing."""
         self._was_denied = False
+
+    def restore_assessment(self) -> None:
+        """Before a turn, put the agent's assessment back, so that it has to write only a different one."""
+        ASSESSMENT.take(self._run)  # `prepare` fills the home, and runs the repository's code
+        report = self._state.report
+        if self._state.is_asked_to_assess and report and (report.did or report.caveats):
+            outcome = AssessedOutcome.INCOMPLETE if report.is_incomplete else AssessedOutcome.DONE
+            self._restored = ASSESSMENT.put(self._run, Assessment(outcome, report.caveats))
 
     async def judge(self, ended: Ended) -> Reconciled | Asked | Objection:
         """Return the edits that can be proposed, a question for the user, or what the agent must correct."""
@@ -107,9 +122,10 @@ class TurnJudge:
         return replace(objection, message=paragraphs(objection.message, attached, notice.message, diffs))
 
     def _update_report(self, said: Sequence[LastMessage], *, has_edits: bool) -> None:
-        written = ASSESSMENT.take(self._run)
+        written = ASSESSMENT.take(self._run, self._restored)
         self._assessment = written if isinstance(written, Assessment) else None
-        report = report_after(self._state.report, TurnEnding(said, has_edits, self._assessment))
+        is_kept = written is None and self._restored is not None
+        report = report_after(self._state.report, TurnEnding(said, has_edits, self._assessment, is_kept))
         if isinstance(written, Objection):
             written = written.reason
         if isinstance(written, str):

@@ -71,7 +71,7 @@ async def connect_agent(
         variables = await forwarding.to_internet(sandbox.policy.refused)
     else:
         variables = await forwarding.to_registries()
-    stack.callback(lambda: warnings.extend(forwarding.failures))
+    stack.callback(lambda: warnings.extend(map(str, forwarding.failures)))
     login = subscription.variables if subscription else {}
     return AgentNetwork(forwarding, url, variables, {**personal, **login})
 

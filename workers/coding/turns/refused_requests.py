@@ -3,27 +3,27 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from codeconvoy.schemas.reports import Section
+from codeconvoy.workers.sandbox.downloads import FailedRequest
 
 
 @dataclass(slots=True)
 class Refusals:
     """The failed requests of one sandbox, and how many of them its agent knows."""
 
-    reasons: Sequence[str] = ()
-    """The reasons why requests have failed. The sandbox's proxy appends to this list."""
+    failures: Sequence[FailedRequest] = ()
+    """The sandbox's proxy appends to this list."""
+    conversation: bytes = b""
+    """The conversation of earlier rounds. A hook may repeat its request in each new sandbox."""
     _taken: int = 0
 
     def take(self) -> str:
-        """Return a message about the reasons that the agent has not got yet; empty if there are none."""
-        new = self.reasons[self._taken :]
-        self._taken = len(self.reasons)
+        """Return a message about the causes that the agent has not got yet; empty if there are none."""
+        new = [cause for cause, _ in self.failures[self._taken :] if cause.encode() not in self.conversation]
+        self._taken = len(self.failures)
         if not new:
             return ""
-        listed = "".join(f"- {reason}\n" for reason in new)
+        listed = "".join(f"\n- {cause}" for cause in new)
         return (
-            "Requests from your sandbox have failed, and the user gets this report of them:\n"
-            f"{listed}Continue without these requests. If the task can't be done without them, explain that "
-            "in your last message. If you have already written your report, it is kept, and your reply is "
-            f"added to it: write only the heading '{Section.CAVEATS}', and below it 'None' or a new caveat."
+            "Continue without these network requests from your sandbox, which have failed. The user is shown "
+            f"them, so mention them only if the task can't be done without them.{listed}"
         )

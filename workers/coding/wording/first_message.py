@@ -14,10 +14,13 @@ from codeconvoy.workers.coding.wording.messages import (
     scope_of,
 )
 from codeconvoy.workers.coding.wording.pull_request_form import description_request
+from codeconvoy.workers.git.trailers import one_line
 from codeconvoy.workers.sandbox.services.ready_made import variables_of
 from codeconvoy.workers.sandbox.toolchains.browsers import PLAYWRIGHT_FOLDER
 
 MAX_OTHER_GOALS = 10
+MAX_SHOWN_GOAL_CHARS = 400
+"""The room for another goal in a message. Its first sentence often only describes a problem."""
 OTHER_GOALS = (
     "Other agents have these tasks, so leave that work to them. If they change the same lines as you, "
     "the one who ends later is asked to join both:"
@@ -56,7 +59,7 @@ class Briefing(msgspec.Struct, frozen=True, kw_only=True):
     """Commands that run only some tests, with placeholders in capitals."""
     network: Network = Network.INTERNET
     other_goals: tuple[str, ...] = ()
-    """The titles of the other goals in progress."""
+    """The other goals in progress, each in one line."""
     more_goals: int = 0
     """The number of those that `other_goals` leaves out."""
     has_ci: bool = False
@@ -90,11 +93,18 @@ def other_goals_note(briefing: Briefing) -> str:
     return ""
 
 
+def _introduce_other_goals(briefing: Briefing, *, calls_model: bool) -> str:
+    if briefing.other_goals and not calls_model:  # a script would take another goal for its own
+        return f"The tasks of other agents are listed in ~/{OTHER_GOALS_FILE}. Leave that work to them."
+    shown = tuple(one_line(goal, MAX_SHOWN_GOAL_CHARS) for goal in briefing.other_goals)
+    note = other_goals_note(msgspec.structs.replace(briefing, other_goals=shown))
+    if shown == briefing.other_goals:
+        return note
+    return f"{note}\nMore of their text is in ~/{OTHER_GOALS_FILE}."
+
+
 def first_message(task: Task, work: EditWork, briefing: Briefing, calls_model: bool = True) -> str:
     """Return the task of an agent that edits. It begins with the goal, which may be a slash command."""
-    others = other_goals_note(briefing)
-    if others and not calls_model:
-        others = f"The tasks of other agents are listed in ~/{OTHER_GOALS_FILE}. Leave that work to them."
     check_notice = (
         "When you end your turn, the check runs on a clean copy with your edits, without a network. If your "
         "edits make it fail, you get its output and can correct them."
@@ -112,7 +122,7 @@ def first_message(task: Task, work: EditWork, briefing: Briefing, calls_model: b
         project_notes(task, briefing, check_notice),
         _browser_note(briefing) if calls_model else "",
         description_request(briefing.templates) if describes else "",
-        others,
+        _introduce_other_goals(briefing, calls_model=calls_model),
     )
 
 

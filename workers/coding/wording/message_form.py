@@ -46,12 +46,12 @@ def describe_form(may_ask: bool, *, with_file: bool) -> str:
 def _describe_assessment(may_ask: bool) -> str:
     waiting = '"blocked" or "question"' if may_ask else '"blocked"'
     return (
-        f"Before each final message, unless you only answer a question, write {ASSESSMENT_PATH} with a shell "
+        f"Before your final message, unless you only answer a question, write {ASSESSMENT_PATH} with a shell "
         'command: {"outcome": "done", "caveats": []}\n'
         f'* outcome: "done"; "incomplete" if a part of the task is missing; {waiting} as described below.\n'
         "* caveats: a short sentence for each thing that you guessed, left undone or could not verify in the "
         "whole task, the most important first. The user may read nothing else. Don't repeat them in your "
-        "summary."
+        "summary.\nIn a later turn, write the file again only if the outcome or the caveats have changed."
     )
 
 
@@ -61,7 +61,7 @@ def open_points_message(points: Sequence[str], *, with_file: bool) -> str:
         return ""
     numbered = "\n".join(f"({number}) {' '.join(point.split())}" for number, point in enumerate(points, 1))
     if with_file:
-        advice = f"A new {ASSESSMENT_PATH} replaces them all, so repeat in it each caveat that still holds."
+        advice = f"To change them, write {ASSESSMENT_PATH} again, with all caveats that hold."
     else:
         advice = (
             f"If some no longer hold when you end, write only their numbers under '{Section.RESOLVED}'. "

@@ -8,7 +8,7 @@ from codeconvoy.schemas.excerpts import first_names, last_lines
 from codeconvoy.schemas.gate_records import OVERDUE_ADVICE
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import LeftOut
-from codeconvoy.schemas.reasons import FailsAtGate
+from codeconvoy.schemas.reasons import BranchMoved, FailsAtGate, as_feedback
 from codeconvoy.schemas.reports import Section
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.prompt_parts import INTENDED
@@ -24,7 +24,7 @@ MAX_OUTPUT_CHARS = 8_000
 """The length of a check's output that a message quotes."""
 MAX_CONFLICT_CHARS = 6_000
 """The total length of the conflicts that a message quotes."""
-NUDGE = "You have been silent for a while. Go on with the task, or say what keeps you from it."
+NUDGE = "Go on with the task, or say what keeps you from it. You have been silent for a while."
 
 INTERRUPTED = (
     "Go on with the task where you have stopped. You were interrupted, and your copy of the project still "
@@ -84,18 +84,24 @@ def continuation_message(unread: Sequence[UserMessage]) -> str:
     return request
 
 
-def again_message(task: Task) -> str:
-    """Ask the agent to act on its feedback in a further round."""
-    parts = [
-        "Act on the following, and finish the task. Your edits are kept, but not merged yet:",
-        *map(_without_repeated_cause, task.feedback[-1:]),
-    ]
+def again_message(task: Task, checks: Mapping[str, str]) -> str:
+    """Ask the agent to act on its feedback in a further round. `checks` are the commands, by name."""
+    request = "Act on the following, and finish the task. Your edits are kept, but not merged yet:"
+    feedback = task.feedback[-1]
+    if task.carried and task.carried.cause and feedback.startswith(cause := task.carried.cause):
+        request = cause
+        feedback = feedback.removeprefix(as_feedback(BranchMoved(cause, ""))).removeprefix(cause)
+        if feedback:
+            request += "\n\nYour change can't be merged yet:"
+    parts = [f"{request}\n{_without_repeated_cause(feedback)}".rstrip()]
     # The job's own text is not reworded, since old logs must fold to the same tasks.
     if task.terms.was_questioned and not task.terms.quota and Section.JUSTIFICATION in parts[-1]:
         parts.append(
             "If you have only adapted a test to what your task asks for, such as a new name, and it checks "
             f"as much as before, don't restore it. One sentence under '{Section.JUSTIFICATION}' is enough."
         )
+    if task.terms.has_failed_check and checks:  # the gate's feedback does not name the commands
+        parts.append(f"The project's check runs {listed([f'`{command}`' for command in checks.values()])}.")
     if task.terms.hold:
         parts.append("Reviewers will read your final message. If you disagree with one, explain why there.")
     return "\n\n".join(parts)
@@ -119,7 +125,7 @@ def start_over_message(task: Task) -> str:
 def lost_message(files: Sequence[LeftOut]) -> str:
     named = listed(with_reasons({file.path: file.reason for file in files}))
     if files:
-        return f"Your edits of these files could not be taken, and are gone: {named}"
+        return f"Your edits of these files could not be stored, and are gone: {named}"
     return ""
 
 
@@ -269,15 +275,14 @@ def loop_message(repeated: str) -> str:
 def background_message(commands: Sequence[str]) -> str:
     named = listed([" ".join(command.split())[:100] for command in commands])
     return (
-        f"These commands still run in the background: {named}. They will be stopped after your next final "
-        "message, and you will not get their results. If you need the result of one, wait for it now with a "
-        "command in the foreground, and finish the task. Otherwise repeat your final message, and correct "
-        "it if it says that they still run."
+        f"If you need the result of one of these background commands, wait for it now with a command in the "
+        f"foreground, and finish the task: {named}. They will be stopped after your next final message. If "
+        "you need none, repeat that message, and correct it if it says that they still run."
     )
 
 
 def denied_message(denied: Sequence[str]) -> str:
-    return f"The settings do not allow you to use {listed(denied)}. Do the task in another way."
+    return f"Do the task in another way. The settings do not allow you to use {listed(denied)}."
 
 
 def outside_message(paths: Sequence[str], task: Task, work: EditWork) -> str:
@@ -286,8 +291,8 @@ def outside_message(paths: Sequence[str], task: Task, work: EditWork) -> str:
 
 def protected_message(named: str) -> str:
     return (
-        f"The user has protected these paths, so no change of them can land: {named}. Put them back as they "
-        "were, and do the task without changing them."
+        f"Put these paths back as they were, and do the task without changing them: {named}. The user has "
+        "protected them."
     )
 
 
@@ -309,32 +314,32 @@ def set_aside_message(paths: Sequence[str]) -> str:
 
 def too_large_message(excess: str) -> str:
     return (
-        f"Your edits are too large to be taken: {excess}. Remove or ignore the files that the task doesn't "
-        "need, such as what a program has generated or downloaded. If the task needs all of them, leave "
+        "Remove or ignore the files that the task doesn't need, such as what a program has generated or "
+        f"downloaded. Your edits are too large to be merged: {excess}. If the task needs all of them, leave "
         "them as they are: the user then gets them as a patch."
     )
 
 
 def left_out_message(named: str) -> str:
     return (
-        f"These files can't be taken: {named}. If the task can be done without these edits, undo them, and "
-        "put back what you have moved there. If the task needs them, change nothing more and end: the user "
-        "then gets all of your edits as a patch."
+        f"Undo your edits of these files, which can't be merged, and put back what you have moved there: "
+        f"{named}. If the task needs them, change nothing more and end: the user then gets all of your edits "
+        "as a patch."
     )
 
 
 def secret_message(named: str) -> str:
     """Name the files that no proposal can hold, if some contain a secret. No draft keeps those."""
     return (
-        f"These files can't be taken: {named}. Take the secret out of each file that holds one, and keep "
-        "your other edits in it. All edits of a file that still holds a secret when you end are lost."
+        "Take the secret out of each file that holds one, and keep your other edits in it. These files can't "
+        f"be merged: {named}. All edits of a file that still holds a secret when you end are lost."
     )
 
 
 def side_work_message(named: str) -> str:
     return (
-        f"Only the files of your working tree are taken, and they lack these edits: {named}. Apply those "
-        "that the task needs. Then remove each of these stashes and branches, with `git stash drop` or "
+        f"Apply those of these edits that the task needs, since only your working tree is merged: {named}. "
+        "Then remove each of these stashes and branches, with `git stash drop` or "
         "`git branch -D`. If git can't read the repository, repair or delete `.git`."
     )
 
@@ -342,20 +347,20 @@ def side_work_message(named: str) -> str:
 def unseen_files_message(ignored: Sequence[str], untracked: Sequence[str]) -> str:
     """Name the files that may be dropped or added by mistake; empty if there are none."""
     dropped = (
-        f"git ignores these files, so they will not be part of your change: {listed(ignored)}. Add those "
-        "that the project needs with `git add --force`, and leave the others as they are."
+        "Run `git add --force` on those of these files that the project needs, and leave the others as they "
+        f"are: {listed(ignored)}. git ignores them, so they are not part of your change."
     )
     added = (
-        f"You left these new files out of your commit, but they will be part of your change: "
-        f"{listed(untracked)}. To leave one out, delete it, or list it in .gitignore if it is to be kept."
+        f"Delete these new files, or list them in .gitignore, unless they belong to your change: "
+        f"{listed(untracked)}. You left them out of your commit, but they will be merged with it."
     )
     return "\n\n".join(message for message, paths in ((dropped, ignored), (added, untracked)) if paths)
 
 
 def no_change_message() -> str:
     return (
-        "You have changed no file; those that git ignores don't count, unless you add them with `git add "
-        f"--force`. Do the task. If it needs no change, say why under '{Section.ANSWER}'. If you can't "
+        "Do the task. You have changed no file; those that git ignores don't count, unless you add them with "
+        f"`git add --force`. If the task needs no change, say why under '{Section.ANSWER}'. If you can't "
         f"do it, say why under '{Section.BLOCKED}'."
     )
 
@@ -367,7 +372,7 @@ def check_message(command: str, outcome: CommandOutcome) -> str:
 
 
 def overdue_message(command: str, output: str, comparison: str) -> str:
-    question = f"Your change delays the project's check: {command}\n{comparison.capitalize()}."
+    question = f"Find out why your change delays the project's check: {command}\n{comparison.capitalize()}."
     return f"{question}\n{OVERDUE_ADVICE}\n\n{last_lines(output, MAX_OUTPUT_CHARS)}"
 
 

@@ -13,7 +13,6 @@ from codeconvoy.workers.agents.last_message import read_last_message
 from codeconvoy.workers.coding.programs.printed_events import Progress, progress_after
 from codeconvoy.workers.coding.rounds.reporting import report_after
 from codeconvoy.workers.coding.rounds.turn_ending import TurnEnding
-from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording.pull_request_form import find_templates
 from codeconvoy.workers.presets.presets import presets
@@ -132,6 +131,30 @@ def test_a_repair_turn_keeps_the_report_and_the_commit_message(tmp_path):
     assert told[1].endswith("(1) No migration\n(2) Slow")
 
 
+MARKED = "<<<<<<< a\n1\n=======\n2\n>>>>>>> b\n"
+ASSESSED = {"outcome": "incomplete", "caveats": ["Slow"]}
+
+
+def test_an_assessment_need_not_be_written_again(tmp_path):
+    proposed, _ = play(tmp_path, [(MARKED, "## Summary\nOne", ASSESSED), ("x = 2\n", "## Summary\nTwo")])
+    report = proposed.result.report
+    assert (report.did, report.caveats, report.notes, report.is_incomplete) == ("Two", ("Slow",), (), True)
+
+
+def test_a_new_round_finds_the_assessment_in_its_file(tmp_path):
+    work = Agent(tmp_path).begin(lambda _: None)
+    work._state.report = replace(REPORT, caveats=("Slow",), is_incomplete=True)
+    work._judge.restore_assessment()
+    assert json.loads((work.run.sandbox.home / "convoy-outcome.json").read_text()) == ASSESSED
+
+
+def test_a_kept_assessment_hides_no_blocker(tmp_path):
+    proposed, _ = play(
+        tmp_path, [(MARKED, "## Summary\nOne", ASSESSED), ("x = 2\n", "## Blocked\nI need a key")]
+    )
+    assert proposed.result.is_blocker
+
+
 def test_a_follow_up_continues_the_report_after_the_draft_has_expired(tmp_path):
     proposed, told = play(tmp_path, [("x = 2\n", "## Resolved\n1")], REPORT)
     assert "(1) No migration" in told[0]
@@ -238,7 +261,6 @@ def test_the_template_is_found_where_the_forge_looks(used, unused):
     assert find_templates([unused, used]) == (used,)
 
 
-def test_a_late_notice_of_failed_requests_asks_for_a_reply_that_is_no_caveat():
-    assert "'## Caveats', and below it 'None'" in Refusals(["can't connect"]).take()
+def test_a_reply_without_new_caveats_keeps_the_report():
     report = after(HALF, "My report stands.\n## Caveats\nNone")
     assert (report.caveats, report.notes) == (REPORT.caveats, ())

@@ -88,7 +88,7 @@ def rounds(tmp_path):
 )
 def test_ignored_work_is_named_and_lands_if_the_agent_adds_it(rounds, path, script):
     result = rounds.play(f"w {path}; {script}", f"git add --force {path}")
-    assert f"will not be part of your change: {path}. " in rounds.told[1]
+    assert f"as they are: {path}. " in rounds.told[1]
     assert path in rounds.edited
     assert (result.new_files, result.ignored_files, rounds.kept) == ((path,), (), {})
 
@@ -262,7 +262,7 @@ def test_a_notice_is_no_failed_turn(rounds):
 @pytest.mark.parametrize(("answer", "new"), [("rm try.txt", ("mine.txt",)), (":", ("mine.txt", "try.txt"))])
 def test_new_files_that_are_missing_from_the_agent_s_commit_are_named(rounds, answer, new):
     result = rounds.play("w mine.txt try.txt; git add mine.txt; git commit -qm Mine", answer)
-    assert "will be part of your change: try.txt. " in rounds.told[1]
+    assert "belong to your change: try.txt. " in rounds.told[1]
     assert result.new_files == new
 
 

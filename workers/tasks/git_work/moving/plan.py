@@ -217,7 +217,11 @@ class _Planner:
             self.source.repo, self.ref, self.source.commit, [kept.ledger.view.base.commit, *known], kept.paths
         )
         is_first = change.number in kept.ledger.view.choices.first
-        if choice := _describe_choice(kept.ledger, is_first=is_first):
+        choice, title = _describe_choice(kept.ledger, is_first=is_first)
+        commits = name_new_commits(
+            self.source.repo, self.source.commit, [kept.ledger.view.base.commit, *known], kept.paths
+        )
+        if choice:
             has_moved = self.source.commit not in (kept.ledger.view.base.commit, *known)
             cause = f"{choice}\n\n{cause}" if has_moved else choice
         if resolution := resolution_of(kept, self.lacking):
@@ -241,9 +245,7 @@ class _Planner:
             may_stack=resolution is None,
             earlier=tuple(revised.number for revised in kept.earlier),
             revisions=tuple(revision.number for revision in kept.revisions),
-            commits=name_new_commits(
-                self.source.repo, self.source.commit, [kept.ledger.view.base.commit, *known], kept.paths
-            ),
+            commits="; ".join(filter(None, (title, commits))),
         )
         if (made := self.authors.get(kept.first.task_id)) is None:
             return msgspec.structs.replace(carried, continues=self._first_try(kept))
@@ -288,14 +290,14 @@ class _Planner:
         return next((spec.role for spec in specs if not spec.path), "")
 
 
-def _describe_choice(ledger: ResultLedger, *, is_first: bool) -> str:
-    """Tell an author how the user's choice of goals has changed its files; empty if it has not."""
+def _describe_choice(ledger: ResultLedger, *, is_first: bool) -> tuple[str, str]:
+    """Return the request and the title for the user's choice of goals; empty if that changes no file."""
     if ledger.open_drops:
         return describe_changes(DROPPED, ledger.open_drops)
     if ledger.unsettled:
         return describe_changes(PUT_BEFORE, ledger.unsettled)
     if not ledger.postponed:
-        return ""
+        return "", ""
     if is_first:
         return describe_changes(POSTPONED, ledger.postponed)
     return describe_changes(

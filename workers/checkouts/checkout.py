@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from codeconvoy.schemas.errors import CacheEmptied
+from codeconvoy.schemas.merge_rules import MergeRule
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.workers.checkouts.collecting import Collected, collect
 from codeconvoy.workers.checkouts.ignored_work import IgnoredFile, find_dropped, find_ignored, paths_in_step
@@ -59,6 +60,8 @@ class Checkout:
         """`Moved.refusals` of the last move."""
         self.followed: Mapping[str, str] = {}
         """`Moved.followed` of the last move."""
+        self.rules: tuple[str, ...] = ()
+        """The rules that have merged the program's edits without asking it, and so need the check."""
 
     @property
     def snapshot(self) -> int:
@@ -109,7 +112,9 @@ class Checkout:
         """Return the ignored paths with new or changed files besides the kept ones. Reads folders."""
         return find_dropped(self._work, collected, kept)
 
-    async def move_to(self, number: int, *, with_markers: bool = False, all_rules: bool = False) -> Moved:
+    async def move_to(
+        self, number: int, *, with_markers: bool = False, all_rules: bool = False, follows_moves: bool = False
+    ) -> Moved:
         """Bring the checkout to a newer snapshot, with the program's edits on top.
 
         Files that the program has not edited are replaced, the others are merged. That happens by whole
@@ -120,15 +125,20 @@ class Checkout:
             number: the last change that the snapshot holds.
             with_markers: go the whole way, and write git's conflict markers. For a program that doesn't run.
             all_rules: also merge by the rules that need a check, and name such files in `to_confirm`.
+            follows_moves: edits follow moved code. The gate has to check the result.
 
         Raises:
             AgentError: the program has made too many files, or has filled its disk.
             Unavailable: the snapshot can't be read.
         """
-        moved = await self._mover.move_to(number, with_markers=with_markers, all_rules=all_rules)
+        moved = await self._mover.move_to(
+            number, with_markers=with_markers, all_rules=all_rules, follows_moves=follows_moves
+        )
         self.to_confirm = moved.to_confirm
         self.refusals = moved.refusals
         self.followed = moved.followed
+        if moved.moved_code:
+            self.rules = (MergeRule.MOVES.value,)
         return moved
 
     async def install(self, prepared: Prepared, sandbox: Sandbox) -> None:

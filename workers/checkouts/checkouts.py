@@ -81,6 +81,7 @@ class Checkouts:
         git: GitRunner | None = None,
         all_rules: bool = False,
         outdated: Collection[str] = (),
+        follows_moves: bool = False,
     ) -> tuple[Checkout, Mapping[str, str]]:
         """Write a snapshot to an empty directory for a program that goes on from what it has left.
 
@@ -94,6 +95,7 @@ class Checkouts:
             git: as for `open`.
             all_rules: as for `Checkout.move_to`.
             outdated: as for `open`.
+            follows_moves: as for `Checkout.move_to`.
 
         Returns:
             The checkout, and its files with conflicts, with the reason.
@@ -112,13 +114,17 @@ class Checkouts:
         checkout = await self.open(workspace, path, draft.snapshot, overlay, git, outdated)
         edits = [file_change(edit, checkout.tree) for edit in draft.edits]
         await asyncio.to_thread(checkout.write_edits, edits)
-        moved = await checkout.move_to(number, with_markers=True, all_rules=all_rules)
+        moved = await checkout.move_to(
+            number, with_markers=True, all_rules=all_rules, follows_moves=follows_moves
+        )
         held = {edit.path: "it holds conflict markers" for edit in edits if has_conflict(edit.content or b"")}
         aside = (original_of(edit.path) for edit in edits if edit.before is None)
         held |= dict.fromkeys(filter(None, aside), "your version was set aside")
         return checkout, {**held, **moved.conflicts}
 
-    async def rebase(self, left: StoredResult, workspace: str, number: int) -> Rebased:
+    async def rebase(
+        self, left: StoredResult, workspace: str, number: int, follows_moves: bool = False
+    ) -> Rebased:
         """Rebase the draft of another workspace onto a snapshot of this one.
 
         Raises:
@@ -139,7 +145,7 @@ class Checkouts:
         if has_landed(record, changes):
             old = with_edits(old, edits)
             edits = []  # people may have changed or dropped that work since
-        rebased = await asyncio.to_thread(rebase_draft, left, edits, old, new, workspace)
+        rebased = await asyncio.to_thread(rebase_draft, left, edits, old, new, workspace, follows_moves)
         if workspace == record.workspace:
             return rebased
         held = await self.snapshots.read(record.workspace, draft.start)

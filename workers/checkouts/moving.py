@@ -47,6 +47,8 @@ class Moved:
     """See `Move.refusals`."""
     followed: Mapping[str, str] = field(default_factory=dict)
     """See `Move.followed`."""
+    moved_code: tuple[str, ...] = ()
+    """See `MergedTree.moved_code`."""
 
 
 class Newer(Protocol):
@@ -66,7 +68,9 @@ class Mover:
         self._work = work
         self._newer = newer
 
-    async def move_to(self, number: int, *, with_markers: bool, all_rules: bool) -> Moved:
+    async def move_to(
+        self, number: int, *, with_markers: bool, all_rules: bool, follows_moves: bool
+    ) -> Moved:
         """Move as far as `Checkout.move_to` describes, and try again if the program was in the way."""
         work = self._work
         try:
@@ -76,12 +80,16 @@ class Mover:
         except UnreadableCheckout:  # collecting the edits reports it
             return Moved(work.tree.number)
         for _ in range(_ATTEMPTS):
-            moved = await self._try_to_move(number, with_markers=with_markers, all_rules=all_rules)
+            moved = await self._try_to_move(
+                number, with_markers=with_markers, all_rules=all_rules, follows_moves=follows_moves
+            )
             if moved is not None:
                 return moved
         return Moved(work.tree.number)
 
-    async def _try_to_move(self, number: int, *, with_markers: bool, all_rules: bool) -> Moved | None:
+    async def _try_to_move(
+        self, number: int, *, with_markers: bool, all_rules: bool, follows_moves: bool
+    ) -> Moved | None:
         work = self._work
         changed = await self._newer.changed_paths(work.tree.number, number)
         newest = await self._newer.read(number)
@@ -95,7 +103,7 @@ class Mover:
         target = number
         while low <= high:
             tree = newest if target == number else await self._newer.read(target)
-            move = await asyncio.to_thread(plan_move, work.tree, tree, edits, all_rules)
+            move = await asyncio.to_thread(plan_move, work.tree, tree, edits, all_rules, follows_moves)
             # Edits that can't be proposed are still the program's work.
             for path in differences.left_out.keys() & move.files.keys():
                 move.conflicts[path] = differences.left_out[path]
@@ -127,6 +135,7 @@ class Mover:
             best.to_confirm,
             best.refusals,
             best.followed,
+            best.moved_code,
         )
 
     def _apply(self, move: Move, listing: Listing, differences: Differences, *, clear: bool) -> bool:

@@ -22,7 +22,7 @@ def missing_names(language: str, merged: bytes, sides: Sides) -> tuple[str, ...]
     if len(merged) > MAX_BYTES:
         return ()
     base, ours, theirs = (side or b"" for side in sides)
-    removed_names = _outermost(language, base) - _outermost(language, merged)
+    removed_names = outermost_names(language, base) - outermost_names(language, merged)
     if not removed_names or not (removed_names := removed_names & read_uses(language, merged)):
         return ()
     labels = {name.label for name in read_names(language, merged)}
@@ -33,12 +33,12 @@ def missing_names(language: str, merged: bytes, sides: Sides) -> tuple[str, ...]
         sorted(
             name
             for removed, kept in ((ours, theirs), (theirs, ours))
-            for name in removed_names & (_outermost(language, kept) - read_uses(language, removed))
+            for name in removed_names & (outermost_names(language, kept) - read_uses(language, removed))
         )
     )
 
 
-def _outermost(language: str, content: bytes) -> set[str]:
+def outermost_names(language: str, content: bytes) -> set[str]:
     """Return the names that can be used everywhere in a file, and in no other one without an import."""
     names = read_names(language, content, _OWN.get(language, ()), is_deep=False)
     return {match[1] for name in names if (match := _OUTERMOST.fullmatch(name.label))}

@@ -4,7 +4,7 @@ Whole trees and not files, so that an edit follows a file that was renamed meanw
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
@@ -12,8 +12,9 @@ from codeconvoy.workers.merge.object_store import ObjectStore, Tree, entry_of, o
 from codeconvoy.workers.merge.regions import BINARY_PROBE
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import conflict_reason, merge_union
+from codeconvoy.workers.merge.validate import objections
 
-_TEXT = frozenset({Mode.FILE, Mode.EXECUTABLE})
+TEXT_MODES = frozenset({Mode.FILE, Mode.EXECUTABLE})
 """The modes of files that have lines. A symlink holds only its target, and a submodule has no content."""
 
 
@@ -49,7 +50,17 @@ class MergedTree:
     """The files whose merged content differs from that of every side."""
     clashes: tuple[Clash, ...]
     rules: tuple[str, ...] = ()
-    """The rules that `merge_by_structure` has used."""
+    """The rules that the merge has used."""
+    moved_code: tuple[str, ...] = ()
+    """The files that code has left or reached, if edits have followed it."""
+    flaws: Mapping[str, str] = field(default_factory=dict)
+    """The objections to such files that their own sides don't show, such as a missing import."""
+
+    def find_objections(self, file: MergedFile) -> tuple[str, ...]:
+        """Return the reasons to reject one of the merged files."""
+        if file.path in self.flaws:
+            return (self.flaws[file.path],)
+        return objections(file.path, file.content, file.sides)
 
     def with_conflicts(self, reasons: Mapping[str, str]) -> "MergedTree":
         """Return the merge with further files that clash, given with their reasons."""
@@ -113,7 +124,7 @@ def unite(tree: MergedTree, is_union: Callable[[str], bool]) -> MergedTree:
             continue
         files[clash.path] = Entry(blob=blob_id(content), mode=clash.mode)
         merged.append(MergedFile(clash.path, content, clash.sides))
-    return MergedTree(files, tuple(merged), tuple(clashes))
+    return replace(tree, files=files, merged=tuple(merged), clashes=tuple(clashes))
 
 
 def merge_by_structure(tree: MergedTree, *, is_checked_later: bool = False) -> MergedTree:
@@ -138,7 +149,9 @@ def merge_by_structure(tree: MergedTree, *, is_checked_later: bool = False) -> M
         files[clash.path] = Entry(blob=blob_id(result.content), mode=clash.mode)
         merged.append(MergedFile(clash.path, result.content, clash.sides, result.shared))
         rules.update(result.rules)
-    return MergedTree(files, tuple(merged), tuple(clashes), tuple(sorted(rules)))
+    return replace(
+        tree, files=files, merged=tuple(merged), clashes=tuple(clashes), rules=tuple(sorted(rules))
+    )
 
 
 def needed_contents(base: Tree, ours: Tree, theirs: Tree) -> frozenset[str]:
@@ -164,7 +177,7 @@ def needed_contents(base: Tree, ours: Tree, theirs: Tree) -> frozenset[str]:
 
 
 def _kind(entry: Entry) -> Mode:
-    if entry.mode in _TEXT:
+    if entry.mode in TEXT_MODES:
         return Mode.FILE
     return entry.mode
 
@@ -192,7 +205,7 @@ class _Sides:
         modes = {ours.mode, theirs.mode}
         if len(modes) > 1 and base is not None:
             modes.discard(base.mode)
-        are_texts = {ours.mode, theirs.mode, base.mode if base else Mode.FILE} <= _TEXT
+        are_texts = {ours.mode, theirs.mode, base.mode if base else Mode.FILE} <= TEXT_MODES
         if len(modes) > 1 or not are_texts:
             return Clash(path, "both sides made it another kind of file, or link")
         sides = self.contents(path)

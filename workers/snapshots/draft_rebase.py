@@ -26,13 +26,18 @@ class Rebased(NamedTuple):
 
 
 def rebase_draft(
-    stored: StoredResult, edits: Sequence[FileChange], old: SnapshotTree, new: SnapshotTree, workspace: str
+    stored: StoredResult,
+    edits: Sequence[FileChange],
+    old: SnapshotTree,
+    new: SnapshotTree,
+    workspace: str,
+    follows_moves: bool = False,
 ) -> Rebased:
     """Merge the edits of a draft, which were made on `old`, into the snapshot `new` of a workspace."""
     draft = stored.proposal.payload
     session = stored.session
     assert isinstance(draft, Proposed), "a draft holds edits"
-    move, merged = merge_edits(edits, old, new)
+    move, merged = merge_edits(edits, old, new, follows_moves=follows_moves)
     rebased = [
         Edit(path=change.path, base=change.before, result=change.after, content=change.content)
         for change in merged
@@ -55,11 +60,15 @@ def rebase_draft(
 
 
 def merge_edits(
-    edits: Sequence[FileChange], old: SnapshotTree, new: SnapshotTree, all_rules: bool = False
+    edits: Sequence[FileChange],
+    old: SnapshotTree,
+    new: SnapshotTree,
+    all_rules: bool = False,
+    follows_moves: bool = False,
 ) -> tuple[Move, list[FileChange]]:
     """Return edits of `old` as edits of `new`, with the plan of that merge."""
     mine = with_edits(old, edits)
-    move = plan_move(old, new, {edit.path: edit for edit in edits}, all_rules)
+    move = plan_move(old, new, {edit.path: edit for edit in edits}, all_rules, follows_moves)
     merged = []
     for path, entry in ({edit.path: edit.after for edit in edits} | move.files).items():
         if entry != new.files.get(path):

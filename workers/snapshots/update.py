@@ -10,8 +10,18 @@ from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.git.rebase.operation import MergeTerms, NetChange, put_on_base
 from codeconvoy.workers.merge.folder_renames import FolderMoves, SideChanges, find_moves
-from codeconvoy.workers.merge.markers import OTHERS, YOURS, aside_of, has_conflict, original_of
+from codeconvoy.workers.merge.markers import (
+    OTHERS,
+    YOURS,
+    aside_of,
+    has_conflict,
+    original_of,
+    take_other_side,
+    take_own_side,
+)
+from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.standalone import mark_conflicts
+from codeconvoy.workers.merge.text_merge import merge_text
 from codeconvoy.workers.merge.three_way import (
     Clash,
 )
@@ -48,6 +58,8 @@ class Move:
     """The conflicts that git has merged into a broken file. Their markers don't show the reason."""
     followed: Mapping[str, str] = field(default_factory=dict)
     """The new path of each new file that has followed a renamed folder."""
+    moved_code: tuple[str, ...] = ()
+    """See `MergedTree.moved_code`."""
 
 
 def with_edits(tree: SnapshotTree, edits: Iterable[FileChange]) -> SnapshotTree:
@@ -61,7 +73,11 @@ def with_edits(tree: SnapshotTree, edits: Iterable[FileChange]) -> SnapshotTree:
 
 
 def plan_move(
-    old: SnapshotTree, new: SnapshotTree, edits: Mapping[str, FileChange], all_rules: bool = False
+    old: SnapshotTree,
+    new: SnapshotTree,
+    edits: Mapping[str, FileChange],
+    all_rules: bool = False,
+    follows_moves: bool = False,
 ) -> Move:
     """Merge a program's edits with the changes of others.
 
@@ -70,6 +86,7 @@ def plan_move(
         new: a newer one.
         edits: the program's edits, by path.
         all_rules: also use the rules that need a check, since the program will read the result.
+        follows_moves: edits follow moved code, since the gate will check the result.
     """
     moved = set(new.files.since(old.files))
     # No program's edit has such a path, and libgit2 would refuse some of them.
@@ -92,11 +109,28 @@ def plan_move(
     on_disk = mine
     mine = moves.applied_to(mine)
     others = moves.applied_to(others)
-    terms = MergeTerms(all_rules, lambda path: read(new.files[path].blob) if path in new.files else None)
+    terms = MergeTerms(
+        all_rules, lambda path: read(new.files[path].blob) if path in new.files else None, follows_moves
+    )
     tree, broken = put_on_base(NetChange(base, mine), others, read, terms, moves.conflicts)
-    move = Move(new, unlisted, merged=[*broken], refusals=dict(broken), followed=moves.targets)
+    move = Move(
+        new,
+        unlisted,
+        merged=[*broken],
+        refusals=dict(broken),
+        followed=moves.targets,
+        moved_code=tree.moved_code,
+    )
     wanted = dict(tree.files)
     for file in tree.merged:
+        if _is_unresolved(file.sides):
+            _resolve(
+                Clash(file.path, "it holds conflict markers", file.sides, wanted[file.path].mode),
+                move,
+                wanted,
+                mine,
+            )
+            continue
         move.merged.append(file.path)
         new.contents.add(wanted[file.path].blob, file.content)
         if file.to_confirm:
@@ -138,14 +172,27 @@ def _separate(move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry]) -
         move.conflicts[path] = "one side made it a directory"
 
 
+def _is_unresolved(sides: Sides) -> bool:
+    """Return whether the program's side still has the markers of an earlier conflict."""
+    return has_conflict(sides.theirs or b"") and not has_conflict(sides.base or b"")
+
+
 def _resolve(clash: Clash, move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry]) -> None:
     """Choose the content of a conflicting file: both sides between markers, or else that of the others."""
     path = clash.path
     sides = clash.sides
     move.conflicts[path] = clash.reason
     if sides is not None and sides.ours is not None and sides.theirs is not None:
-        content = mark_conflicts(sides.base, sides.theirs, sides.ours, (YOURS, OTHERS))
-        if has_conflict(content):
+        if _is_unresolved(sides):
+            # Nothing is merged into markers: each side of them is updated alone, and they are drawn again.
+            own = merge_text(sides._replace(theirs=take_own_side(sides.theirs)), "theirs")
+            others = merge_text(sides._replace(theirs=take_other_side(sides.theirs)[0]), "ours")
+            sides = Sides(None, others, own)
+        content = mark_conflicts(sides.base, sides.theirs or b"", sides.ours or b"", (YOURS, OTHERS))
+        is_settled = sides.ours == sides.theirs == content
+        if is_settled:
+            del move.conflicts[path]
+        if is_settled or has_conflict(content):
             wanted[path] = Entry(blob=blob_id(content), mode=clash.mode)
             move.tree.contents.add(wanted[path].blob, content)
             return

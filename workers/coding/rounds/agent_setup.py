@@ -46,6 +46,7 @@ from codeconvoy.workers.llm.prompt_store import EntryKind, RedisPrompts
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
+from codeconvoy.workers.merge.moved_code.trees import may_follow_moves
 from codeconvoy.workers.prepared.prepared import Prepared
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.relocation import (
@@ -202,7 +203,14 @@ class AgentRuns:
             )
         else:
             checkout, conflicts = await checkouts.reopen(
-                sandbox.checkout, draft, snapshot, overlay, git, task.is_confirmation, outdated
+                sandbox.checkout,
+                draft,
+                snapshot,
+                overlay,
+                git,
+                task.is_confirmation,
+                outdated,
+                may_follow_moves(task.terms),
             )
         checkout.secrets = SharedSecrets(tree, sandbox.toolchains.shared_files)
         if prepared is not None:

@@ -21,6 +21,7 @@ from codeconvoy.workers.coding.wording.file_diff import diff_file
 from codeconvoy.workers.coding.wording.first_message import paragraphs
 from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherChanges, whole_diffs
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.merge.moved_code.trees import may_follow_moves
 from codeconvoy.workers.runtime.projection.protocol import Change
 
 MAX_DIFFS = 20
@@ -77,7 +78,9 @@ class CheckoutUpdates:
         if not changes or changes[-1].number == self._unreachable:
             return ""
         try:
-            moved = await self._checkout.move_to(changes[-1].number)
+            moved = await self._checkout.move_to(
+                changes[-1].number, follows_moves=may_follow_moves(self._task.terms)
+            )
         except Unavailable:
             raise
         except Exception:

@@ -31,6 +31,7 @@ from codeconvoy.workers.coding.rounds.agent_setup import Tools
 from codeconvoy.workers.coding.rounds.finished_turns import awaits_judgement, was_left_without_verdict
 from codeconvoy.workers.coding.wording.messages import rebased_message
 from codeconvoy.workers.coding.wording.review_messages import tests_added_message
+from codeconvoy.workers.merge.moved_code.trees import may_follow_moves
 from codeconvoy.workers.merge.object_store import object_store
 from codeconvoy.workers.runtime.projection.task_records import latest_draft, task_ids
 from codeconvoy.workers.sandbox.directory import Directory
@@ -75,7 +76,7 @@ async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) 
     if draft is None or draft.proposal.workspace == task.workspace:
         return draft
     newest = (await tools.workspaces.snapshot(task.workspace, (), task.after)).number
-    rebased = await tools.checkouts.rebase(draft, task.workspace, newest)
+    rebased = await tools.checkouts.rebase(draft, task.workspace, newest, may_follow_moves(task.terms))
     news = rebased_message(rebased.conflicts, rebased.changed)
     return msgspec.structs.replace(rebased.draft, objection=f"{news}\n\n{draft.objection}".strip())
 

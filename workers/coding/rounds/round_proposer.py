@@ -58,7 +58,11 @@ class RoundProposer:
         )
         terms = msgspec.structs.replace(proposed.terms, may_be_slow=self._state.check.may_be_slow)
         proposed = msgspec.structs.replace(
-            proposed, role=self._state.author, terms=terms, confirms_merges=self._confirms_merges
+            proposed,
+            role=self._state.author,
+            terms=terms,
+            confirms_merges=self._confirms_merges,
+            rules=self._run.checkout.rules,
         )
         return self._state.others.record(proposed, reconciled)
 

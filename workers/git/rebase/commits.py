@@ -1,19 +1,23 @@
 """Moves the changes of commits onto other commits, as `git cherry-pick` does. No ref changes."""
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from functools import partial
 
 import pygit2
 from pygit2.enums import MergeFavor
 
+from codeconvoy.schemas.errors import GitUnavailable
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.paths import is_normal
+from codeconvoy.schemas.workspace.path_names import parents_of
 from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.picks import scratch_commit
 from codeconvoy.workers.git.rebase.operation import MergeTerms, NetChange, put_on_base
-from codeconvoy.workers.git.trees import changed_files, entry_at, is_utf8
+from codeconvoy.workers.git.trees import GIT_MODES, changed_files, entry_at, is_utf8
 from codeconvoy.workers.git.trial_merges import merge_commits, merge_trees
+from codeconvoy.workers.merge.moved_code.trees import MAX_FILES, both_remove_lines
 
 
 def _move_change(
@@ -30,8 +34,13 @@ def _move_change(
         return read_blob(repo, entry.blob) if entry else None
 
     change, base = _find_shared_files(repo, before, after, onto)
+    terms = MergeTerms(is_checked, read_attributes)
+    shared = (change.before, base, change.after)
+    if is_checked and (merged.conflicts is not None or both_remove_lines(shared, partial(read_blob, repo))):
+        followed = _follow_moved_code(repo, before, after, onto, replace(terms, follows_moves=True))
+        if followed is not None:
+            return followed
     if base:
-        terms = MergeTerms(is_checked, read_attributes)
         tree = put_on_base(change, base, partial(read_blob, repo), terms).tree
         if tree.clashes:
             return None
@@ -45,6 +54,35 @@ def _move_change(
     if merged.conflicts is not None:
         return None
     return merged.write_tree(repo)
+
+
+def _follow_moved_code(
+    repo: pygit2.Repository, before: pygit2.Oid, after: pygit2.Oid, onto: pygit2.Oid, terms: MergeTerms
+) -> pygit2.Oid | None:
+    """Merge all files that either side has changed. Return None unless edits follow moved code, and merge."""
+    paths = {path for side in (after, onto) for path in changed_files(repo, str(before), str(side))}
+    if len(paths) > MAX_FILES or not all(is_utf8(path) and is_normal(path) for path in paths):
+        return None
+    old, new, base = (
+        {path: entry for path in paths if (entry := entry_at(repo, str(side), path))}
+        for side in (before, after, onto)
+    )
+    try:
+        tree = put_on_base(NetChange(old, new), base, partial(read_blob, repo), terms).tree
+    except GitUnavailable:  # a partial clone lacks contents that the ordinary merge does not need
+        return None
+    is_file_and_folder = any(folder in tree.files for path in tree.files for folder in parents_of(path))
+    if tree.clashes or is_file_and_folder or not tree.moved_code:
+        return None
+    for file in tree.merged:
+        repo.create_blob(file.content)
+    index = pygit2.Index()
+    index.read_tree(repo[onto].peel(pygit2.Tree))
+    for path in base:
+        index.remove(path)
+    for path, entry in tree.files.items():
+        index.add(pygit2.IndexEntry(path, pygit2.Oid(hex=entry.blob), GIT_MODES[entry.mode]))
+    return index.write_tree(repo)
 
 
 def _find_shared_files(

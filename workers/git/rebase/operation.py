@@ -3,7 +3,8 @@
 1. git merges the three trees.
 2. Conflicting lines are merged by `merge=union`, and then by the rules for the file's structure.
    If the base lacks a neighbouring line, those rules come first: they keep a heading that the goal shares.
-3. A merged file that is broken, for example because it defines a name twice, counts as a conflict.
+3. If that may have missed moved code, both steps are repeated with the edits at its new place.
+4. A merged file that is broken, for example because it defines a name twice, counts as a conflict.
 """
 
 from collections.abc import Callable, Mapping
@@ -11,6 +12,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from codeconvoy.workers.git.attributes import Attributes, names_above
+from codeconvoy.workers.merge.moved_code.trees import both_remove_lines, merge_moved_code
 from codeconvoy.workers.merge.object_store import Tree
 from codeconvoy.workers.merge.text_merge import find_removed_lines
 from codeconvoy.workers.merge.three_way import (
@@ -21,7 +23,6 @@ from codeconvoy.workers.merge.three_way import (
     needed_contents,
     unite,
 )
-from codeconvoy.workers.merge.validate import objections
 
 
 class NetChange(NamedTuple):
@@ -39,6 +40,8 @@ class MergeTerms:
     """The project's check or an agent judges the result, which some rules need."""
     read_attributes: Callable[[str], bytes | None]
     """Returns the content of a `.gitattributes` file of the base; None if it has none at that path."""
+    follows_moves: bool = False
+    """Edits follow moved code. That needs the check, and trees with all files that a side has changed."""
 
 
 class Placement(NamedTuple):
@@ -46,7 +49,7 @@ class Placement(NamedTuple):
 
     tree: MergedTree
     broken: Mapping[str, str]
-    """The reasons of the clashes by rule 3, by path. Conflict markers don't show these."""
+    """The reasons of the clashes by rule 4, by path. Conflict markers don't show these."""
 
 
 def put_on_base(
@@ -70,12 +73,16 @@ def put_on_base(
     tree = tree.with_conflicts(disputed or {})
     if tree.clashes:
         tree = _resolve_clashes(tree, terms)
+    may_have_moved = terms.follows_moves and (tree.clashes or both_remove_lines(sides, read))
+    if may_have_moved and (followed := merge_moved_code(sides, read)):
+        tree = _resolve_clashes(followed.with_conflicts(disputed or {}), terms)
     refused = [
         Clash(file.path, "; ".join(against), file.sides, tree.files[file.path].mode)
         for file in tree.merged
-        if (against := objections(file.path, file.content, file.sides))
+        if (against := tree.find_objections(file))
     ]
     broken = {clash.path: clash.reason for clash in refused}
+    broken |= {clash.path: tree.flaws[clash.path] for clash in tree.clashes if clash.path in tree.flaws}
     return Placement(replace(tree.with_conflicts(broken), clashes=(*refused, *tree.clashes)), broken)
 
 

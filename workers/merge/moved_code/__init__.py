@@ -14,5 +14,6 @@ so none is lost or doubled.
 
 1. `blocks` finds the lines of one file in another, and `moves` tells moves from copies.
 2. `cuts` finds the editor's version of a block, and `restyling` indents it as the mover did.
-3. `following` cuts and pastes.
+3. `following` cuts and pastes, and `imports` adds what the edit needs at its new place.
+4. `trees` merges the result.
 """

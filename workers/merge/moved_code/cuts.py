@@ -52,16 +52,16 @@ def _at(position: int) -> range:
     return range(position, position)
 
 
-def find_cuts(old: Lines, new: Lines, blocks: Sequence[range], *, is_deleted: bool) -> Iterator[Block]:
+def find_cuts(edit: Alignment, blocks: Sequence[range], *, is_deleted: bool) -> Iterator[Block]:
     """Yield each block with the editor's lines for it. Leave it out if an edit has blurred its border.
 
     Args:
-        old: the file in the base.
-        new: the editor's version.
+        edit: the file in the base, and the editor's version.
         blocks: the lines that have moved, in their order.
         is_deleted: the mover has deleted the file, so new definitions can't stay in it.
     """
-    edit = Alignment(old, new)
+    old = edit.old
+    new = edit.new
     inserted = {at for hunk in edit.hunks if all(is_blank(old, line) for line in hunk.old) for at in hunk.new}
     cuts = []
     for block in blocks:

@@ -5,12 +5,17 @@ from itertools import groupby
 from typing import NamedTuple
 
 from codeconvoy.workers.merge.file_history import split_lines
+from codeconvoy.workers.merge.markers import has_conflict
 from codeconvoy.workers.merge.moved_code.cuts import Alignment, find_cuts
 from codeconvoy.workers.merge.moved_code.lines import Lines, is_blank
 from codeconvoy.workers.merge.moved_code.moves import Files, MovedBlock, find_moved_blocks
 from codeconvoy.workers.merge.moved_code.restyling import restyle
 from codeconvoy.workers.merge.sides import Sides
 
+MAX_FILE_BYTES = 1024 * 1024
+"""Code is followed neither out of a larger file nor into one."""
+_NEARBY = 3
+"""An edit this many lines from a block may conflict with its removal."""
 _Version = dict[str, Lines]
 
 
@@ -28,12 +33,24 @@ class _Transfer(NamedTuple):
 
 def follow_moves(files: Mapping[str, Sides]) -> Mapping[str, Sides]:
     """Return new sides for some text files, whose ordinary merge carries edits to the moved code."""
+    return rewrite_sides(files)[0]
+
+
+def rewrite_sides(files: Mapping[str, Sides]) -> tuple[dict[str, Sides], dict[str, str]]:
+    """Return the result of `follow_moves`, and a description of the imports that files lack, by path."""
+    files = {path: sides for path, sides in files.items() if all(map(_is_plain_text, filter(None, sides)))}
     base, ours, theirs = (_read_version(files, side) for side in range(3))
-    blocks = [*_repeat_moves(base, ours, theirs), *_repeat_moves(base, theirs, ours)]
+    flaws: dict[str, str] = {}
+    blocks = [*_repeat_moves(base, ours, theirs, flaws), *_repeat_moves(base, theirs, ours, flaws)]
     paths = sorted({path for block in blocks for path in (block.source, block.target)})
-    return {
+    rewritten = {
         path: _join_lines(files[path], [side.get(path) for side in (base, ours, theirs)]) for path in paths
     }
+    return rewritten, flaws
+
+
+def _is_plain_text(content: bytes) -> bool:
+    return len(content) <= MAX_FILE_BYTES and b"\0" not in content and not has_conflict(content)
 
 
 def _read_version(files: Mapping[str, Sides], side: int) -> _Version:
@@ -50,10 +67,12 @@ def _join_lines(given: Sides, versions: Iterable[Lines | None]) -> Sides:
     return Sides(*texts)
 
 
-def _repeat_moves(base: _Version, mover: Files, editor: _Version) -> list[MovedBlock]:
-    """Make the mover's moves out of edited files in `base` and `editor`, and return them."""
+def _repeat_moves(base: _Version, mover: Files, editor: _Version, flaws: dict[str, str]) -> list[MovedBlock]:
+    """Make the mover's moves out of edited files in `base` and `editor`, and return them. Add to `flaws`."""
     transfers = list(_plan_transfers(base, mover, editor))
-    for source in {transfer.block.source for transfer in transfers}:
+    blocks = [transfer.block for transfer in transfers]
+    uncut = {block.source: (base[block.source], editor[block.source]) for block in blocks}
+    for source in uncut:
         leaving = [transfer for transfer in transfers if transfer.block.source == source]
         base[source] = _cut(base[source], [transfer.block.old for transfer in leaving])
         editor[source] = _cut(editor[source], [transfer.cut for transfer in leaving])
@@ -65,7 +84,13 @@ def _repeat_moves(base: _Version, mover: Files, editor: _Version) -> list[MovedB
         else:
             base[target] = _splice(mover[target], [(each.block.new, each.base) for each in arriving])
             editor[target] = _splice(mover[target], [(each.block.new, each.edited) for each in arriving])
-    return [transfer.block for transfer in transfers]
+    for source, versions in uncut.items():
+        # Most processes never meet moved code, and so need no parser.
+        from codeconvoy.workers.merge.moved_code.imports import follow_imports
+
+        targets = {block.target for block in blocks if block.source == source} - {source}
+        flaws |= follow_imports(source, targets, base, mover, editor, versions)
+    return blocks
 
 
 def _plan_transfers(base: Files, mover: Files, editor: Files) -> Iterator[_Transfer]:
@@ -84,7 +109,11 @@ def _plan_transfers(base: Files, mover: Files, editor: Files) -> Iterator[_Trans
             if (block.target in base) == (block.target in editor)
             and not all(at in taken or is_blank(old, at) for at in block.old)
         }
-        for lines, cut in find_cuts(old, new, list(blocks), is_deleted=source not in mover):
+        edit = Alignment(old, new)
+        near = {at for hunk in edit.hunks for at in range(hunk.old.start - _NEARBY, hunk.old.stop + _NEARBY)}
+        if source in mover and all(map(near.isdisjoint, blocks)):
+            continue
+        for lines, cut in find_cuts(edit, list(blocks), is_deleted=source not in mover):
             block = blocks[lines]
             if texts := restyle(_take(old, lines), _take(new, cut), _take(mover[block.target], block.new)):
                 yield _Transfer(block, cut, *texts)

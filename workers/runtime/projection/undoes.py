@@ -4,12 +4,17 @@ from collections import defaultdict
 from collections.abc import Sequence
 from posixpath import basename, commonprefix
 
+from codeconvoy.schemas.merge_rules import MergeRule
 from codeconvoy.workers.runtime.projection.protocol import Change
 
 
 def is_undo(change: Change) -> bool:
     """Return whether a user has asked for a revert. A job also reverts the work that its reviewers reject."""
     return bool(change.reverts) and not change.job_id
+
+
+def is_undo_across_moves(change: Change) -> bool:
+    return is_undo(change) and MergeRule.MOVES in change.rules
 
 
 def takes_back(undo: Change, earlier: Change) -> bool:
@@ -39,6 +44,8 @@ def reverted_paths(revert: Change, changes: Sequence[Change]) -> set[str]:
     """Return the files of a revert, also under the paths that they had before they were moved."""
     paths = {file.path for file in revert.files}
     for change in reversed(changes):
+        if is_undo_across_moves(revert) and takes_back(revert, change):
+            paths.update(file.path for file in change.files)
         if change.number < revert.number and any(file.path in paths for file in change.files):
             paths |= {old for old, new in moves_of(change).items() if new in paths}
     return paths

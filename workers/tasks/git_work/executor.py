@@ -74,7 +74,7 @@ class GitTasks(Executor):
             case CarryWork():
                 return await carry_change(self._access.workspaces, self._records, self._snapshots, task, work)
             case RevertWork():
-                return await self._with_remedy(task, revert(self._access, task, work))
+                return await self._with_remedy(task, revert(self._access, self._snapshots, task, work))
             case PublishWork():
                 view = await self._access.workspaces.view(task.workspace)
                 repository = view.base.repository if view else ""

@@ -1,6 +1,6 @@
 """Merges a proposal with what has landed since its snapshot: tasks of the role `merge`, and of mergers.
 
-git merges the trees. What it could not merge is left to rules on syntax trees (`structural`), or to an agent
+git merges the trees. What it could not merge is left to the merge rules (`structural`), or to an agent
 (`semantic`). A merge is never trusted because it is clean: see `validate`.
 """
 
@@ -23,6 +23,7 @@ from codeconvoy.workers.agents.validators import DROPPED, lost_by_merge
 from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.llm.usage import total
+from codeconvoy.workers.merge.moved_code.trees import both_remove_lines, may_follow_moves, merge_moved_code
 from codeconvoy.workers.merge.partial_merge import partial_merge
 from codeconvoy.workers.merge.three_way import (
     Clash,
@@ -31,10 +32,9 @@ from codeconvoy.workers.merge.three_way import (
     merge_by_structure,
     unite,
 )
-from codeconvoy.workers.merge.validate import objections
 from codeconvoy.workers.runtime.projection.protocol import Change, Records, SeenFile, Snapshot
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
-from codeconvoy.workers.tasks.merge_work.sides import MergeSides, read_sides
+from codeconvoy.workers.tasks.merge_work.sides import MergeSides, read_all_sides, read_sides
 from codeconvoy.workers.tasks.task_handler import Executor
 
 MAX_NAMES = 5
@@ -75,17 +75,14 @@ class MergeTasks(Executor):
         sides = await read_sides(self._files, task.workspace, proposed, task.after)
         merged = await asyncio.to_thread(sides.merge)
         usage = proposed.usage
-        if merged.clashes:
-            merged = await self._unite(task.workspace, merged)
-        if merged.clashes and work.merge.strategy is Strategy.STRUCTURAL:
-            merged = await asyncio.to_thread(
-                merge_by_structure, merged, is_checked_later=proposed.terms.is_gated
-            )
+        merged = await self._resolve(task.workspace, work, proposed, merged)
+        if followed := await self._follow_moves(task.workspace, work, proposed, sides, merged):
+            sides, merged = followed
         if merged.clashes:
             if work.merge.strategy is not Strategy.SEMANTIC or self._agent is None:
                 raise FilesNotMerged(*((clash.path, clash.reason) for clash in merged.clashes))
             merged, usage = await self._ask(self._agent, task, proposed, sides, merged)
-        await asyncio.to_thread(_check, merged.merged)
+        await asyncio.to_thread(_check, merged)
         if proposed.confirms_merges:
             _ask_to_confirm(merged.merged)
         edits = merged_edits(proposed, sides.now, merged, sides.contents)
@@ -101,6 +98,37 @@ class MergeTasks(Executor):
         held = HeldProposals(self._files, self._records)
         is_same = await held.keeps_own_lines(task.workspace, proposed, result)
         return msgspec.structs.replace(result, keeps_own_lines=is_same)
+
+    async def _resolve(
+        self, workspace: str, work: MergeWork, proposed: Proposed, merged: MergedTree
+    ) -> MergedTree:
+        if merged.clashes:
+            merged = await self._unite(workspace, merged)
+        if merged.clashes and work.merge.strategy is Strategy.STRUCTURAL:
+            return await asyncio.to_thread(
+                merge_by_structure, merged, is_checked_later=proposed.terms.is_gated
+            )
+        return merged
+
+    async def _follow_moves(
+        self, workspace: str, work: MergeWork, proposed: Proposed, sides: MergeSides, merged: MergedTree
+    ) -> tuple[MergeSides, MergedTree] | None:
+        """Merge again with the edits of moved code at its new place; None if `merged` has missed none."""
+        is_structural = work.merge.strategy is Strategy.STRUCTURAL
+        if not may_follow_moves(proposed.terms) or (merged.clashes and not is_structural):
+            return None
+        if not (merged.clashes or both_remove_lines(sides.trees, sides.contents.__getitem__)):
+            return None
+        if (whole := await read_all_sides(self._files, workspace, proposed, sides)) is None:
+            return None
+        followed = await asyncio.to_thread(merge_moved_code, whole.trees, whole.contents.__getitem__)
+        if followed is None:
+            return None
+        if not is_structural:
+            raise FilesNotMerged(
+                *((path, "one side moved code that the other changed") for path in followed.moved_code)
+            )
+        return whole, await self._resolve(workspace, work, proposed, followed.with_conflicts(whole.misplaced))
 
     async def _unite(self, workspace: str, merged: MergedTree) -> MergedTree:
         names = names_above(clash.path for clash in merged.clashes)
@@ -213,14 +241,12 @@ def _ask_to_confirm(merged: Sequence[MergedFile]) -> None:
         raise MergeNotConfirmed(*files)
 
 
-def _check(merged: Sequence[MergedFile]) -> None:
+def _check(tree: MergedTree) -> None:
     """Refuse a merge that is clean and broken, or too large."""
-    against = [
-        (file.path, text) for file in merged for text in objections(file.path, file.content, file.sides)
-    ]
+    against = [(file.path, text) for file in tree.merged for text in tree.find_objections(file)]
     against += [
         (file.path, f"it has {len(file.content)} bytes, over the limit of {MAX_PROPOSAL_BYTES}")
-        for file in merged
+        for file in tree.merged
         if len(file.content) > MAX_PROPOSAL_BYTES
     ]
     if against:

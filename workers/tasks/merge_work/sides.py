@@ -5,12 +5,14 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.schemas.workspace.path_names import parents_of
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.merge.folder_renames import FolderMoves, SideChanges, compared_files, find_moves
+from codeconvoy.workers.merge.moved_code.trees import MAX_FILES, Trees
 from codeconvoy.workers.merge.object_store import Tree
 from codeconvoy.workers.merge.three_way import MergedTree, merge_trees, needed_contents
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Snapshot
@@ -32,6 +34,10 @@ class MergeSides:
     """The contents that the merge needs, by blob id."""
     misplaced: Mapping[str, str] = field(default_factory=dict)
     """The new files that can't follow their renamed folder, with the reason. The others have followed it."""
+
+    @property
+    def trees(self) -> Trees:
+        return self.base, self.ours, self.theirs
 
     def merge(self) -> MergedTree:
         return merge_trees(self.base, self.ours, self.theirs, self.contents).with_conflicts(self.misplaced)
@@ -68,6 +74,26 @@ async def read_sides(files: FileReader, workspace: str, proposed: Proposed, afte
     ]
     contents = await _contents(files, workspace, proposed, (*versions, *now.files.values()), blobs)
     return MergeSides(base, ours, theirs, now, contents, moves.conflicts)
+
+
+async def read_all_sides(
+    files: FileReader, workspace: str, proposed: Proposed, sides: MergeSides
+) -> MergeSides | None:
+    """Add all contents, and the other changed files, to which code may have moved. None: too many."""
+    head = sides.now.number
+    landed = touched_files(await files.workspaces.changes(workspace, proposed.last_seen, head))
+    if len(landed.keys() | sides.now.files.keys()) > MAX_FILES:
+        return None
+    further = [file for path, file in landed.items() if path not in sides.now.files and is_normal(path)]
+    seen = {file.path: await files.version(workspace, file.path, head) for file in further}
+    now = Snapshot(head, {**sides.now.files, **seen})
+    before = {path: old for path, old, _ in further if old}
+    after = {path: new for path, _, new in further if new}
+    trees = ({**before, **sides.base}, {**after, **sides.ours}, {**before, **sides.theirs})
+    blobs = {entry.blob for tree in trees for entry in tree.values() if entry.mode is not Mode.SUBMODULE}
+    versions = [await _version(files, workspace, path, entry) for path, entry in before.items()]
+    contents = await _contents(files, workspace, proposed, (*versions, *now.files.values()), blobs)
+    return MergeSides(*trees, now, contents, sides.misplaced)
 
 
 async def _find_moves(files: FileReader, workspace: str, proposed: Proposed, head: int) -> FolderMoves:

@@ -10,6 +10,7 @@ from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.merge_rules import MergeRule
 from codeconvoy.schemas.proposals import IN_GIT, Edit, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import CarryWork, Task
@@ -61,7 +62,7 @@ async def merge_change(
     all_rules = (
         task.terms.is_gated and not change.reviewed_by and Strategy.STRUCTURAL in task.terms.strategies
     )
-    move, merged = await asyncio.to_thread(merge_edits, edits, old, new, all_rules)
+    move, merged = await asyncio.to_thread(merge_edits, edits, old, new, all_rules, follows_moves=all_rules)
     message = change.summary if change.commit else change.message
     if revisions:
         message = "\n\n".join(dict.fromkeys(one.message or one.summary for one in (change, *revisions)))
@@ -76,6 +77,7 @@ async def merge_change(
         role=change.role,
         summary=change.summary,
         message=message,
+        rules=(MergeRule.MOVES.value,) if move.moved_code else (),
         weakened=tuple(finding for one in (change, *revisions) for finding in one.weakened),
     )
     return MergedChange(proposed, sorted(move.conflicts), old, new)

@@ -5,6 +5,7 @@ If later edits of others can't be separated from the job's, the file is left as 
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from functools import partial
 
 import msgspec
 
@@ -13,6 +14,7 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import GIT_ROLE, TaskState
+from codeconvoy.schemas.merge_rules import MergeRule
 from codeconvoy.schemas.proposals import MAX_EDITS, Edit, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork, Task
@@ -25,15 +27,22 @@ from codeconvoy.workers.git.rebase.versions import Version, replay_without
 from codeconvoy.workers.result.file_versions import own_steps, reverted
 from codeconvoy.workers.result.goals import authors_of_changes
 from codeconvoy.workers.result.resets import taken_out
-from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile
-from codeconvoy.workers.runtime.projection.undoes import is_undo, moves_of, undone_by_path
+from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView
+from codeconvoy.workers.runtime.projection.undoes import (
+    is_undo,
+    is_undo_across_moves,
+    moves_of,
+    undone_by_path,
+)
+from codeconvoy.workers.snapshots.snapshots import Snapshots
+from codeconvoy.workers.tasks.git_work.moving.moved_lines import revert_moved_lines
 from codeconvoy.workers.tasks.git_work.workspace_access import MERGE_SECONDS, WorkspaceAccess, parts_of
 
 _NAMED = 5
 """The most files that a summary names."""
 
 
-async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Proposed:
+async def revert(access: WorkspaceAccess, snapshots: Snapshots, task: Task, work: RevertWork) -> Proposed:
     """Propose the files without the changes of a job. Files that have to stay are named in the summary.
 
     What fits into no record takes several changes. If a task comes again, it finds what is left to be done.
@@ -56,10 +65,49 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
         and (change.number > last_out or change.number in view.applied)
     ]
     tasks = tuple(dict.fromkeys(change.task_id for change in own)) if work.rescues else work.tasks
+    followed: Mapping[str, Version | None] = {}
+    if task.terms.is_gated and not (task.job_id or work.paths):
+        followed = await revert_moved_lines(snapshots, task.workspace, own, changes)
+    take_out = partial(_take_out, access, task, work, view, changes, own)
+    snapshot, edits, stayed, obstacles = await take_out(followed)
+    if stayed and followed and not work.tasks:  # an undo across moves counts for all files of its changes
+        followed = {}
+        snapshot, edits, stayed, obstacles = await take_out(followed)
+    later = await _describe_later(access, [change for change in changes if change.number in obstacles])
+    if stayed and work.tasks and not work.paths and not task.job_id:  # half a goal is of no use
+        reason = f"others have built on {first_names(stayed, _NAMED)}{later}"
+        raise BadInput("TASK", reason, "Drop the later work first, or single files: --file PATH")
+    whole = Proposed(
+        snapshot=snapshot,
+        terms=task.terms,
+        result=Worked(reverts=work.job_id, reverted_tasks=tasks, stayed=tuple(stayed)),
+        role=GIT_ROLE,
+        rules=(MergeRule.MOVES.value,) if followed else (),
+        summary=_summary(work, len(edits), stayed, titles="" if task.job_id else task.goal) + later,
+    )
+    if own and not task.job_id:
+        message = _message(own, whole.summary, is_whole=not (stayed or work.paths))
+        whole = msgspec.structs.replace(whole, message=message)
+    *parts, last = parts_of(edits, MAX_EDITS)
+    for part in parts:
+        await _land(access, task, msgspec.structs.replace(whole, edits=tuple(part)))
+    return msgspec.structs.replace(whole, edits=tuple(last))
+
+
+async def _take_out(
+    access: WorkspaceAccess,
+    task: Task,
+    work: RevertWork,
+    view: WorkspaceView,
+    changes: Sequence[Change],
+    own: Sequence[Change],
+    followed: Mapping[str, Version | None],
+) -> tuple[int, list[Edit], list[str], set[int]]:
+    """Return a snapshot, the edits that undo `own` in it, the files that stay, and the changes in the way."""
     changed = dict.fromkeys(path for change in own for path, _, _ in change.files)
     moves = _later_moves(changes, own)
     histories: dict[str, Sequence[SeenFile]] = {}
-    for path in changed:
+    for path in {**changed, **followed}:
         if not work.paths or path in work.paths:
             history = await _history(access, task.workspace, path, moves)
             histories.setdefault(history[-1].path, history)
@@ -78,33 +126,19 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
         known = await read_contents(access.workspaces, task.workspace, versions, view.base, access.cache)
         file = now.files[path]
         known = [version for version in known if version.change <= now.number]
-        without = await asyncio.to_thread(removal.apply, known)
+        if path in followed:
+            # If the file has changed since, the proposal is merged like any other.
+            file = next((one for one in reversed(known) if one.change <= changes[-1].number), SeenFile(path))
+            without = followed[path]
+        else:
+            without = await asyncio.to_thread(removal.apply, known)
         if without is None:
             stayed.append(path)
             if not task.job_id and len(stayed) <= _NAMED:
                 obstacles.add(await asyncio.to_thread(removal.find_obstacle, known))
         elif without.entry != file.entry:
             edits.append(_edit(file, without))
-    later = await _describe_later(
-        access, [change for change in changes if change.number in obstacles - numbers]
-    )
-    if stayed and work.tasks and not work.paths and not task.job_id:  # half a goal is of no use
-        reason = f"others have built on {first_names(stayed, _NAMED)}{later}"
-        raise BadInput("TASK", reason, "Drop the later work first, or single files: --file PATH")
-    whole = Proposed(
-        snapshot=now.number,
-        terms=task.terms,
-        result=Worked(reverts=work.job_id, reverted_tasks=tasks, stayed=tuple(stayed)),
-        role=GIT_ROLE,
-        summary=_summary(work, len(edits), stayed, titles="" if task.job_id else task.goal) + later,
-    )
-    if own and not task.job_id:
-        message = _message(own, whole.summary, is_whole=not (stayed or work.paths))
-        whole = msgspec.structs.replace(whole, message=message)
-    *parts, last = parts_of(edits, MAX_EDITS)
-    for part in parts:
-        await _land(access, task, msgspec.structs.replace(whole, edits=tuple(part)))
-    return msgspec.structs.replace(whole, edits=tuple(last))
+    return now.number, edits, stayed, obstacles - numbers
 
 
 async def _read_terms(access: WorkspaceAccess, task: Task, paths: Sequence[str]) -> MergeTerms:
@@ -118,8 +152,10 @@ class _Removal:
     def __init__(self, changes: Sequence[Change], own: set[int], drop_terms: MergeTerms | None) -> None:
         """Without `drop_terms`, the changes are reverted."""
         self._own = own
-        self._undone = undone_by_path(changes)
-        self._undoes = {change.number for change in changes if is_undo(change)}
+        # An undo that has followed moved code changes other lines than its goal did, so it is replayed.
+        exact = [change for change in changes if not is_undo_across_moves(change)]
+        self._undone = undone_by_path(exact)
+        self._undoes = {change.number for change in exact if is_undo(change)}
         self._taken_out = taken_out(changes)
         self._drop_terms = drop_terms
 

@@ -1,0 +1,105 @@
+"""Lets the imports of an edit follow it to another file, and finds the names that are still missing there."""
+
+import ast
+from collections.abc import Collection, Set
+
+from codeconvoy.workers.merge.code_names import read_uses
+from codeconvoy.workers.merge.duplicate_names import format_of
+from codeconvoy.workers.merge.file_history import split_lines
+from codeconvoy.workers.merge.grammars import GRAMMARS
+from codeconvoy.workers.merge.missing_names import outermost_names
+from codeconvoy.workers.merge.moved_code.import_lines import Import, add_import, read_imports, remove_import
+from codeconvoy.workers.merge.moved_code.lines import Lines
+from codeconvoy.workers.merge.moved_code.moves import Files
+from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
+
+
+def follow_imports(
+    source: str,
+    targets: Collection[str],
+    base: Files,
+    mover: Files,
+    editor: dict[str, Lines],
+    uncut: tuple[Lines, Lines],
+) -> dict[str, str]:
+    """Adapt the editor's imports to the moves out of one file. Return what each file still lacks.
+
+    Args:
+        source: the file that the code has left.
+        targets: the other files, which have got it.
+        base: the files with the moves.
+        mover: the files of the mover.
+        editor: the files with the moves and the edits. They are updated.
+        uncut: the base's and the editor's version of `source` before the moves.
+    """
+    language = format_of(source)
+    if language not in GRAMMARS or not targets:
+        return {}
+    before, after = (read_imports(_decode(lines)).keys() for lines in uncut)
+    available = _find_bound(language, uncut[1])
+    followed = set[Import]()
+    flaws = {}
+    for path in (*sorted(targets), source):
+        if path not in mover or format_of(path) not in GRAMMARS:
+            continue
+        used = _find_uses(format_of(path), editor[path])
+        missing = used & available - _find_uses(format_of(path), mover[path]) - _find_uses(
+            format_of(path), base[path]
+        )
+        if missing:
+            missing -= _find_bound(language, editor[path]) | _find_bound(language, mover[path])
+        if path != source:
+            held = read_imports(_decode(editor[path]))
+            outdated = {one for one in before - after if one.relocate(source, path) in held}
+            needed = missing | {one.name for one in outdated}
+            added = {one for one in after if one.name in needed}
+            still_needed = used - {one.name for one in added}
+            removed = {one.relocate(source, path) for one in outdated if one.name not in still_needed}
+            editor[path] = _edit(editor[path], removed, {one.relocate(source, path) for one in added})
+            missing -= {one.name for one in added}
+            followed |= {one for one in after - before if one.name in used}
+        if missing:
+            flaws[path] = (
+                f"code has moved out of {source}, and the import of {', '.join(sorted(missing))} is missing"
+            )
+    used = _find_uses(language, editor[source])
+    editor[source] = _edit(editor[source], {one for one in followed if one.name not in used})
+    # If only blank lines and imports that the mover lacks as well differ now, they are not worth a conflict.
+    dropped = before - after - read_imports(_decode(mover.get(source, ()))).keys()
+    if before != after and _filled(editor[source]) == _filled(_edit(base[source], dropped)):
+        editor[source] = base[source]
+    return flaws
+
+
+def _edit(lines: Lines, removed: Set[Import], added: Set[Import] = frozenset()) -> Lines:
+    text = _decode(lines)
+    for one in sorted(added):
+        text = add_import(text, one)
+    for one in removed:
+        text = remove_import(text, one)
+    return split_lines(text.encode(errors="surrogateescape"))
+
+
+def _decode(lines: Lines) -> str:
+    return b"".join(lines).decode(errors="surrogateescape")
+
+
+def _filled(lines: Lines) -> Lines:
+    return [line for line in lines if not line.isspace()]
+
+
+def _find_bound(language: str, lines: Lines) -> set[str]:
+    return outermost_names(language, b"".join(lines)) | {one.name for one in read_imports(_decode(lines))}
+
+
+def _find_uses(language: str, lines: Lines) -> set[str]:
+    """Return the names that a file uses. In Python, tree-sitter would count attributes and variables, too."""
+    if language != "python":
+        return set(read_uses(language, b"".join(lines)))
+    try:
+        nodes = list(ast.walk(python_tree(b"".join(lines))))
+    except NOT_PYTHON:
+        return set(read_uses(language, b"".join(lines)))
+    names = [node for node in nodes if isinstance(node, ast.Name)]
+    variables = {name.id for name in names if isinstance(name.ctx, ast.Store)}
+    return {name.id for name in names} - variables - {node.arg for node in nodes if isinstance(node, ast.arg)}

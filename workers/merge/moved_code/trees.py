@@ -1,0 +1,86 @@
+"""Merges three trees by the rule `moves`."""
+
+from collections.abc import Callable, Collection
+from dataclasses import replace
+
+from codeconvoy.schemas.events import Entry, Strategy
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.merge_rules import MergeRule
+from codeconvoy.schemas.proposals import Terms
+from codeconvoy.workers.merge.duplicate_names import doubled_names
+from codeconvoy.workers.merge.moved_code.blocks import MIN_LINES
+from codeconvoy.workers.merge.moved_code.following import rewrite_sides
+from codeconvoy.workers.merge.moved_code.lines import has_word
+from codeconvoy.workers.merge.object_store import Tree
+from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.merge.three_way import (
+    TEXT_MODES,
+    MergedFile,
+    MergedTree,
+    merge_trees,
+    needed_contents,
+)
+
+MAX_FILES = 1_000
+"""No move is followed if the two sides together have changed more files."""
+
+Trees = tuple[Tree, Tree, Tree]
+"""The base, ours and theirs."""
+Read = Callable[[str], bytes]
+"""Returns the content of a blob."""
+
+
+def may_follow_moves(terms: Terms) -> bool:
+    return terms.is_gated and Strategy.STRUCTURAL in terms.strategies
+
+
+def both_remove_lines(trees: Trees, read: Read) -> bool:
+    """Return whether the sides remove the same lines. That merges cleanly, even if one has moved them."""
+    for path in trees[0]:
+        blobs = [tree[path].blob for tree in trees if path in tree and tree[path].mode in TEXT_MODES]
+        if len(set(blobs)) == len(trees):
+            base, ours, theirs = (set(read(blob).splitlines()) for blob in blobs)
+            if len(list(filter(has_word, base - ours - theirs))) >= MIN_LINES:
+                return True
+    return False
+
+
+def merge_moved_code(trees: Trees, read: Read) -> MergedTree | None:
+    """Return git's merge, with the edits of moved code at its new place; None if there are no such edits."""
+    paths = {path for tree in trees for path in tree if len({side.get(path) for side in trees}) > 1}
+    if len(paths) > MAX_FILES:
+        return None
+    given = _read_texts(trees, paths, read)
+    rewritten, flaws = rewrite_sides(given)
+    if not rewritten:
+        return None
+    contents = {blob_id(text): text for sides in rewritten.values() for text in sides if text is not None}
+    base, ours, theirs = map(dict, trees)
+    for path, sides in rewritten.items():
+        mode = next(tree[path].mode for tree in trees if path in tree)
+        for tree, text in zip((base, ours, theirs), sides, strict=True):
+            if text is not None:
+                tree[path] = Entry(blob=blob_id(text), mode=tree[path].mode if path in tree else mode)
+    contents |= {blob: read(blob) for blob in needed_contents(base, ours, theirs) - contents.keys()}
+    result = merge_trees(base, ours, theirs, contents)
+    merged = {file.path: file for file in result.merged}
+    known = {tree[path].blob for tree in trees[1:] for path in paths if path in tree}
+    for path in sorted(given.keys() & result.files.keys() - merged.keys()):
+        blob = result.files[path].blob
+        if blob in contents and (blob not in known or path in flaws):  # git has taken a rewritten side
+            merged[path] = MergedFile(path, contents[blob], rewritten.get(path, given[path]))
+    for path in merged.keys() & rewritten.keys():
+        if doubled := doubled_names(path, merged[path].content, given[path]):
+            flaws[path] = f"both sides add {', '.join(doubled)}"
+    rules = (MergeRule.MOVES.value,)
+    return replace(
+        result, merged=tuple(merged.values()), rules=rules, moved_code=tuple(rewritten), flaws=flaws
+    )
+
+
+def _read_texts(trees: Trees, paths: Collection[str], read: Read) -> dict[str, Sides]:
+    return {
+        path: Sides(*(read(tree[path].blob) if path in tree else None for tree in trees))
+        for path in sorted(paths)
+        if all(tree[path].mode in TEXT_MODES for tree in trees if path in tree)
+    }

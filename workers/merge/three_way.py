@@ -51,10 +51,18 @@ class MergedTree:
     clashes: tuple[Clash, ...]
     rules: tuple[str, ...] = ()
     """The rules that the merge has used."""
+    shared: tuple[Sides, ...] = ()
+    """The versions of each text file that both sides have changed, in different ways."""
     moved_code: tuple[str, ...] = ()
     """The files that code has left or reached, if edits have followed it."""
     flaws: Mapping[str, str] = field(default_factory=dict)
     """The objections to such files that their own sides don't show, such as a missing import."""
+
+    def has_same_result(self, other: "MergedTree") -> bool:
+        """Return whether a merge without the rule `moves`, which needs a check, does as well."""
+        return not (self.clashes or other.clashes) and all(
+            self.files.get(path) == other.files.get(path) for path in self.moved_code
+        )
 
     def find_objections(self, file: MergedFile) -> tuple[str, ...]:
         """Return the reasons to reject one of the merged files."""
@@ -109,7 +117,9 @@ def merge_trees(base: Tree, ours: Tree, theirs: Tree, contents: Mapping[str, byt
         dropped = {former[path] for path in clashing if path in former}
         # git names it also if the other side has left it as it was.
         dropped |= {path for path in clashing if {ours.get(path), theirs.get(path)} == {None, base.get(path)}}
-        return MergedTree(files, merged, tuple(sides.clash(path) for path in clashing if path not in dropped))
+        clashes = tuple(sides.clash(path) for path in clashing if path not in dropped)
+        shared = tuple(sides.contents(path) for path in (*files, *clashing) if sides.is_shared(path))
+        return MergedTree(files, merged, clashes, shared=shared)
 
 
 def unite(tree: MergedTree, is_union: Callable[[str], bool]) -> MergedTree:
@@ -193,6 +203,10 @@ class _Sides:
     def entries(self, path: str) -> tuple[Entry | None, ...]:
         before = self.former.get(path, path)
         return tuple(tree.get(path) or tree.get(before) for tree in self.trees)
+
+    def is_shared(self, path: str) -> bool:
+        blobs = {entry.blob for entry in self.entries(path) if entry and entry.mode in TEXT_MODES}
+        return len(blobs) == len(self.trees)
 
     def contents(self, path: str) -> Sides:
         contents = (None if entry is None else self.store.content(entry.blob) for entry in self.entries(path))

@@ -17,7 +17,7 @@ from codeconvoy.workers.git.picks import scratch_commit
 from codeconvoy.workers.git.rebase.operation import MergeTerms, NetChange, put_on_base
 from codeconvoy.workers.git.trees import GIT_MODES, changed_files, entry_at, is_utf8
 from codeconvoy.workers.git.trial_merges import merge_commits, merge_trees
-from codeconvoy.workers.merge.moved_code.trees import MAX_FILES, both_remove_lines
+from codeconvoy.workers.merge.moved_code.trees import MAX_FILES, may_miss_moves
 
 
 def _move_change(
@@ -35,13 +35,12 @@ def _move_change(
 
     change, base = _find_shared_files(repo, before, after, onto)
     terms = MergeTerms(is_checked, read_attributes)
-    shared = (change.before, base, change.after)
-    if is_checked and (merged.conflicts is not None or both_remove_lines(shared, partial(read_blob, repo))):
+    tree = put_on_base(change, base, partial(read_blob, repo), terms).tree if base else None
+    if is_checked and (merged.conflicts is not None or (tree and may_miss_moves(tree))):
         followed = _follow_moved_code(repo, before, after, onto, replace(terms, follows_moves=True))
         if followed is not None:
             return followed
-    if base:
-        tree = put_on_base(change, base, partial(read_blob, repo), terms).tree
+    if tree:
         if tree.clashes:
             return None
         for file in tree.merged:

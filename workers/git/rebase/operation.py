@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from codeconvoy.workers.git.attributes import Attributes, names_above
-from codeconvoy.workers.merge.moved_code.trees import both_remove_lines, merge_moved_code
+from codeconvoy.workers.merge.moved_code.trees import may_miss_moves, merge_moved_code
 from codeconvoy.workers.merge.object_store import Tree
 from codeconvoy.workers.merge.text_merge import find_removed_lines
 from codeconvoy.workers.merge.three_way import (
@@ -73,9 +73,10 @@ def put_on_base(
     tree = tree.with_conflicts(disputed or {})
     if tree.clashes:
         tree = _resolve_clashes(tree, terms)
-    may_have_moved = terms.follows_moves and (tree.clashes or both_remove_lines(sides, read))
-    if may_have_moved and (followed := merge_moved_code(sides, read)):
-        tree = _resolve_clashes(followed.with_conflicts(disputed or {}), terms)
+    if terms.follows_moves and may_miss_moves(tree) and (followed := merge_moved_code(sides, read)):
+        followed = _resolve_clashes(followed.with_conflicts(disputed or {}), terms)
+        if not followed.has_same_result(tree):
+            tree = followed
     refused = [
         Clash(file.path, "; ".join(against), file.sides, tree.files[file.path].mode)
         for file in tree.merged

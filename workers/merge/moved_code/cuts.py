@@ -20,6 +20,7 @@ class Alignment:
         self.old = old
         self.new = new
         self.hunks = diff_lines(old, new)
+        self._added = {number for hunk in self.hunks for number in hunk.new}
 
     def locate(self, position: int) -> range:
         """Return the new lines at a position: none, an insertion, or those that could lie on either side."""
@@ -33,6 +34,22 @@ class Alignment:
             return _at(position + hunk.new.start - hunk.old.start)
         return self._split(hunk, position)
 
+    def locate_start(self, position: int) -> int:
+        """Return where a line is now, with the new lines that begin its paragraph, such as a decorator."""
+        located = self.locate(position).stop
+        start = located
+        while start - 1 in self._added and not is_blank(self.new, start - 1):
+            start -= 1
+        return start if is_blank(self.old, position - 1) and is_blank(self.new, start - 1) else located
+
+    def locate_gap(self, position: int) -> int:
+        """Return the place for further lines at a position, so that they cut no definition in two."""
+        gap = self.locate_start(position)
+        depth = _next_depth(self.old, position)
+        while _next_depth(self.new, gap) > depth and (gap in self._added or is_blank(self.new, gap)):
+            gap += 1
+        return gap
+
     def _split(self, hunk: Block, position: int) -> range:
         """Find a position inside a hunk, if the lines on one side of it are only touched, as by a rename."""
         above = position - hunk.old.start
@@ -45,7 +62,8 @@ class Alignment:
 
     def _are_similar(self, old: range, new: range) -> bool:
         pairs = zip(old, new, strict=False)
-        return len(old) == len(new) and all(is_similar(self.old[one], self.new[two]) for one, two in pairs)
+        similar = [is_similar(self.old[one], self.new[two]) for one, two in pairs]
+        return len(old) == len(new) and similar.count(True) > similar.count(False)
 
 
 def _at(position: int) -> range:
@@ -68,7 +86,7 @@ def find_cuts(edit: Alignment, blocks: Sequence[range], *, is_deleted: bool) -> 
         above = edit.locate(block.start)
         below = edit.locate(block.stop)
         if inserted.issuperset([*above, *below]):
-            cuts.append(Block(block, range(_extend_up(new, above), below.start)))
+            cuts.append(Block(block, range(edit.locate_start(block.start), below.start)))
     moved = {number for cut in cuts for number in cut.new}
     free = (inserted | {number for number, line in enumerate(new) if line.isspace()}) - moved
     reached = 0
@@ -80,12 +98,6 @@ def find_cuts(edit: Alignment, blocks: Sequence[range], *, is_deleted: bool) -> 
             reached = stop
             filled = [number for number in range(cut.start, stop) if not is_blank(new, number)]
             yield Block(block, range(filled[0], filled[-1] + 1) if filled else _at(stop))
-
-
-def _extend_up(lines: Lines, inserted: range) -> int:
-    """Return the start of a block with the new lines that begin its paragraph, such as a decorator."""
-    starts = range(inserted.stop, inserted.start - 1, -1)
-    return next((start for start in starts if is_blank(lines, start - 1)), inserted.stop)
 
 
 def _extend_down(lines: Lines, stop: int, free: Set[int], moved: Set[int], *, is_deleted: bool) -> int:

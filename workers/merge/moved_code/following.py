@@ -111,7 +111,8 @@ def _plan_transfers(base: Files, mover: Files, editor: Files) -> Iterator[_Trans
         }
         edit = Alignment(old, new)
         near = {at for hunk in edit.hunks for at in range(hunk.old.start - _NEARBY, hunk.old.stop + _NEARBY)}
-        if source in mover and all(map(near.isdisjoint, blocks)):
+        is_reordered = any(block.target == source for block in blocks.values())
+        if source in mover and not is_reordered and all(map(near.isdisjoint, blocks)):
             continue
         for lines, cut in find_cuts(edit, list(blocks), is_deleted=source not in mover):
             block = blocks[lines]
@@ -165,8 +166,7 @@ def _paste(base: Lines, moved: Lines, edited: Lines, transfers: Sequence[_Transf
         below = moved[transfer.block.new.stop : span.stop]
         position = to_base.locate(span.start - cut_lines).stop
         into_base.append((range(position, position), [*above, *transfer.base, *below]))
-        # The editor's new lines come first, since they may continue the definition above.
-        position = to_editor.locate(position).stop
+        position = to_editor.locate_gap(position)
         if transfer.edited:
             into_editor.append((range(position, position), [*above, *transfer.edited, *below]))
         cut_lines += len(span)

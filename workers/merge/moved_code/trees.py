@@ -8,9 +8,10 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.merge_rules import MergeRule
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.workers.merge.duplicate_names import doubled_names
+from codeconvoy.workers.merge.file_history import split_lines
 from codeconvoy.workers.merge.moved_code.blocks import MIN_LINES
 from codeconvoy.workers.merge.moved_code.following import rewrite_sides
-from codeconvoy.workers.merge.moved_code.lines import has_word
+from codeconvoy.workers.merge.moved_code.lines import diff_lines, has_word
 from codeconvoy.workers.merge.object_store import Tree
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.three_way import (
@@ -34,15 +35,15 @@ def may_follow_moves(terms: Terms) -> bool:
     return terms.is_gated and Strategy.STRUCTURAL in terms.strategies
 
 
-def both_remove_lines(trees: Trees, read: Read) -> bool:
-    """Return whether the sides remove the same lines. That merges cleanly, even if one has moved them."""
-    for path in trees[0]:
-        blobs = [tree[path].blob for tree in trees if path in tree and tree[path].mode in TEXT_MODES]
-        if len(set(blobs)) == len(trees):
-            base, ours, theirs = (set(read(blob).splitlines()) for blob in blobs)
-            if len(list(filter(has_word, base - ours - theirs))) >= MIN_LINES:
-                return True
-    return False
+def may_miss_moves(tree: MergedTree) -> bool:
+    """Return whether a merge conflicts, or has lines that both sides remove: one may only have moved them."""
+    return bool(tree.clashes) or any(map(_both_remove_lines, tree.shared))
+
+
+def _both_remove_lines(sides: Sides) -> bool:
+    base, *changed = (split_lines(text or b"") for text in sides)
+    ours, theirs = ({at for hunk in diff_lines(base, side) for at in hunk.old} for side in changed)
+    return sum(1 for at in ours & theirs if has_word(base[at])) >= MIN_LINES
 
 
 def merge_moved_code(trees: Trees, read: Read) -> MergedTree | None:

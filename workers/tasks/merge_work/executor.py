@@ -23,7 +23,7 @@ from codeconvoy.workers.agents.validators import DROPPED, lost_by_merge
 from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.llm.usage import total
-from codeconvoy.workers.merge.moved_code.trees import both_remove_lines, may_follow_moves, merge_moved_code
+from codeconvoy.workers.merge.moved_code.trees import may_follow_moves, may_miss_moves, merge_moved_code
 from codeconvoy.workers.merge.partial_merge import partial_merge
 from codeconvoy.workers.merge.three_way import (
     Clash,
@@ -117,18 +117,21 @@ class MergeTasks(Executor):
         is_structural = work.merge.strategy is Strategy.STRUCTURAL
         if not may_follow_moves(proposed.terms) or (merged.clashes and not is_structural):
             return None
-        if not (merged.clashes or both_remove_lines(sides.trees, sides.contents.__getitem__)):
+        if not may_miss_moves(merged):
             return None
         if (whole := await read_all_sides(self._files, workspace, proposed, sides)) is None:
             return None
         followed = await asyncio.to_thread(merge_moved_code, whole.trees, whole.contents.__getitem__)
         if followed is None:
             return None
+        followed = await self._resolve(workspace, work, proposed, followed.with_conflicts(whole.misplaced))
+        if followed.has_same_result(merged):
+            return None
         if not is_structural:
             raise FilesNotMerged(
                 *((path, "one side moved code that the other changed") for path in followed.moved_code)
             )
-        return whole, await self._resolve(workspace, work, proposed, followed.with_conflicts(whole.misplaced))
+        return whole, followed
 
     async def _unite(self, workspace: str, merged: MergedTree) -> MergedTree:
         names = names_above(clash.path for clash in merged.clashes)

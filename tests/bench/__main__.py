@@ -46,6 +46,7 @@ from tests.bench import (
     waiting,
 )
 from tests.bench.figures import Figure, Setting, Wrong, json_line, show
+from tests.bench.meeting import scenario as meeting
 from tests.bench.real_projects import PROJECTS
 from tests.bench.testbed import BenchTestbed
 from tests.bench.tickets import scenario as tickets
@@ -75,6 +76,8 @@ ALL: Mapping[str, Measure] = {
     **{f"{name}-sound": partial(small_day.measure, name, is_sound=True) for name in PROJECTS},
     "django": partial(ordinary_job.measure, has_migrations=False),
     "django-migrations": partial(ordinary_job.measure, has_migrations=True),
+    "features": meeting.measure_features,
+    "one-line": meeting.measure_one_line,
     "commands": overhead.measure_commands,
     "start": overhead.measure_start,
     "standing": overhead.measure_standing,

@@ -6,6 +6,7 @@ gate, it returns a change after one failure, and never runs the old version of a
 
 import subprocess
 import time
+from collections import defaultdict
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -27,45 +28,71 @@ class Cost(NamedTuple):
     turns: int
 
 
-def run_serial_queue(repo: Path, agents: Sequence[str], install_and_check: str) -> Cost:
+def run_serial_queue(
+    repo: Path, agents: Sequence[str], install_and_check: str, *, waits_for_rework: bool = False
+) -> Cost:
     """Land each agent's change on the repository's branch. Agents are shell commands.
+
+    A change that conflicts or fails joins the end of the queue after its rework. With `waits_for_rework`, it
+    stays at the front instead, so that nobody overtakes it.
 
     Raises:
         Wrong: a change still fails after all the others could have landed.
     """
+    turn_ends: dict[Path, list[float]] = defaultdict(list)
+    checked: list[Path] = []
 
     def clone() -> Path:
         folder = mkdtemp(dir=repo.parent)
         git(repo, "clone", ".", folder)
         return Path(folder)
 
-    def try_to_land(checkout: Path) -> bool:
-        merged = clone()
-        git(merged, "pull", "--no-rebase", "--no-edit", str(checkout))
-        if _shell(merged, install_and_check).returncode:
-            return False
+    def take_turn(agent: str, checkout: Path) -> None:
+        if len(turn_ends[checkout]) == len(agents):
+            raise Wrong(f"the serial queue has not landed `{agent}`")
+        if turn_ends[checkout]:
+            _merge(checkout, repo)
+        _shell(checkout, agent).check_returncode()
+        turn_ends[checkout].append(time.monotonic())
+        git(checkout, "add", "--all")
+        git(checkout, "commit", "--allow-empty", "-m", agent)
+
+    def passes(merged: Path) -> bool:
+        checked.append(merged)
+        return _shell(merged, install_and_check).returncode == 0
+
+    def try_to_land(agent: str, checkout: Path) -> bool:
+        while not (_merge(merged := clone(), checkout) and passes(merged)):
+            if not waits_for_rework:
+                return False
+            take_turn(agent, checkout)
         git(repo, "pull", "--ff-only", str(merged))
         return True
 
-    def work(agent: str, checkout: Path) -> list[float]:
-        ends = []
-        for _ in agents:
-            _shell(checkout, agent).check_returncode()
-            ends.append(time.monotonic())
-            git(checkout, "add", "--all")
-            git(checkout, "commit", "--allow-empty", "-m", agent)
-            if queue.submit(try_to_land, checkout).result():
-                return ends
-            git(checkout, "pull", "--no-rebase", "--no-edit")
-        raise Wrong(f"the serial queue has not landed `{agent}`")
+    def work(agent: str, checkout: Path) -> None:
+        take_turn(agent, checkout)
+        while not queue.submit(try_to_land, agent, checkout).result():
+            take_turn(agent, checkout)
 
     checkouts = [clone() for _ in agents]
     with ThreadPoolExecutor(1) as queue, ThreadPoolExecutor(len(agents)) as team:
-        turn_ends = list(team.map(work, agents, checkouts))
-    turns = sum(map(len, turn_ends))
-    last_end = max(ends[0] for ends in turn_ends)
-    return Cost(time.monotonic() - last_end, suites=turns, installs=turns, turns=turns)
+        list(team.map(work, agents, checkouts))
+    turns = sum(map(len, turn_ends.values()))
+    last_end = max(ends[0] for ends in turn_ends.values())
+    return Cost(time.monotonic() - last_end, suites=len(checked), installs=len(checked), turns=turns)
+
+
+def _merge(checkout: Path, other: Path) -> bool:
+    """Return whether another clone's branch merges cleanly. If not, the conflicts stay in the files."""
+    try:
+        git(checkout, "pull", "--no-rebase", "--no-edit", str(other))
+    except AssertionError:
+        if not git(checkout, "ls-files", "--unmerged"):
+            raise
+        return False
+    return True
 
 
 def _shell(folder: Path, script: str) -> subprocess.CompletedProcess[bytes]:
-    return subprocess.run(("sh", "-c", script), cwd=folder, capture_output=True, timeout=COMMAND_SECONDS)
+    command = ("sh", "-c", script)
+    return subprocess.run(command, cwd=folder, input=b"", capture_output=True, timeout=COMMAND_SECONDS)

@@ -11,7 +11,7 @@ from tests.bench.__main__ import ALL
 from tests.bench.real_projects import PROJECTS
 from tests.support.waits import WAIT_SECONDS
 
-_NEEDS = {"board": pytest.mark.browser, "bytecode": pytest.mark.uv}
+_NEEDS = {"board": pytest.mark.browser, "bytecode": pytest.mark.uv, "features": pytest.mark.agents}
 _LEFT_OUT = {
     *PROJECTS,
     *(f"{name}-sound" for name in PROJECTS),
@@ -24,6 +24,7 @@ _LEFT_OUT = {
     "gate-campaign",
     "looking",
     "no-fleet",
+    "one-line",
     "pull-requests",  # it starts a Gitea and a Kafka of its own
     "result-page",
     "standing",

@@ -16,6 +16,7 @@ import json
 import re
 import threading
 from collections.abc import Callable, Iterator, Mapping
+from itertools import takewhile
 from typing import Any
 
 from codeconvoy.workers.coding.wording.first_message import OTHER_GOALS
@@ -94,6 +95,16 @@ class Held:
 def results(asked: Asked) -> int:
     """Tools that were called until now."""
     return sum(map(_is_result, _items(asked)))
+
+
+def is_turn_start(asked: Asked) -> bool:
+    """Return whether a request of Claude Code brings a message, and no result of a tool."""
+    unanswered = takewhile(lambda item: item.get("role") != "assistant", reversed(_items(asked)))
+    return not any(map(_is_result, unanswered))
+
+
+def call_shell(asked: Asked, command: str) -> Said:
+    return Said("", call=_shell(_tools(asked), command))
 
 
 def last_result(asked: Asked) -> str:

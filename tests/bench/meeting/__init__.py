@@ -1,0 +1,1 @@
+"""Many goals that all edit the same places."""

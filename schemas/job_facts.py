@@ -24,6 +24,7 @@ from codeconvoy.schemas.group_records import (
 )
 from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, JobSpec, TaskSpec
 from codeconvoy.schemas.messages import ReviewComment
+from codeconvoy.schemas.paid_turns import TurnCause
 from codeconvoy.schemas.proposals import MergeTry
 from codeconvoy.schemas.pull_records import PullReport, Retest, Upkeep
 from codeconvoy.schemas.queue_records import MergeWish
@@ -527,6 +528,16 @@ class ApplyRefused(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     reason: str
 
 
+class TurnBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TurnBegun"):
+    """A worker starts the program of a coding agent."""
+
+    task_id: str
+    round: int
+    turn_id: str
+    cause: TurnCause | None = None
+    """None for the worker's first turn in this round, whose cause only the job knows."""
+
+
 class PullLinked(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PullLinked"):
     """`convoy publish` has opened the job's pull request, or pushed to it, after the job's end."""
 
@@ -606,6 +617,7 @@ FactPayload = (
     | ApplyRefused
     | RetestFact
     | MergeAsked
+    | TurnBegun
 )
 
 

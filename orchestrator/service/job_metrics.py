@@ -31,6 +31,7 @@ from codeconvoy.schemas.job.state import (
 )
 from codeconvoy.schemas.job.work_kinds import queue_of
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.paid_turns import TurnReason
 from codeconvoy.schemas.queues import queue_name, split_queue
 from codeconvoy.schemas.results import Checked, Reviewed, Tested
 from codeconvoy.workers.runtime.engine.fold_consumer import Changes, Observer
@@ -106,6 +107,7 @@ class JobMetrics(Collector, Observer[JobState]):
         outcomes = ("passed", "failed", "not_executed")
         self._checks = counter("checks", "Runs of jobs' own checks, by outcome", outcome=outcomes)
         self._rejections = counter("gate_rejections", "Proposals that a gate has sent back")
+        self._turns = counter("turns", "Turns of coding agents, by reason", reason=tuple(TurnReason))
         self._owners = OwnerMetrics()
         registry.register(self)
 
@@ -214,6 +216,8 @@ class JobMetrics(Collector, Observer[JobState]):
         self._conflicts.inc(after.conflicts - before.conflicts)
         self._rejections.inc(after.failed_checks - before.failed_checks)
         self._stale_reads.inc(after.stale_reads - before.stale_reads)
+        for reason, number in _increases(before.turns, after.turns):
+            self._turns.labels(reason).inc(number)
         for outcome, number in _increases(before.proposals, after.proposals):
             self._proposals.labels(outcome).inc(number)
         for strategy, number in _increases(before.resolved, after.resolved):

@@ -50,6 +50,7 @@ from codeconvoy.schemas.job.timing.deadlines import (
     on_waiting,
 )
 from codeconvoy.schemas.job.timing.pauses import note_running, on_paused
+from codeconvoy.schemas.job.turn_counts import on_turn_begun
 from codeconvoy.schemas.job_facts import (
     ApplyRefused,
     CallBegun,
@@ -85,6 +86,7 @@ from codeconvoy.schemas.job_facts import (
     TaskDropped,
     TaskRestored,
     TasksWaiting,
+    TurnBegun,
     WorkPaused,
 )
 
@@ -129,8 +131,8 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
         return _on_heartbeat(step, payload)
     # Facts that come after the end count, but the time of the end stays.
     updated_at = job.updated_at if job.ended else max(job.updated_at, fact.timestamp)
-    if isinstance(payload, CallBegun | CallEnded):
-        _on_call(step, payload, fact.timestamp)
+    if isinstance(payload, CallBegun | CallEnded | TurnBegun):
+        _on_spending(step, payload, fact.timestamp)
     elif isinstance(payload, _WithoutPasses):
         _on_fact_without_passes(step, payload)
     elif isinstance(payload, JobSubmitted):
@@ -233,12 +235,14 @@ def _on_queued(step: Step, queued: Queued) -> None:
             stack_next(step, queued.task_id)
 
 
-def _on_call(step: Step, fact: CallBegun | CallEnded, timestamp: int) -> None:
-    """Count what a model call costs, also if that is known only after the job's end."""
+def _on_spending(step: Step, fact: CallBegun | CallEnded | TurnBegun, timestamp: int) -> None:
+    """Count a turn, or what a model call costs, also if that is known only after the job's end."""
     if step.job.spec is None:
         return
     ledger = step.job.ledger
-    if isinstance(fact, CallBegun):
+    if isinstance(fact, TurnBegun):
+        on_turn_begun(step, fact)
+    elif isinstance(fact, CallBegun):
         begun = budget.began(ledger, fact.call_id, fact.worst, timestamp, fact.task_id, fact.estimate)
         step.change(ledger=begun)
         if fact.call_id not in ledger.open:

@@ -33,6 +33,7 @@ from codeconvoy.schemas.job.steering.conversations import note_missed_rules, on_
 from codeconvoy.schemas.job.steering.stopping import end_stopped, with_cost_stop
 from codeconvoy.schemas.job.step import Step, more, strategies_for
 from codeconvoy.schemas.job.timing.deadlines import current
+from codeconvoy.schemas.job.turn_counts import note_next_cause
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus, RoundAnswered
 from codeconvoy.schemas.reasons import Conflicts, FailsInCheckout, InSeveralRounds, Reason, StaleReads
@@ -62,6 +63,7 @@ def on_answered(step: Step, fact: RoundAnswered) -> None:
     _count_proposal(step, state, fact)
     step.count(failed_turns=_failed_turns(state, fact))
     state = _count_cost(step, state, fact)
+    state = note_next_cause(state, answer)
     step.change(change=max(job.change, answer.change))
     if state.waits_for_person:
         step.restart_deadline()

@@ -227,6 +227,7 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     conversation: features.ConversationState = features.ConversationState()
     extra_rounds: features.ExtraRounds = features.ExtraRounds()
     control: features.TaskControl = features.TaskControl()
+    paid_turns: features.PaidTurns = features.PaidTurns()
 
     @property
     def why(self) -> Reason:
@@ -393,6 +394,10 @@ class Tally(_State, frozen=True, kw_only=True):
     """The rules that structural merges have used."""
     failed_turns: int = 0
     """Edits that the check has sent back within a round."""
+    turns: Mapping[str, int] = {}
+    """Turns of coding agents, by reason."""
+    turns_by_file: Mapping[str, int] = {}
+    """Turns that were needed because agents met in a file, for the 100 most costly files."""
 
 
 class PrepareRun(_State, frozen=True, kw_only=True):

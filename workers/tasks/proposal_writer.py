@@ -16,8 +16,10 @@ from codeconvoy.schemas.job_facts import (
     RetestEnded,
     TaskDelayed,
     TasksWaiting,
+    TurnBegun,
     WorkPaused,
 )
+from codeconvoy.schemas.paid_turns import TurnCause
 from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, Proposed, StoredResult, Void
 from codeconvoy.schemas.pull_records import Retest
 from codeconvoy.schemas.tasks import Task
@@ -147,6 +149,12 @@ class ProposalWriter:
             "prepare", task.task_id, task.round, run.started_at, ids.sha256(reason.encode())
         )
         await self._report(task, fact_id, run)
+
+    async def report_turn(self, task: Task, cause: TurnCause | None) -> None:
+        """Write to the log of a task's job that its agent begins a turn."""
+        turn_id = ids.derived("turn", task.task_id, task.round, self.source, self.now())
+        begun = TurnBegun(task_id=task.task_id, round=task.round, turn_id=turn_id, cause=cause)
+        await self._report(task, turn_id, begun)
 
     async def report_pause(self, task: Task, pause: WorkPaused) -> None:
         """Write to the log of a task's job that its deadlines are to wait."""

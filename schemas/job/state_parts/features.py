@@ -22,6 +22,7 @@ from codeconvoy.schemas.group_records import (
 from codeconvoy.schemas.job_facts import MergeBegun, Submission
 from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage
+from codeconvoy.schemas.paid_turns import TurnCause, TurnReason
 from codeconvoy.schemas.pull_records import PullReport, Retest, Upkeep
 from codeconvoy.schemas.queue_records import MergeWish
 from codeconvoy.schemas.results import PullRequestLink
@@ -295,6 +296,14 @@ class ConflictState(Part, frozen=True, kw_only=True):
 
     def cleared(self) -> Self:
         return self.updated(merge=None, strategy=None)
+
+
+class PaidTurns(Part, frozen=True, kw_only=True):
+    """What is needed to count the turns of a task's agent. The rules are in `turn_counts`."""
+
+    next_cause: TurnCause = TurnCause(TurnReason.FIRST)
+    latest: str = ""
+    """The id of the latest turn, whose fact may come twice."""
 
 
 class Acceptance(Part, frozen=True, kw_only=True):

@@ -24,9 +24,11 @@ from codeconvoy.schemas.job_facts import (
     RoundAnswered,
     Submission,
     TaskDelayed,
+    TurnBegun,
     VoteCast,
 )
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
+from codeconvoy.schemas.paid_turns import TurnCause
 from codeconvoy.schemas.proposals import Close, MergeTry, Void
 from codeconvoy.schemas.results import Checked, Imported, Planned, Published, Result, Reviewed, Tested, Worked
 from codeconvoy.schemas.tasks import (
@@ -231,6 +233,11 @@ class JobWorld:
     def queues(self, task: Task, merges: int = 0) -> None:
         """The round's proposal joins the gate's queue, after this try to merge."""
         self.say(Queued(task_id=task.task_id, round=task.round, proposal=merges, merges=merges))
+
+    def begins_turn(self, task: Task, cause: TurnCause | None = None) -> TurnBegun:
+        begun = TurnBegun(task_id=task.task_id, round=task.round, turn_id=str(self.state.facts), cause=cause)
+        self.say(begun)
+        return begun
 
     def answer_voids(self) -> None:
         """`proposals` answers what the orchestrator has given up."""

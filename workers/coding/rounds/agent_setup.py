@@ -1,6 +1,7 @@
 """Sets up a coding agent for a task: its dependencies, sandbox, checkout and connection to the model."""
 
 import asyncio
+import logging
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
@@ -10,9 +11,10 @@ from pathlib import Path
 import msgspec
 from cachetools import LRUCache
 
-from codeconvoy.schemas.errors import AgentError, ServiceFailed
+from codeconvoy.schemas.errors import AgentError, Refused, ServiceFailed, Unavailable
 from codeconvoy.schemas.events import Consistency
 from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.paid_turns import TurnCause
 from codeconvoy.schemas.proposals import StoredResult
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.checkouts.checkout import Checkout
@@ -61,8 +63,10 @@ from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 from codeconvoy.workers.sandbox.toolchains.browsers import PLAYWRIGHT_FOLDER
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.tasks.command_outputs import REPORT_SECONDS
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
+from codeconvoy.workers.tasks.redact_results import clean_text
 
 HOOKS_SHARE = 6
 """The time limit for a run of the hooks is the task's time limit divided by this number."""
@@ -70,6 +74,8 @@ PREPARE_STEP = "prepare"
 SERVICES_STEP = "the start of the services"
 MAX_MEASURED = 256
 """The number of jobs for which a worker remembers the durations of the check."""
+
+logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -174,12 +180,23 @@ class AgentRuns:
                 refusals=Refusals(network.forwarding.failures),
                 web_contacts=lambda: network.forwarding.contacts,
                 folders=tools.folders,
+                report_turn=self._report_turn,
             )
             try:
                 yield run
             except AgentError as error:
                 error.usage = run.usage
                 raise
+
+    async def _report_turn(self, cause: TurnCause | None) -> None:
+        if cause is not None:
+            paths = tuple(clean_text(path, self.tools.redact) for path in cause.paths)
+            cause = TurnCause(cause.reason, paths)
+        try:
+            async with asyncio.timeout(REPORT_SECONDS):
+                await self.tools.writer.report_turn(self.task, cause)
+        except (Refused, Unavailable, TimeoutError) as error:  # a count is no reason to give up paid work
+            logger.warning("a turn was not reported to job %s: %r", self.task.job_id, error)
 
     async def _open_checkout(
         self,

@@ -156,7 +156,9 @@ def undoes_others(undoings: Sequence[Undoing], collected: Collected) -> Objectio
         edit.path: conflicts_by_line(edit.content or b"") for edit in collected.edits if edit.path in marked
     }
     message = paragraphs(messages.conflict_message(marked, {}, ()), messages.markers_note(conflicts))
-    return Objection(f"it would undo the work of others in {named}", message, is_conflict=True)
+    reason = f"it would undo the work of others in {named}"
+    paths = tuple(dict.fromkeys(undoing.path for undoing in undoings))
+    return Objection(reason, message, is_conflict=True, undone_paths=paths)
 
 
 def _brief(named: str, count: int) -> str:

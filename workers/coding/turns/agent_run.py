@@ -13,6 +13,7 @@ import msgspec
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Usage
+from codeconvoy.schemas.paid_turns import TurnCause, TurnReason
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.collecting import Collected
@@ -97,7 +98,10 @@ class AgentRun:
     web_contacts: Callable[[], WebContacts | None] = lambda: None
     folders: Sequence[Path] = ()
     """The folders that the fleet writes to on this machine. A full disk there must not end the agent."""
+    report_turn: Callable[[TurnCause | None], Awaitable[None]] | None = None
+    """Has the job count a start of the program."""
     reporter: RunReporter = field(init=False)
+    _next_cause: TurnCause | None = None
     _loops: LoopGuard = field(default_factory=LoopGuard)
     _interrupts: int = 0
     _was_nudged: bool = False
@@ -146,6 +150,7 @@ class AgentRun:
                 return verdict
             objection = verdict
             message = verdict.message
+            self._next_cause = objection.turn_cause
             turns.add(objection, ended)
             fault = objection.phrase if objection.is_fault or objection.check_cause else ""
             await self.reporter.show_fault(fault)
@@ -169,6 +174,9 @@ class AgentRun:
         """Run the program once. With a subscription, check the budget before, and book the cost after."""
         if self.program.subscription:
             await self.calls.check_budget(self.usage)
+        if self.report_turn is not None:
+            await self.report_turn(self._next_cause)
+        self._next_cause = TurnCause(TurnReason.MESSAGE)  # unless the turn ends with an objection
         turn, stdin = await self._start(description, message, news)
         self.has_started = True
         began = time.monotonic()

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from codeconvoy.schemas.errors import AgentError, CheckStillFails
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
+from codeconvoy.schemas.paid_turns import MAX_TURN_PATHS, TurnCause, TurnReason
 from codeconvoy.schemas.reasons import FailedTests, FailsInCheckout, short_form
 from codeconvoy.workers.agents.size_limits import patch_hint
 from codeconvoy.workers.coding.turns.turn import Ended
@@ -34,6 +35,14 @@ class Objection:
     """The agent lacks work, and neither ignored files nor refused tools explain that."""
     is_conflict: bool = False
     """The files show the fault, so a later round explains it anew, and no draft stores the message."""
+    undone_paths: tuple[str, ...] = ()
+    """The files in which the edits would undo the work of others."""
+
+    @property
+    def turn_cause(self) -> TurnCause:
+        if self.is_conflict or self.undone_paths:
+            return TurnCause(TurnReason.CONFLICT, self.undone_paths[:MAX_TURN_PATHS])
+        return TurnCause(TurnReason.CHECK if self.check_cause else TurnReason.OBJECTION)
 
     @property
     def phrase(self) -> str:

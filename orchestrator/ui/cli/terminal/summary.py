@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from codeconvoy.orchestrator.fleet.client_records import open_command
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, duration, plain, short_line
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import campaign_summary
+from codeconvoy.orchestrator.ui.cli.terminal.cells import one_line
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_summary
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows_of_job
 from codeconvoy.orchestrator.ui.cli.terminal.reports import report_rows
@@ -30,6 +31,7 @@ from codeconvoy.schemas.job_spec import JobMode
 
 TESTS_SHOWN = 10
 TROUBLES_SHOWN = 3
+COSTLY_FILES_SHOWN = 3
 FILES_SHOWN = 10
 UNGROUPED_PATHS = 2
 _NEEDS_JOB = frozenset(
@@ -232,6 +234,9 @@ def _results(view: JobView) -> Iterator[tuple[str, str]]:
         tries = sorted(unresolved.items(), key=lambda item: -item[1])
         ways = ", ".join(f"{count} {_MERGED[Strategy(name)]}" for name, count in tries)
         yield "conflicts", f"{job.tally.conflicts}; failed tries: {ways}"
+    if costly := [f"{turns} for {path}" for path, turns in view.costly_files]:
+        files = first_names(costly, COSTLY_FILES_SHOWN)
+        yield "turns", one_line(f"{sum(job.tally.turns.values())} in all; where agents met: {files}")
     if job.spec is not None and job.spec.accept.reviewers:
         yield "reviews", review_summary(job)
     elif job.spec is not None and job.spec.pipeline.review and JobMode.FILES in job.spec.mode:

@@ -80,6 +80,15 @@ def test_what_became_of_proposals_and_conflicts_is_counted() -> None:
     assert of("tasks_total", role=role, outcome="done") == 2
 
 
+def test_turns_are_counted_by_reason() -> None:
+    world = edits()
+    of = Watched(world)
+    for path in ("a.py", "b.py", "a.py"):
+        world.begins_turn(world.one(EditWork, path)[0])
+        of.store()
+    assert [of("turns_total", reason=reason) for reason in ("first", "restart", "conflict")] == [2, 1, 0]
+
+
 def test_reviews_tests_checks_and_stale_reads_are_counted() -> None:
     world = JobWorld(spec(check="make", pipeline=Pipeline(generate=("g",), review=("r",), test=("t",))))
     of = Watched(world)

@@ -1,0 +1,80 @@
+"""Counts the turns of a job's coding agents, by reason and by file. No rule of the fold reads the counts.
+
+Rounds would be the wrong measure: one can have several turns, or none. So a worker reports each start of an
+agent's program. It knows the cause of a further turn in its round, and the job knows that of the first:
+
+    TurnBegun                          first
+    TurnBegun, with a cause            check
+    RoundAnswered: urls.py conflicts
+    TurnBegun                          conflict, urls.py
+    TurnBegun, by another worker       restart
+"""
+
+from collections import Counter
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.job.state import TaskState
+from codeconvoy.schemas.job.step import Step, more
+from codeconvoy.schemas.job_facts import TurnBegun
+from codeconvoy.schemas.paid_turns import MAX_TURN_PATHS, TurnCause, TurnReason
+from codeconvoy.schemas.tasks import CarryWork, EditWork
+
+MAX_COUNTED_FILES = 100
+_RESTART = TurnCause(TurnReason.RESTART)
+
+
+def note_next_cause(state: TaskState, answer: Answer) -> TaskState:
+    """Return the task with the cause of its next turn, in case this answer leads to one."""
+    work = state.task.work
+    if not isinstance(work, EditWork | CarryWork):
+        return state
+    if answer.kind is AnswerKind.VOID and not answer.check_cause and isinstance(work, EditWork):
+        return state  # if the round has had no turn, its cause still applies
+    paths = answer.unmerged or answer.stale
+    cause = TurnCause(_classify_answer(answer), paths[:MAX_TURN_PATHS])
+    return replace(state, paid_turns=state.paid_turns.updated(next_cause=cause))
+
+
+def _classify_answer(answer: Answer) -> TurnReason:
+    if answer.kind is AnswerKind.LANDED:
+        return TurnReason.MESSAGE
+    if answer.kind is AnswerKind.HELD:
+        return TurnReason.REVIEW
+    if answer.kind is AnswerKind.REFUSED:
+        return TurnReason.OBJECTION
+    if answer.check_output or answer.check_cause or answer.weakened:
+        return TurnReason.CHECK
+    return TurnReason.CONFIRMATION if answer.to_confirm else TurnReason.CONFLICT
+
+
+def on_turn_begun(step: Step, fact: TurnBegun) -> None:
+    state = step.tasks.get(fact.task_id)
+    if state is None or fact.turn_id == state.paid_turns.latest:
+        return
+    cause = _find_cause(state, fact)
+    paid_turns = state.paid_turns.updated(latest=fact.turn_id)
+    if fact.round == state.task.round:
+        paid_turns = paid_turns.updated(next_cause=_RESTART)
+    step.put_task(replace(state, paid_turns=paid_turns))
+    # Among equal counts the newest stay, so that a file can still enter a full list.
+    by_file = Counter(cause.paths) + Counter(step.tally.turns_by_file)
+    step.tally = replace(
+        step.tally,
+        turns=more(step.tally.turns, cause.reason.value),
+        turns_by_file=dict(by_file.most_common(MAX_COUNTED_FILES)),
+    )
+
+
+def _find_cause(state: TaskState, fact: TurnBegun) -> TurnCause:
+    if not isinstance(state.task.work, EditWork):
+        return TurnCause(TurnReason.HELPER)
+    if fact.cause is not None:
+        return fact.cause
+    if fact.round != state.task.round:  # its worker has not noticed the void yet
+        return _RESTART
+    cause = state.paid_turns.next_cause
+    if cause.reason is TurnReason.MESSAGE and not state.unread and state.task.feedback:
+        return TurnCause(TurnReason.REVIEW)  # of a change that has landed
+    return cause

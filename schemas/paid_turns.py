@@ -1,0 +1,38 @@
+"""The reasons for which a coding agent gets a turn."""
+
+from enum import StrEnum
+
+import msgspec
+
+MAX_TURN_PATHS = 20
+"""The most files that are named as the cause of one turn."""
+
+
+class TurnReason(StrEnum):
+    """Why a turn is needed."""
+
+    FIRST = "first"
+    """The agent begins its task."""
+    CONFLICT = "conflict"
+    """Others have changed its files, or it would undo their work."""
+    CONFIRMATION = "confirmation"
+    """It has to read what rules have merged."""
+    CHECK = "check"
+    """Its edits fail the check, or weaken it."""
+    REVIEW = "review"
+    """A reviewer or a tester has sent its edits back."""
+    OBJECTION = "objection"
+    """Its edits have another fault, such as a protected file or a refusal by a hook."""
+    MESSAGE = "message"
+    """Its user has sent a message or an answer, or it was interrupted for a notice."""
+    RESTART = "restart"
+    """Its program or worker has failed, or its round was stopped."""
+    HELPER = "helper"
+    """It plans, reviews or tests, and is no goal's author."""
+
+
+class TurnCause(msgspec.Struct, frozen=True):
+    """The reason for a turn, with the files in which the agent has met others."""
+
+    reason: TurnReason
+    paths: tuple[str, ...] = ()

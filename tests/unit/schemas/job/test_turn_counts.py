@@ -1,0 +1,100 @@
+"""A job counts its agents' turns by reason and by file, and its summary names the costly files."""
+
+import pytest
+
+from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.turn_counts import MAX_COUNTED_FILES
+from codeconvoy.schemas.job_spec import Pipeline, TaskSpec
+from codeconvoy.schemas.paid_turns import TurnCause, TurnReason
+from codeconvoy.schemas.results import Reviewed
+from codeconvoy.schemas.tasks import EditWork, ReviewWork, Task
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
+
+CONFLICT = {"unmerged": ("urls.py",), "strategies": (Strategy.REWORK,)}
+
+
+@pytest.fixture
+def world() -> JobWorld:
+    """A job whose only goal is in its first turn."""
+    world = JobWorld(spec(files=(), tasks=(TaskSpec(role="agent", goal="Add a route"),), pipeline=EDITS_ONLY))
+    world.imports()
+    world.begins_turn(author(world))
+    return world
+
+
+def author(world: JobWorld) -> Task:
+    return world.one(EditWork)[0]
+
+
+def meet(world: JobWorld, turns: int, *paths: str) -> None:
+    for _ in range(turns):
+        world.begins_turn(author(world), TurnCause(TurnReason.CONFLICT, paths))
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields", "reason", "files"),
+    [
+        (AnswerKind.SENT_BACK, CONFLICT, "conflict", {"urls.py": 1}),
+        (AnswerKind.SENT_BACK, {**CONFLICT, "to_confirm": True}, "confirmation", {"urls.py": 1}),
+        (AnswerKind.SENT_BACK, {"stale": ("read.py",)}, "conflict", {"read.py": 1}),
+        (AnswerKind.SENT_BACK, {"check_output": "FAILED"}, "check", {}),
+        (AnswerKind.VOID, {"check_cause": "it fails", "is_retryable": True}, "check", {}),
+        (AnswerKind.VOID, {"is_retryable": True}, "restart", {}),
+        (AnswerKind.REFUSED, {}, "objection", {}),
+    ],
+)
+def test_an_answer_is_the_cause_of_the_next_turn(world, kind, fields, reason, files):
+    world.answer(author(world), kind, **fields)
+    assert world.state.tally.turns == {"first": 1}
+    world.begins_turn(author(world))
+    assert (world.state.tally.turns, world.state.tally.turns_by_file) == ({"first": 1, reason: 1}, files)
+
+
+def test_a_turn_within_a_round_counts_once_although_the_job_is_cancelled(world):
+    world.say(world.begins_turn(author(world), TurnCause(TurnReason.CHECK)))
+    world.cancel()
+    world.answer_voids()
+    assert world.state.tally.turns == {"first": 1, "check": 1}
+
+
+def test_a_cause_outlasts_a_round_without_a_turn_and_the_late_turn_of_its_worker(world):
+    world.answer(author(world), AnswerKind.SENT_BACK, **CONFLICT)
+    voided = author(world)
+    world.answer(voided, AnswerKind.VOID, is_retryable=True)
+    world.begins_turn(voided)
+    world.begins_turn(author(world))
+    assert world.state.tally.turns == {"first": 1, "restart": 1, "conflict": 1}
+
+
+def test_a_reviewer_is_a_helper_and_its_rejection_costs_the_author_a_turn():
+    world = JobWorld(spec(pipeline=Pipeline(generate=("agent",), review=("judge",), test=())))
+    world.imports("a.py")
+    world.writes(world.one(EditWork))
+    reviewer, _ = world.one(ReviewWork)
+    world.begins_turn(reviewer)
+    world.answer(reviewer, result=Reviewed(approved=False, lens="", comments=("No",)))
+    world.begins_turn(author(world))
+    assert world.state.tally.turns == {"helper": 1, "review": 1}
+
+
+def test_a_costly_file_enters_a_full_list(world):
+    meet(world, 1, *map(str, range(MAX_COUNTED_FILES)))
+    meet(world, 2, "late.py")
+    by_file = world.state.tally.turns_by_file
+    assert (len(by_file), by_file["late.py"]) == (MAX_COUNTED_FILES, 2)
+
+
+def test_the_summary_names_only_the_files_that_have_cost_many_turns(world):
+    def read_row() -> str | None:
+        return dict(summary(JobView(world.state), world.now)).get("turns")
+
+    meet(world, 2, "a.py", "uv.lock")
+    assert read_row() is None
+    meet(world, 1, "a.py", "uv.lock", "rare.py")
+    meet(world, 1, "uv.lock")
+    assert read_row() == "5 in all; where agents met: 4 for uv.lock, 3 for a.py"
+    meet(world, 60, "uv.lock")
+    assert read_row() == "65 in all; where agents met: 64 for uv.lock"

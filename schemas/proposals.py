@@ -504,3 +504,5 @@ class StoredResult(_Record, frozen=True, kw_only=True):
     """
     attached: bytes | None = None
     """If set, this record holds only the content of an attachment."""
+    is_uncorrected: bool = False
+    """The round has failed with a fault that `objection` or the files' conflicts show."""

@@ -250,6 +250,33 @@ def test_a_draft_stores_only_what_its_files_do_not_show(author):
     assert not editing._state.objection
 
 
+@pytest.mark.extended
+def test_a_round_after_three_failed_turns_repeats_nothing(author):
+    agent = author.agent
+    paths = ["old.py", "a.py", "b.py"]
+    turns = iter((1, 2, 3))
+
+    def write_from_memory(root):
+        for path in paths[: next(turns)]:
+            (root / path).write_bytes(b"mine\n")
+
+    editing = agent.begin(write_from_memory)
+    for path in paths:
+        agent.world.edit({path: b"theirs\n"}, summary=f"Change {path}")
+    follow(editing)
+    with pytest.raises(AgentError) as failed:
+        asyncio.run(editing.complete(None))
+    editing.tools.redact = str
+    editing.tools.writer = SimpleNamespace(
+        record=lambda task, payload: replace(agent.world.record(payload, task.task_id), round=task.round)
+    )
+    agent.former = asyncio.run(editing.collect_draft())
+    text, _ = author.resume(feedback=(failed.value.reason,))
+    assert text.startswith("Resolve the merge conflicts in b.py.")
+    assert (text.count("Resolve"), text.count("theirs")) == (1, 1)
+    assert "a.py" not in text
+
+
 def test_failed_requests(message):
     failures = [FailedRequest(f"'https://{host}.invalid' was refused", "Use --internet") for host in "ab"]
     refusals = Refusals(failures, conversation=Refusals(failures[:1]).take().encode())

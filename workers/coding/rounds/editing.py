@@ -364,6 +364,7 @@ class EditRound:
             left_out=(*left_out, *self._state.unseen.ignored),
             named_files=self._state.unseen.named,
             is_unjudged=self._is_unjudged,
+            is_uncorrected=self.run.is_uncorrected,
             script=script,
             began_at=self.began_at,
         )

@@ -126,7 +126,11 @@ class OthersWork:
         restoration = await asyncio.to_thread(
             work.restore, _changed(edits), self._guard(changes, is_notified=None)
         )
-        undoings = [undoing._replace(question="") for undoing in restoration.undoings]
+        undoings = [  # without the files of earlier notices, which the agent has dealt with
+            undoing._replace(question="")
+            for undoing in restoration.undoings
+            if undoing.path in (*paths, *to_confirm) or not notices_of([undoing]) <= self._notices
+        ]
         self._notices |= notices_of(undoings)
         marked = [
             path for path in paths if path in collected and has_conflict(collected[path].content or b"")

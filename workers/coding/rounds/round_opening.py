@@ -88,6 +88,8 @@ class RoundOpening:
             request = messages.continuation_message(self._run.inbox.unread)
         elif self._state.work.was_overtaken:
             request = "" if resolve else messages.OVERTAKEN
+        elif (resolve or stored.objection) and self._follows_uncorrected(stored):
+            request = ""  # the feedback is the same fault, in the words for the user
         else:
             request = paragraphs(
                 messages.again_message(self._task, self._run.briefing.checks),
@@ -168,6 +170,12 @@ class RoundOpening:
                 self._state.check.may_be_slow = True
         elif inbox.unread:  # the goal is the subject of a commit already
             self._state.default_message = default_message(self._run.task, inbox.unread)
+
+    def _follows_uncorrected(self, stored: StoredResult) -> bool:
+        record = stored.proposal
+        is_previous = (record.task_id, record.round) == (self._task.task_id, self._task.round - 1)
+        is_own = isinstance(record.payload, Proposed) and record.payload.role in ("", self._task.role)
+        return stored.is_uncorrected and is_previous and is_own
 
     def _has_seen_feedback(self, stored: StoredResult) -> bool:
         """Return whether a conversation is stored that is from this round, or ends with a question."""

@@ -84,6 +84,8 @@ class AgentRun:
     is_repeated: bool = False
     """Another worker started this round and did not finish it."""
     has_started: bool = False
+    is_uncorrected: bool = False
+    """The last turn that the round allows has ended with an objection."""
     conversation: AgentConversation = field(init=False)
     summary: str = ""
     """The agent's last message."""
@@ -154,6 +156,7 @@ class AgentRun:
             turns.add(objection, ended)
             fault = objection.phrase if objection.is_fault or objection.check_cause else ""
             await self.reporter.show_fault(fault)
+        self.is_uncorrected = True
         raise turns.error_for(objection, ended, preset.title, self.task.task_id)
 
     def _suspect_program(self, reason: str, *, is_first_turn: bool) -> None:

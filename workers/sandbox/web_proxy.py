@@ -279,7 +279,7 @@ async def _read_body(client: Streams, headers: dict[bytes, bytes]) -> bytes:
     if b"transfer-encoding" in headers or length > _MAX_BODY_BYTES:
         raise _RefusalError(
             HTTPStatus.REQUEST_ENTITY_TOO_LARGE,
-            "no large or chunked upload is forwarded to this server",
+            FailedRequest("no large or chunked upload is forwarded to this server", "Use your own shell"),
         )
     return await client[0].readexactly(length)
 

@@ -36,6 +36,7 @@ from tests.bench import (
     landing,
     large_repository,
     merge_driver,
+    moved_code,
     ordinary_job,
     overhead,
     pipeline,
@@ -89,6 +90,7 @@ ALL: Mapping[str, Measure] = {
     "year": fleet_year.measure,
     "large-repository": large_repository.measure,
     "merge": merge_driver.measure,
+    "moves": moved_code.measure,
     "board": board.measure,
     "result-page": board.measure_result,
 }

@@ -50,8 +50,8 @@ def edits(checkout: Checkout) -> dict[str, bytes | None]:
     return {edit.path: edit.content for edit in collect(checkout).edits}
 
 
-def move(checkout: Checkout, number: int, *, with_markers: bool = False) -> Moved:
-    return asyncio.run(checkout.move_to(number, with_markers=with_markers))
+def move(checkout: Checkout, number: int, **options: bool) -> Moved:
+    return asyncio.run(checkout.move_to(number, **options))
 
 
 def shell(directory: Path, script: str) -> str:

@@ -111,7 +111,8 @@ class _Growth:
                 continue
             is_anchored = is_anchored or old in self._anchors
             is_equal = is_anchored or (is_equal and self._old[old].strip() == self._new[new].strip())
-            if is_anchored or (is_equal and is_blank(self._old, old + step)):
+            is_other_definition = step < 0 and indentation(self._old[old]) > indentation(self._old[reached])
+            if is_anchored or (is_equal and is_blank(self._old, old + step) and not is_other_definition):
                 reached = old
         return abs(reached - anchor)
 

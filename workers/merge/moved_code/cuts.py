@@ -1,12 +1,16 @@
 """Finds the lines that a moved block has become in the editor's version of its file."""
 
 from bisect import bisect_left
+from collections import Counter
 from collections.abc import Iterator, Sequence, Set
 
+from codeconvoy.workers.merge.moved_code.blocks import find_anchors
 from codeconvoy.workers.merge.moved_code.lines import (
+    WORD,
     Block,
     Lines,
     diff_lines,
+    has_word,
     indentation,
     is_blank,
     is_similar,
@@ -19,7 +23,8 @@ class Alignment:
     def __init__(self, old: Lines, new: Lines) -> None:
         self.old = old
         self.new = new
-        self.hunks = diff_lines(old, new)
+        hunks = diff_lines(old, _undo_small_edits(old, new))
+        self.hunks = [part for hunk in hunks for part in _split_at_bracket(old, new, hunk)]
         self._added = {number for hunk in self.hunks for number in hunk.new}
 
     def locate(self, position: int) -> range:
@@ -58,12 +63,53 @@ class Alignment:
             return _at(hunk.new.start + above)
         if self._are_similar(hunk.old[-below:], hunk.new[-below:]):
             return _at(hunk.new.stop - below)
-        return hunk.new
+        return range(hunk.new.start, self.locate_start(hunk.old.stop))
 
     def _are_similar(self, old: range, new: range) -> bool:
         pairs = zip(old, new, strict=False)
         similar = [is_similar(self.old[one], self.new[two]) for one, two in pairs]
         return len(old) == len(new) and similar.count(True) > similar.count(False)
+
+
+def _split_at_bracket(old: Lines, new: Lines, hunk: Block) -> list[Block]:
+    """Pair the brackets that close one definition, if the diff has taken that of the next one."""
+    if is_blank(old, hunk.old.stop) or has_word(bracket := old[hunk.old.stop]):
+        return [hunk]
+
+    def find_end(lines: Lines, span: range) -> int:
+        filled = (at for at in span if not is_blank(lines, at))
+        return next(
+            (at for at in filled if len(indentation(lines[at])) <= len(indentation(bracket))), span.stop
+        )
+
+    one = find_end(old, hunk.old)
+    other = find_end(new, hunk.new)
+    if not old[one] == new[other] == bracket:
+        return [hunk]
+    above = Block(range(hunk.old.start, one), range(hunk.new.start, other))
+    below = Block(range(one + 1, hunk.old.stop + 1), range(other + 1, hunk.new.stop + 1))
+    return [part for part in (above, below) if part.old or part.new]
+
+
+def _undo_small_edits(old: Lines, new: Lines) -> Lines:
+    """Give an edited line its old text if a rare word shows which that is.
+
+    After a wide rename, a diff would otherwise pair the blank lines of unrelated definitions.
+    """
+    restored = list(new)
+    for one, other in dict(find_anchors(_index_words(old, set(new)), _index_words(new, set(old)))).items():
+        if indentation(old[one]) == indentation(new[other]) and is_similar(old[one], new[other]):
+            restored[other] = old[one]
+    return restored
+
+
+def _index_words(lines: Lines, unchanged: Set[bytes]) -> dict[bytes, int]:
+    """Return the line of each word that occurs once in the changed lines."""
+    words = [
+        (word, at) for at, line in enumerate(lines) if line not in unchanged for word in WORD.findall(line)
+    ]
+    counts = Counter(word for word, _ in words)
+    return {word: at for word, at in words if counts[word] == 1}
 
 
 def _at(position: int) -> range:

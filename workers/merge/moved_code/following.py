@@ -7,7 +7,7 @@ from typing import NamedTuple
 from codeconvoy.workers.merge.file_history import split_lines
 from codeconvoy.workers.merge.markers import has_conflict
 from codeconvoy.workers.merge.moved_code.cuts import Alignment, find_cuts
-from codeconvoy.workers.merge.moved_code.lines import Lines, is_blank
+from codeconvoy.workers.merge.moved_code.lines import Lines, diff_lines, is_blank
 from codeconvoy.workers.merge.moved_code.moves import Files, MovedBlock, find_moved_blocks
 from codeconvoy.workers.merge.moved_code.restyling import restyle
 from codeconvoy.workers.merge.sides import Sides
@@ -37,12 +37,12 @@ def follow_moves(files: Mapping[str, Sides]) -> Mapping[str, Sides]:
 
 
 def rewrite_sides(files: Mapping[str, Sides]) -> tuple[dict[str, Sides], dict[str, str]]:
-    """Return the result of `follow_moves`, and a description of the imports that files lack, by path."""
+    """Return the result of `follow_moves`, and what has not followed, such as an import, by path."""
     files = {path: sides for path, sides in files.items() if all(map(_is_plain_text, filter(None, sides)))}
     base, ours, theirs = (_read_version(files, side) for side in range(3))
     flaws: dict[str, str] = {}
     blocks = [*_repeat_moves(base, ours, theirs, flaws), *_repeat_moves(base, theirs, ours, flaws)]
-    paths = sorted({path for block in blocks for path in (block.source, block.target)})
+    paths = sorted({path for block in blocks for path in (block.source, block.target)} | flaws.keys())
     rewritten = {
         path: _join_lines(files[path], [side.get(path) for side in (base, ours, theirs)]) for path in paths
     }
@@ -69,7 +69,7 @@ def _join_lines(given: Sides, versions: Iterable[Lines | None]) -> Sides:
 
 def _repeat_moves(base: _Version, mover: Files, editor: _Version, flaws: dict[str, str]) -> list[MovedBlock]:
     """Make the mover's moves out of edited files in `base` and `editor`, and return them. Add to `flaws`."""
-    transfers = list(_plan_transfers(base, mover, editor))
+    transfers = list(_plan_transfers(base, mover, editor, flaws))
     blocks = [transfer.block for transfer in transfers]
     uncut = {block.source: (base[block.source], editor[block.source]) for block in blocks}
     for source in uncut:
@@ -93,7 +93,7 @@ def _repeat_moves(base: _Version, mover: Files, editor: _Version, flaws: dict[st
     return blocks
 
 
-def _plan_transfers(base: Files, mover: Files, editor: Files) -> Iterator[_Transfer]:
+def _plan_transfers(base: Files, mover: Files, editor: Files, flaws: dict[str, str]) -> Iterator[_Transfer]:
     sources = [path for path, old in base.items() if old not in (mover.get(path), editor.get(path, old))]
     if not sources or not (moved := find_moved_blocks(base, mover, sources)):
         return
@@ -109,15 +109,22 @@ def _plan_transfers(base: Files, mover: Files, editor: Files) -> Iterator[_Trans
             if (block.target in base) == (block.target in editor)
             and not all(at in taken or is_blank(old, at) for at in block.old)
         }
-        edit = Alignment(old, new)
-        near = {at for hunk in edit.hunks for at in range(hunk.old.start - _NEARBY, hunk.old.stop + _NEARBY)}
+        hunks = diff_lines(old, new)
+        near = {at for hunk in hunks for at in range(hunk.old.start - _NEARBY, hunk.old.stop + _NEARBY)}
         is_reordered = any(block.target == source for block in blocks.values())
         if source in mover and not is_reordered and all(map(near.isdisjoint, blocks)):
             continue
-        for lines, cut in find_cuts(edit, list(blocks), is_deleted=source not in mover):
+        for lines, cut in find_cuts(Alignment(old, new), list(blocks), is_deleted=source not in mover):
             block = blocks[lines]
             if texts := restyle(_take(old, lines), _take(new, cut), _take(mover[block.target], block.new)):
-                yield _Transfer(block, cut, *texts)
+                yield _Transfer(blocks.pop(lines), cut, *texts)
+        removed = {at for hunk in hunks for at in hunk.old if not is_blank(old, at)}
+        if missed := {block.target for block in blocks.values() if not removed.isdisjoint(block.old)} - {
+            source
+        }:
+            flaws[source] = (
+                f"edited code has moved to {', '.join(sorted(missed))}, and not all edits could follow"
+            )
 
 
 def _take(lines: Lines, span: range) -> Lines:

@@ -70,6 +70,8 @@ def add_import(text: str, new: Import) -> str:
         return text[:position] + line + text[position:]
     rest = _PREAMBLE.sub("", text, count=1)
     gap = "" if rest.startswith(newline) else newline
+    if not new.tail and rest.startswith(("def ", "async def ", "class ", "@")):
+        gap += newline  # as Python's formatters want it
     return newline.join(filter(None, (text.removesuffix(rest), line + gap + rest)))
 
 

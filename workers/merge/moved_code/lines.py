@@ -9,7 +9,7 @@ import pygit2
 from pygit2.enums import DiffOption
 
 Lines = Sequence[bytes]
-_WORD = re.compile(rb"[\w\x80-\xff]{2}")
+WORD = re.compile(rb"[\w\x80-\xff]{2,}")
 _COMPARED_BYTES = 200
 _MIN_SIMILARITY = 0.7
 
@@ -47,7 +47,7 @@ def is_blank(lines: Lines, number: int) -> bool:
 
 
 def has_word(line: bytes) -> bool:
-    return _WORD.search(line) is not None
+    return WORD.search(line) is not None
 
 
 def is_similar(one: bytes, other: bytes) -> bool:

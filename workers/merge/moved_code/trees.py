@@ -37,7 +37,8 @@ def may_follow_moves(terms: Terms) -> bool:
 
 def may_miss_moves(tree: MergedTree) -> bool:
     """Return whether a merge conflicts, or has lines that both sides remove: one may only have moved them."""
-    return bool(tree.clashes) or any(map(_both_remove_lines, tree.shared))
+    is_reformatted = MergeRule.LAYOUT in tree.rules
+    return bool(tree.clashes) or (not is_reformatted and any(map(_both_remove_lines, tree.shared)))
 
 
 def _both_remove_lines(sides: Sides) -> bool:

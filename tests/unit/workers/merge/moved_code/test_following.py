@@ -8,25 +8,9 @@ from codeconvoy.workers.merge.moved_code.blocks import Block, find_blocks
 from codeconvoy.workers.merge.moved_code.following import follow_moves
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import mark_text
+from tests.support.samples.moved_code import CART, MAIN, TAX, module
 
-CART = """class Cart:
-    def wrap(self):
-        rate = 10
-        log("wrapping")
-        return rate * self.count
-
-    def ship(self):
-        return self.count + 4
-"""
-TAX = "def tax(amount):\n    share = amount / 5\n    return round(share)\n"
-MAIN = "def main():\n    options = parse()\n    serve(options)\n"
 OTHER = "def other():\n    return None\n"
-
-
-def module(*parts):
-    return "\n\n".join(parts)
-
-
 SHOP = {"shop": module(MAIN, CART, TAX), "util": OTHER}
 
 
@@ -68,7 +52,7 @@ EDITS = {
     "line": CART.replace("10", "5"),
     "first line": CART.replace("Cart", "Cart(Base)"),
     "rename": CART.replace("self", "this"),
-    "deletion": CART.replace('        log("wrapping")\n', ""),
+    "deletion": CART.replace('        print("wrapping")\n', ""),
     "last method deleted": CART[: CART.index("\n    def ship")],
     "method": CART + "\n    def clear(self):\n        self.count = 0\n",
     "decorator": "@final\n" + CART,
@@ -83,6 +67,6 @@ def test_the_result_is_that_of_editing_first_and_then_moving(move, edit):
 
 
 def test_a_block_may_lack_lines_and_have_others():
-    copy = indent(CART.replace('log("wrapping")', "a = 1\n        b = 2"), "  ")
+    copy = indent(CART.replace('print("wrapping")', "a = 1\n        b = 2"), "  ")
     found = find_blocks(SHOP["shop"].encode(), TAX.encode(), module(TAX, copy).encode())
     assert found == [Block(range(5, 13), range(5, 14))]

@@ -1,0 +1,117 @@
+"""An edit follows moved code wherever two changes are merged, whichever of them came first."""
+
+import asyncio
+
+import pygit2
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.schemas.errors import BadInput, FilesNotMerged
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.proposals import Terms
+from codeconvoy.schemas.tasks import RevertWork
+from codeconvoy.workers.git.rebase.commits import pick
+from codeconvoy.workers.tasks.git_work.executor import GitTasks
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.samples.moved_code import CART, MAIN, TAX, module
+from tests.support.worlds.checkout_world import CheckoutWorld, edits, move
+from tests.support.worlds.task_world import TaskWorld, a_task
+
+BASE = {"shop.py": module(MAIN, CART).encode(), "tax.py": TAX.encode()}
+MOVE = {"shop.py": MAIN.encode(), "tax.py": module(TAX, CART).encode()}
+EDIT = {"shop.py": BASE["shop.py"].replace(b"10", b"7")}
+BOTH = {**MOVE, "tax.py": MOVE["tax.py"].replace(b"10", b"7")}
+in_both_orders = pytest.mark.parametrize(("first", "second"), [(MOVE, EDIT), (EDIT, MOVE)])
+
+
+def contents(proposed):
+    return {edit.path: edit.content for edit in proposed.edits}
+
+
+def run_merge_task(first, second, strategies=(Strategy.STRUCTURAL,), is_gated=True):
+    world = TaskWorld(BASE)
+    world.propose(first, "first")
+    world.propose(second, "second", snapshot=0, strategies=strategies, is_gated=is_gated)
+    return asyncio.run(world.merger.execute(world.merges[0]))
+
+
+@in_both_orders
+def test_a_merge_task_follows_if_there_is_a_check(first, second):
+    proposed = run_merge_task(first, second)
+    assert first | contents(proposed) == BOTH
+    assert (proposed.rules, proposed.needs_check) == (("moves",), True)
+    with pytest.raises(FilesNotMerged):
+        run_merge_task(first, second, is_gated=False)
+
+
+def test_git_alone_does_not_merge_the_deletion_of_moved_code():
+    deletion = {"shop.py": b"# Shop\n" + MAIN.encode()}
+    with pytest.raises(FilesNotMerged, match="moved code"):
+        run_merge_task(MOVE, deletion, (Strategy.THREE_WAY, Strategy.STRUCTURAL))
+    assert contents(run_merge_task(MOVE, deletion)) == BASE | deletion
+
+
+@pytest.mark.extended
+@in_both_orders
+def test_a_running_checkout(tmp_path, first, second):
+    world = CheckoutWorld(tmp_path, BASE)
+    checkout = world.open()
+    for path, text in second.items():
+        (checkout.path / path).write_bytes(text)
+    number = world.world.edit(first).change
+    assert move(checkout, number).conflicts
+    assert move(checkout, number, follows_moves=True).snapshot == number
+    assert (first | edits(checkout), checkout.rules) == (BOTH, ("moves",))
+
+
+@pytest.mark.extended
+def test_nothing_is_merged_into_conflict_markers(tmp_path):
+    world = CheckoutWorld(tmp_path, {"text": b"a\nb\nc\nd\ne\n"})
+    checkout = world.open()
+    marked = b"a\n<<<<<<< yours\nmine\n=======\nb\nc\nd\n>>>>>>> others\ne\n"
+    (checkout.path / "text").write_bytes(marked)
+    number = world.world.edit({"text": b"a\nb\nC\nd\ne\nf\n"}).change
+    assert move(checkout, number).snapshot < number
+    assert edits(checkout) == {"text": marked}
+    assert list(move(checkout, number, with_markers=True).conflicts) == ["text"]
+    assert edits(checkout) == {"text": marked.replace(b"c\n", b"C\n") + b"f\n"}
+    move(checkout, world.world.edit({"text": b"a\nnew\ne\nf\n"}).change, with_markers=True)
+    assert edits(checkout) == {"text": b"a\n<<<<<<< yours\nmine\n=======\nnew\n>>>>>>> others\ne\nf\n"}
+
+
+@pytest.mark.extended
+@in_both_orders
+def test_the_later_goal_is_applied_alone(tmp_path, first, second):
+    path = repository(tmp_path / "repo", BASE)
+    base = git(path, "rev-parse", "HEAD")
+    commit(path, first)
+    commit(path, BOTH)
+    repo = pygit2.Repository(path)
+    later = [repo.head.peel(pygit2.Commit)]
+    assert pick(repo, later, base) is None
+    assert {
+        file.name: file.data for file in repo[pick(repo, later, base, is_checked=True)].tree
+    } == BASE | second
+
+
+def drop_first(tmp_path, first, later):
+    world = CheckoutWorld(tmp_path, BASE).world
+    world.edit(first, job="dropped")
+    [change] = asyncio.run(world.log.changes("w"))
+    world.edit(later, job="kept")
+    task = a_task(RevertWork(job_id="dropped", paths=(), reason="", tasks=(change.task_id,)))
+    task = replace(task, job_id="", workspace="w", terms=Terms(strategies=(), is_gated=True))
+    return asyncio.run(GitTasks(world.access).execute(task))
+
+
+@pytest.mark.extended
+@in_both_orders
+def test_the_earlier_goal_is_dropped(tmp_path, first, second):
+    proposed = drop_first(tmp_path, first, BOTH)
+    assert (BOTH | contents(proposed), proposed.rules) == (BASE | second, ("moves",))
+
+
+@pytest.mark.extended
+def test_an_edit_stays_if_the_mover_has_built_on_it(tmp_path):
+    with pytest.raises(BadInput, match="others have built on"):
+        drop_first(tmp_path, EDIT, {**BOTH, "tax.py": BOTH["tax.py"].replace(b"7", b"8")})

@@ -254,7 +254,7 @@ def test_real_agents_get_the_rules_apart_from_their_goals_also_when_resumed(plac
     assert "check takes " in claude.system
     assert "* Break it too" in claude.system
     assert "check takes " in prompts_in(codex)
-    assert f"{OTHER_GOALS}\\n* Break it" in str(codex.body)
+    assert f"{OTHER_GOALS}\\n* /break it" in str(codex.body)
 
 
 def test_a_real_agent_is_stopped_at_its_limit_of_cost_and_another_takes_over_a_failed_task(

@@ -342,7 +342,10 @@ def test_an_agent_is_told_of_another_job_and_gets_the_rules_in_its_message(place
     tree = place.run(sed("cp ~/told told; cp ~/convoy-other-tasks.txt others", role="prompted"))
     told = tree["told"].decode()
     place.fleet.convoy("cancel", job_id).good()
-    assert tree["others"].decode() == f"{OTHER_GOALS}\n* Wait for ever and ever"
+    assert (
+        tree["others"].decode()
+        == f"{OTHER_GOALS}\n* Wait for ever and ever RUN while echo .; do sleep 1; done"
+    )
     assert "Wait for ever" not in told
     assert told.startswith("Be brief.\n\nRUN ")
     assert RULES[-1] in told

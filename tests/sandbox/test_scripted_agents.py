@@ -100,6 +100,7 @@ def test_work_that_is_undone_after_a_notice_is_reported(place: Place) -> None:
     summary = fleet.convoy("watch", job_id).good().out
     assert re.search(r"(?m)^altered .* first.txt \(change 1", summary)
     assert re.search(r"(?m)^restored .* calc.py \(change 1", summary)
+    assert "first.txt" in fleet.ended(job_id).tally.turns_by_file
     assert "altered" in fleet.convoy("why", "first.txt:1", "-w", spec["workspace"]).good().out
     assert git(place.directory / "repo", "show", f"convoy/{spec['workspace']}:calc.py").count("a + b")
     assert fleet.audit().clean
@@ -431,6 +432,7 @@ def test_an_agent_fails_if_the_check_keeps_failing_with_its_edits(place):
     _, status, reason = state_of(job, "broken")
     assert status is TaskStatus.FAILED
     assert "the check fails with its edits" in reason
+    assert job.tally.turns == {"first": 1, "check": 2}
 
 
 def test_agents_that_write_one_new_file_both_keep_their_work(place):

@@ -1560,6 +1560,10 @@ components:
           - $ref: '#/components/schemas/TicketIssue'
           - type: 'null'
           default: null
+        is_deadline_given:
+          description: The user has set `deadline_seconds` to exactly its default. Filled in when the job is read.
+          type: boolean
+          default: false
       required:
       - repository
       additionalProperties: false

@@ -95,3 +95,5 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """See `CheckFailed.is_early`."""
     group_usd: float = 0.0
     """See `Void.group_usd`."""
+    contested: tuple[str, ...] = ()
+    """With `Terms.takes_turns`: the files in which others were quicker, or `CheckFailed.contested`."""

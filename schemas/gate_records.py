@@ -138,6 +138,8 @@ class CheckFailed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="co
     """The check keeps failing without any change, so nobody is blamed, and the proposal's job ends."""
     is_early: bool = False
     """With `is_free`: a run has failed with the proposal, and no control run has proved it at fault."""
+    contested: tuple[str, ...] = ()
+    """The folders, each with a final slash, to which both the proposal and concurrent changes add files."""
 
 
 class HeadChecked(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.HeadChecked"):

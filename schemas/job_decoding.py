@@ -17,7 +17,7 @@ from codeconvoy.schemas.deprecated.job_fields import current_fields
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_settings import OVERRIDABLE
-from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS, JobSpec
+from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS, JOB_SECONDS, JobSpec
 from codeconvoy.schemas.named_checks import validate_named_checks
 
 MAX_DEPTH = 20
@@ -60,6 +60,8 @@ def as_spec(raw: object) -> JobSpec:
         checked = {**checked, "budget": {"usd": usd}}
     if "given" not in checked:
         checked = _with_overrides(checked)
+    if checked.get("deadline_seconds") == JOB_SECONDS:
+        checked = {"is_deadline_given": True, **checked}
     if checked.get("until"):
         checked = {"deadline_seconds": CAMPAIGN_SECONDS, **checked}
     if isinstance(named := checked.get("check"), dict):

@@ -105,6 +105,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """The pool whose workers run the job's agents and commands; empty: the workers without a pool."""
     queued_at: int = 0
     """If not 0, the job waits for `JobAdmitted`, and this time is its place in its owner's queue."""
+    takes_turns: bool = False
+    """See `Switches.takes_turns`. False in records from before those rules."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):
@@ -191,6 +193,8 @@ class MergeBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codec
     tried: tuple[Tried, ...] = ()
     failed_turns: int = 0
     """See `Worked.failed_turns`. The round's answer may lack the result."""
+    is_deferred: bool = False
+    """Another task has reserved `files`. The job dispatches the merge once they are free."""
 
 
 class Queued(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Queued"):
@@ -204,6 +208,17 @@ class Queued(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvo
     """The number of the round's latest try to merge. It orders this fact among those of merges."""
     failed_turns: int = 0
     """See `Worked.failed_turns`. The round's answer may lack the result."""
+
+
+class ClaimAnswered(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ClaimAnswered"):
+    """A round has its turn on the files that it has claimed, or still has to wait."""
+
+    task_id: str
+    round: int
+    workspace: str
+    change: int
+    """The workspace's latest change, which the round must see."""
+    is_granted: bool = True
 
 
 class CloseAnswered(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CloseAnswered"):
@@ -618,6 +633,7 @@ FactPayload = (
     | RetestFact
     | MergeAsked
     | TurnBegun
+    | ClaimAnswered
 )
 
 

@@ -55,6 +55,8 @@ class GoalSettings(msgspec.Struct, frozen=True, kw_only=True):
     model: str
     usd: float
     limits: JobLimits
+    is_deadline_given: bool = False
+    """See `JobSpec.is_deadline_given`."""
 
 
 class JobSettings(msgspec.Struct, frozen=True, kw_only=True):
@@ -91,6 +93,8 @@ def _with_tasks(spec: JobSpec, settings: GoalSettings, given: GivenSettings) -> 
     """Give each goal an agent. The agents of a plan or of a campaign share the tasks that it will make."""
     if "budget" not in given.names:
         spec = replace(spec, budget=replace(spec.budget, usd=settings.usd))
+    if "deadline_seconds" not in given.names:
+        spec = replace(spec, is_deadline_given=settings.is_deadline_given)
     if settings.model:
         spec = replace(spec, models=dict.fromkeys(settings.agents, settings.model) | spec.models)
     if spec.plans_goals or spec.until:

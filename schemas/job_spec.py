@@ -31,6 +31,8 @@ CODING_AGENT_SECONDS = 3_600
 """The default deadline of a coding agent's round, in seconds."""
 SETUP_SECONDS = 2 * CODING_AGENT_SECONDS
 """The same for a round that writes settings. It includes all trials, and the next round would start over."""
+JOB_SECONDS = 7_200
+"""The default deadline of a job. It counts from the job's latest landing."""
 CAMPAIGN_SECONDS = 365 * 86_400
 """The default deadline of a campaign, which ends by its budget or its lack of progress instead."""
 MODEL_NAME = re.compile(r"\w[\w.:/@+\[\]-]{0,199}", re.ASCII)
@@ -436,7 +438,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     """Rounds of one task's work, the first included."""
     task_deadline_seconds: int = 0
     """The time limit of a round; 0: 600, or 3,600 if a task has no path, since coding agents take long."""
-    deadline_seconds: int = 7_200
+    deadline_seconds: int = JOB_SECONDS
     budget: Budget = Budget()
     priority: int = 0
     """A worker's next free slot goes to the waiting task with the highest priority."""
@@ -522,6 +524,13 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     own, with its own goal, branch and pull request. They share the first one's budget."""
     issue: TicketIssue | None = None
     """The issue of a ticket. Filled in by `convoy tickets`."""
+    is_deadline_given: bool = False
+    """The user has set `deadline_seconds` to exactly its default. Filled in when the job is read."""
+
+    @property
+    def has_default_deadline(self) -> bool:
+        """Whether the user has set no time limit, so that each landing extends the job's."""
+        return self.deadline_seconds == JOB_SECONDS and not self.is_deadline_given
 
     @property
     def changes_nothing(self) -> bool:

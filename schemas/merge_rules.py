@@ -78,9 +78,6 @@ SAFE_RULES = frozenset(
 )
 """The rules whose results are trusted like a clean merge by git. Folds read this set: never remove a rule."""
 
-MAX_CONFIRMATIONS = 8
-"""The most merges that one task's author has to confirm. Further merges rely on the check alone."""
-
 
 def needs_check(rules: Iterable[str]) -> bool:
     """Return whether a merge by these rules may land only after the job's check has passed on it."""

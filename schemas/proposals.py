@@ -7,6 +7,8 @@ is none; the orchestrator ends rounds and jobs. One partition holds all records 
 Contents are named as git names them: by the id of the blob and the mode.
 """
 
+from enum import StrEnum
+
 import msgspec
 
 from codeconvoy.schemas.answers import Refusal
@@ -37,6 +39,8 @@ IGNORED = "git ignores it"
 GIT_HEAD = ".git/HEAD"
 """The path of a `LeftOut` if the edits were made on an older commit, so that they undo later work."""
 MAX_EDITS = 1_000
+MAX_CONTESTED = 50
+"""The most paths that a claim names. A reservation also covers the other files of its change."""
 MAX_PROPOSAL_BYTES = 8_000_000
 """The limit of all contents of a proposal together. It leaves room in the record for the other fields."""
 
@@ -230,6 +234,10 @@ class Terms(_Record, frozen=True, kw_only=True):
     """The first of the jobs that this job continues; empty if there is none."""
     account_usd: float = 0.0
     """The budget that the job shares with all jobs of its account; 0: there is none."""
+    takes_turns: bool = False
+    """The job claims contested files before a rework, and the proposal waits for reserved ones."""
+    may_rework: bool = False
+    """A rework costs no round, so `is_last_round` does not rule it out."""
 
 
 class Judged(_Record, frozen=True, kw_only=True):
@@ -375,6 +383,34 @@ class Close(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconv
     """All tasks of the job: their rounds are forgotten."""
 
 
+class ClaimKind(StrEnum):
+    """What a task needs some files for."""
+
+    REWORK = "rework"
+    """No other rework of these files runs beside its own."""
+    RESERVE = "reserve"
+    """Besides, no other agent's change lands in any file that the task edits."""
+    MERGE = "merge"
+    """Its finished change only waits for the end of a reservation."""
+
+
+class FilesClaimed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.FilesClaimed"):
+    """The orchestrator asks for a round's turn on some files. Repeated until it is granted."""
+
+    paths: tuple[str, ...]
+    """See `Answer.contested`."""
+    kind: ClaimKind = ClaimKind.REWORK
+    tests: tuple[str, ...] = ()
+    """The first tests that a repair is for; empty if they are unknown, or if it is no repair."""
+    title: str = ""
+    """The task's name, its file or the start of its goal, which is shown for the tasks that wait for it."""
+    is_repeat: bool = False
+
+
+class FilesReleased(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.FilesReleased"):
+    """The orchestrator ends a round's turn, or its wait for one."""
+
+
 ProposalPayload = (
     WorkspaceOpened
     | Proposed
@@ -388,6 +424,8 @@ ProposalPayload = (
     | WorkspaceMoved
     | BaseListed
     | ChangesChosen
+    | FilesClaimed
+    | FilesReleased
 )
 
 

@@ -19,6 +19,7 @@ from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unencodable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job import fold as job_fold
+from codeconvoy.schemas.job.scheduling.parallel import starts_agent
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import AnswerSubmission, Command, Dispatch, Propose, Say, StartFollowUp
 from codeconvoy.schemas.job.timing.waits import next_look, timed_facts
@@ -139,7 +140,9 @@ class Orchestrator(JobConsumer):
     def _dispatched(self, job: JobState, command: Dispatch, now: int) -> Outgoing:
         """Return the record that queues a task, or that gives it up if it is too large for a record."""
         terms = msgspec.structs.replace(command.task.terms, has_ceilings=self._ceilings.has_any)
-        priority = min(command.task.priority, self._max_priority)
+        state = job.tasks.get(command.task.task_id)
+        wanted = state.priority if state and starts_agent(command.task) else command.task.priority
+        priority = min(wanted, self._max_priority)
         task = msgspec.structs.replace(command.task, terms=terms, priority=priority)
         partition = partition_for(job, task, self._topics.partitions)
         try:

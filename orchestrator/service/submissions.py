@@ -80,6 +80,7 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int, 
         cancels_if_stopped=True,
         stops_any_role=True,
         names_sections=True,
+        takes_turns=True,
     )
     return _fact(job_id, submitted, now)
 

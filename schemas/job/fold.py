@@ -29,6 +29,7 @@ from codeconvoy.schemas.job.rounds import on_answered
 from codeconvoy.schemas.job.scheduling.membership import on_group_changed, on_target_changed
 from codeconvoy.schemas.job.scheduling.needs import follow_needs
 from codeconvoy.schemas.job.scheduling.parallel import count_goal_cost, limit_agents
+from codeconvoy.schemas.job.scheduling.turn_taking import on_claim_answered, take_turns
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job.steering.conversations import deliver_messages, give_up_questions
 from codeconvoy.schemas.job.steering.stopping import (
@@ -56,6 +57,7 @@ from codeconvoy.schemas.job_facts import (
     CallBegun,
     CallEnded,
     CancelRequested,
+    ClaimAnswered,
     CloseAnswered,
     CommandSubmitted,
     CostsForgotten,
@@ -99,6 +101,7 @@ PASSES: tuple[Callable[[Step], None], ...] = (
     follow_needs,  # again, to skip the dependants of the tasks whose questions were given up
     follow_ref,  # after all passes that end units, since it waits until none is open
     run_campaign,  # after all passes that end units, since it replaces them
+    take_turns,  # after all passes that begin rounds. One that waits for its turn must not get an agent
     limit_agents,  # after all passes that dispatch to agents, since it holds their dispatches back
     stop_unavailable_roles,  # after the last dispatch to an agent. Only a void's answer ends a unit
     publish_landed,  # after all passes that end units: if none is open, the job's end publishes
@@ -185,7 +188,8 @@ def _on_fact_without_passes(step: Step, payload: _WithoutPasses) -> None:
 
 def _on_heartbeat(step: Step, beat: Heartbeat) -> tuple[JobState, tuple[Command, ...]]:
     note_running(step, beat.at)
-    if not has_slow_cause(step.job, step.timestamp):
+    has_claims = bool(step.job.claims.tasks) and not step.job.ended
+    if not (has_claims or has_slow_cause(step.job, step.timestamp)):
         return step.job, ()  # it is not counted: readers would take it for progress
     _run_passes(step)
     return step.finish(facts=step.job.facts + 1)
@@ -204,12 +208,8 @@ def _on_fact(step: Step, payload: FactPayload, timestamp: int) -> None:
         case TaskDispatched():
             note_running(step, timestamp)
             on_dispatched(step, payload)
-        case MergeBegun():
-            on_merge_begun(step, payload, timestamp)
-        case Queued():
-            _on_queued(step, payload)
-        case RoundAnswered():
-            on_answered(step, payload)
+        case MergeBegun() | Queued() | RoundAnswered() | ClaimAnswered() | CloseAnswered():
+            _on_verdict(step, payload, timestamp)
         case DeadlinePassed():
             note_running(step, timestamp)
             on_deadline(step, payload, timestamp)
@@ -221,10 +221,25 @@ def _on_fact(step: Step, payload: FactPayload, timestamp: int) -> None:
             on_delayed(step, payload)
         case TasksWaiting():
             on_waiting(step, payload)
-        case CloseAnswered():
-            on_close_answered(step, payload)
         case CancelRequested():
             on_cancel_requested(step, payload)
+
+
+def _on_verdict(
+    step: Step, payload: MergeBegun | Queued | RoundAnswered | ClaimAnswered | CloseAnswered, timestamp: int
+) -> None:
+    """Pass a decision of the workspace's fold to the rule for its kind."""
+    match payload:
+        case MergeBegun():
+            on_merge_begun(step, payload, timestamp)
+        case Queued():
+            _on_queued(step, payload)
+        case RoundAnswered():
+            on_answered(step, payload)
+        case ClaimAnswered():
+            on_claim_answered(step, payload)
+        case CloseAnswered():
+            on_close_answered(step, payload)
 
 
 def _on_queued(step: Step, queued: Queued) -> None:

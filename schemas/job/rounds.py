@@ -28,7 +28,9 @@ from codeconvoy.schemas.job.reviews.before_landing import advance_held, on_held
 from codeconvoy.schemas.job.reviews.earlier_votes import after_round
 from codeconvoy.schemas.job.reviews.stages import advance
 from codeconvoy.schemas.job.scheduling.parallel import is_paused, queue_paused
+from codeconvoy.schemas.job.scheduling.turn_taking import note_collision
 from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
+from codeconvoy.schemas.job.state_parts.features import ClaimState
 from codeconvoy.schemas.job.steering.conversations import note_missed_rules, on_asked, with_result
 from codeconvoy.schemas.job.steering.stopping import end_stopped, with_cost_stop
 from codeconvoy.schemas.job.step import Step, more, strategies_for
@@ -172,6 +174,7 @@ def _on_landed(step: Step, state: TaskState, fact: RoundAnswered) -> None:
     if changed:
         is_first_test = isinstance(work, TestWork) and not state.changed
         step.count(changes=1, tests_written=is_first_test)
+        step.extend_deadline()
         state = msgspec.structs.replace(state, changed=tuple(dict.fromkeys(state.changed + changed)))
     if isinstance(result, Worked) and result.overlaps:
         overlaps = tuple(dict.fromkeys(state.overlaps + result.overlaps))
@@ -210,6 +213,7 @@ def _on_result(step: Step, state: TaskState, result: Result | None, answer: Answ
             result=result,
             change=answer.change,
             conflict=state.conflict.cleared(),
+            claim=ClaimState(),
             control=state.control.updated(stop_reason=""),  # the request to stop it came too late
             reason="",
             troubles=(),
@@ -265,6 +269,8 @@ def _on_check_failed(step: Step, state: TaskState, answer: Answer) -> None:
     if answer.is_head_red:  # the task gets no feedback, so that a retry just goes on with its draft
         _fail_without_blame(step, state, answer.check_cause)
         return
+    if answer.contested and state.task.terms.takes_turns:
+        state = note_collision(state, answer)
     if answer.has_revealed:
         step.send_again(shown_revealed(state), check_feedback(answer, is_final=False))
         return
@@ -334,12 +340,17 @@ def _on_sent_back(step: Step, state: TaskState, answer: Answer) -> None:
     """Have a proposal reworked on the newest files: by its author or, with no round left, by a person."""
     of_file = strategies_for(step.spec.overrides, state.task.subject) or step.spec.strategies
     listed = of_file if answer.stale else answer.strategies
+    if answer.contested:
+        state = state.with_contested(answer.contested)
+        # Each free round takes another task's landing, so their number is bounded.
+        if state.task.terms.may_rework and answer.change > state.task.after and not answer.to_confirm:
+            state = state.with_free_round()
     if answer.stale and step.can_retry(state):
         step.send_again(state, _reason_in(answer))
     elif answer.to_confirm and step.can_retry(state.with_free_round()):
         _confirm_merge(step, state.with_free_round(), answer)
     elif listed[:1] == (Strategy.REWORK,) and step.can_retry(state):
-        if state.strategy is Strategy.REWORK:  # others have landed during the rework: not the author's fault
+        if state.strategy is Strategy.REWORK and not answer.contested:  # the rule of old logs
             state = _overtaken(state)
         state = msgspec.structs.replace(state, conflict=state.conflict.updated(after_rework=listed[1:]))
         step.send_again(state, _with_attempts(answer), Strategy.REWORK)

@@ -27,7 +27,7 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage, new_rule
 from codeconvoy.schemas.persistent_map import PersistentHeap, PersistentMap
 from codeconvoy.schemas.project_setup import ProjectSetup
-from codeconvoy.schemas.proposals import Terms
+from codeconvoy.schemas.proposals import MAX_CONTESTED, Terms
 from codeconvoy.schemas.reasons import CodedReason, Reason
 from codeconvoy.schemas.results import Imported, Overlap, Planned, Published, Result
 from codeconvoy.schemas.tasks import EarlierProposal, Task
@@ -47,7 +47,7 @@ class TaskStatus(StrEnum):
     DISPATCHED = "dispatched"
     """The task is on its role's queue, or a worker runs it."""
     WAITING = "waiting"
-    """The task is not dispatched yet: it needs other tasks, or all agents that the job allows are working."""
+    """The task is not dispatched yet: it needs other tasks, its turn on some files, or a free agent."""
     MERGING = "merging"
     """A worker merges the task's proposal, because its files have changed since its snapshot."""
     QUEUED = "queued"
@@ -228,6 +228,7 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     extra_rounds: features.ExtraRounds = features.ExtraRounds()
     control: features.TaskControl = features.TaskControl()
     paid_turns: features.PaidTurns = features.PaidTurns()
+    claim: features.ClaimState = features.ClaimState()
 
     @property
     def why(self) -> Reason:
@@ -316,6 +317,23 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
         return self.is_blocked and self.status is TaskStatus.WAITING
 
     @property
+    def waits_for_turn(self) -> bool:
+        """Whether the task's rework or merge waits for another task that works on the same files."""
+        is_held_back = self.status in (TaskStatus.WAITING, TaskStatus.MERGING)
+        has_asked = self.claim.status is features.ClaimStatus.WAITING and self.claim.round == self.task.round
+        return is_held_back and has_asked
+
+    @property
+    def holds_turn(self) -> bool:
+        """Whether other reworks of the same files have to wait for this task."""
+        return self.claim.status is features.ClaimStatus.HOLDING
+
+    @property
+    def priority(self) -> int:
+        """The priority for a free agent. A rework that others wait for goes before new work."""
+        return self.task.priority + 1 if self.holds_turn else self.task.priority
+
+    @property
     def is_by_person(self) -> bool:
         """Whether a person does the present round instead of a worker."""
         return self.suspended_by is TaskEvent.NEEDS_PERSON or self.task.role == PERSON
@@ -325,6 +343,15 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
         """Whether the round waits for a person, or for the void that ends the wait for a resolution."""
         is_given_up = self.status is TaskStatus.VOIDED and self.is_by_person
         return self.status in (TaskStatus.HUMAN, TaskStatus.ASKING) or is_given_up
+
+    def with_contested(self, paths: tuple[str, ...], tests: tuple[str, ...] = ()) -> "TaskState":
+        """Return the task after others were quicker in these paths. Its further rounds take turns on them."""
+        claim = self.claim.updated(
+            paths=tuple(dict.fromkeys((*paths, *self.claim.paths)))[:MAX_CONTESTED],
+            tests=() if self.claim.paths else tests,
+            overtaken=self.claim.overtaken + 1,
+        )
+        return msgspec.structs.replace(self, claim=claim)
 
     def with_free_round(self) -> "TaskState":
         """Return the task with one more round that does not count against `max_rounds`."""
@@ -485,6 +512,7 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     pull: features.PullNotes = features.PullNotes()
     apply_refusal: ApplyRefused | None = None
     """The latest refusal of `convoy apply`. No rule of the fold reads it."""
+    claims: features.JobClaims = features.JobClaims()
 
     @property
     def setup(self) -> ProjectSetup | None:

@@ -32,7 +32,7 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import FactPayload, JobStatus, Submission
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, StrategyOverride
 from codeconvoy.schemas.persistent_map import MapBuilder
-from codeconvoy.schemas.proposals import Close, MergeTry, Terms, Unmerged, Void
+from codeconvoy.schemas.proposals import Close, FilesClaimed, FilesReleased, MergeTry, Terms, Unmerged, Void
 from codeconvoy.schemas.reasons import MAX_FEEDBACK_CHARS, Conflicts, Reason, StaleReads, as_feedback
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, MergeWork, ReleaseWork, Task, Work
 from codeconvoy.schemas.topics import partition_of
@@ -43,7 +43,7 @@ MAX_FEEDBACK = 5
 MAX_END_CHARS = 10_000
 """The most characters of the reason that a job ends with, which goes into its last fact."""
 MAX_OVERTAKEN = 8
-"""The most free rounds that a review, test run or rework gets because its file changed meanwhile."""
+"""The most free rounds that a review or a test run gets because its file changed meanwhile."""
 _UNFINISHED = (TaskStatus.FAILED, TaskStatus.CANCELLED)
 _WAITS_FOR_TASKS = (TaskStatus.WAITING, TaskStatus.HELD)
 """These statuses have no deadline: those of other tasks limit the wait."""
@@ -60,7 +60,7 @@ class Propose(NamedTuple):
 
     task_id: str
     round: int
-    payload: Void | Unmerged | Close
+    payload: Void | Unmerged | Close | FilesClaimed | FilesReleased
 
 
 class Say(NamedTuple):
@@ -143,6 +143,12 @@ class Step:
         """Give a running job its whole time again, since a wait for a person does not count against it."""
         if self.job.status is JobStatus.RUNNING:
             self.change(deadline=self.no_deadline_yet)
+
+    def extend_deadline(self) -> None:
+        """Count the default time limit from now, since a change has landed. A user's own limit stays."""
+        job = self.job
+        if job.switches.takes_turns and self.spec.has_default_deadline and job.deadline > 0:
+            self.change(deadline=max(job.deadline, job.pauses.seen_at + 1000 * self.spec.deadline_seconds))
 
     def ends(self, status: JobStatus, reason: str) -> None:
         """Decide how the job will end, once."""
@@ -255,6 +261,8 @@ class Step:
             hold=spec.accept.holds and kind_of(work).is_authored,
             protect=(*spec.protect, *linked, *accepted),
             quota=task_quota,
+            takes_turns=self.job.switches.takes_turns,
+            may_rework=self.job.switches.takes_turns and spec.max_rounds > 1,
         )
         confined_work = (
             _confined(work, spec.directory, spec.lock_files)
@@ -318,7 +326,7 @@ class Step:
         """Have a task wait in an open round that no worker gets, and replace these fields.
 
             reason         the task waits for          the wait ends with
-            BLOCKED        its needs, or a free agent  `resume`
+            BLOCKED        needs, a turn, or an agent  `resume`
             ASKED          an answer to its question   `resume`
             HELD           the review of its proposal  `resume` after a rejection, or the proposal's release
             NEEDS_PERSON   a conflict's resolution     the outcome of that person's proposal

@@ -5,13 +5,15 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_spec import JOB_SECONDS, JobSpec
 from codeconvoy.schemas.options.table import OPTIONS
 
 
 def with_options(spec: JobSpec, values: Mapping[str, object]) -> JobSpec:
     """Return a job with the given values. The caller completes its pull request, since it may have none."""
     fields = fields_of(values)
+    if "deadline_seconds" in fields:
+        fields["is_deadline_given"] = fields["deadline_seconds"] == JOB_SECONDS
     for part in JobSpec.__struct_fields__:
         if part != "pull_request" and (inner := fields_of(values, part)):
             fields[part] = replace(getattr(spec, part), **inner)

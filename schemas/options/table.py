@@ -71,7 +71,8 @@ class JobOptions(TypedDict, total=False):
         str | None,
         Option(
             Panel.AGENTS,
-            "The job's time limit, such as 90m or 6h. Default of `run`: 2h; a year for a campaign.",
+            "The job's time limit, such as 90m or 6h. Default of `run`: 2h since the latest landing; "
+            "a year for a campaign.",
             metavar="DURATION",
             field="deadline_seconds",
             convert=duration_seconds,

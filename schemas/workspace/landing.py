@@ -12,12 +12,13 @@ So every replica, every rebuild and every audit agrees. The rules, in this order
    If one side may have renamed a folder to which the other adds a file, rule 5 applies: see `folders`.
 5. Otherwise it is merged by the first of its strategies, in a worker; its merged form is a proposal for the
    same round. The next strategy is tried if that fails, or comes too late five times in a row. If the next
-   one is a rework, or none is left, the proposal is sent back. In a task's last round a rework is skipped.
-   A merge that its author has to confirm is sent back at once.
+   one is a rework, or none is left, the proposal is sent back. A rework for which the task has no round is
+   skipped. A merge that its author has to confirm is sent back at once.
 6. With a gate, a proposal joins the queue instead of landing by rule 4. The gate's worker takes it out again:
    with a stamp it lands in its turn, without one rules 3 to 5 apply again, and `CheckFailed` sends it back.
 7. A proposal that is stacked on queued ones need not fit the head to join the queue. If it does not fit
    exactly when it leaves the queue, it is sent back.
+8. A proposal that edits reserved files is merged once they are free: see `claims`.
 """
 
 from collections.abc import Iterable, Iterator
@@ -35,6 +36,7 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.persistent_map import MapBuilder
 from codeconvoy.schemas.proposals import (
     IN_GIT,
+    MAX_CONTESTED,
     NOT_QUEUED,
     UNKNOWN_START,
     BaseListed,
@@ -42,10 +44,13 @@ from codeconvoy.schemas.proposals import (
     ChangesChosen,
     Close,
     Edit,
+    FilesClaimed,
+    FilesReleased,
     MergeTry,
     ProposalPayload,
     ProposalRecord,
     Proposed,
+    Terms,
     TreeListing,
     Unmerged,
     Void,
@@ -54,7 +59,7 @@ from codeconvoy.schemas.proposals import (
     WorkspaceOpened,
 )
 from codeconvoy.schemas.results import Checked, Found, Published, Reviewed, Tested
-from codeconvoy.schemas.workspace import gate
+from codeconvoy.schemas.workspace import claims, gate
 from codeconvoy.schemas.workspace.base_tree import add_listed
 from codeconvoy.schemas.workspace.folders import in_disputed_folders, record_sizes
 from codeconvoy.schemas.workspace.holding import must_hold
@@ -69,6 +74,7 @@ from codeconvoy.schemas.workspace.protection import (
 from codeconvoy.schemas.workspace.state import (
     NO_FILE,
     Base,
+    Claim,
     Conflict,
     File,
     JobEnd,
@@ -110,6 +116,8 @@ class Verdict(NamedTuple):
     """The record is late or repeated, and has changed nothing."""
     queued: Round | None = None
     """The record's round, if its proposal waits in the gate's queue."""
+    claims: tuple[Claim, ...] = ()
+    """The claims, of any job, that are answered now."""
 
 
 IGNORED = Verdict(is_repeat=True)
@@ -123,7 +131,17 @@ def fold(workspace: Workspace, record: ProposalRecord, offset: int) -> tuple[Wor
         record: the next one of its log.
         offset: where the record is on the log.
     """
+    workspace, verdict = _decide(workspace, record, offset)
+    if not (workspace.claims or isinstance(record.payload, FilesClaimed)):
+        return workspace, verdict
+    workspace, answered = claims.update_claims(workspace, record, verdict.answer, offset)
+    return workspace, verdict._replace(claims=answered)
+
+
+def _decide(workspace: Workspace, record: ProposalRecord, offset: int) -> tuple[Workspace, Verdict]:
     payload = record.payload
+    if isinstance(payload, FilesClaimed | FilesReleased):
+        return workspace, Verdict()
     if isinstance(payload, WorkspaceOpened):
         at = TreeListing(workspace=workspace.name, offsets=(offset,), timestamp=record.timestamp)
         return _open(workspace, payload, at)
@@ -137,6 +155,15 @@ def fold(workspace: Workspace, record: ProposalRecord, offset: int) -> tuple[Wor
         return _move(workspace, payload), Verdict()
     if isinstance(payload, GateRecord):
         return gate.on_record(workspace, payload, record.timestamp), Verdict()
+    return _on_job_record(workspace, record, payload, offset)
+
+
+def _on_job_record(
+    workspace: Workspace,
+    record: ProposalRecord,
+    payload: Close | Void | CheckFailed | Unmerged | Proposed,
+    offset: int,
+) -> tuple[Workspace, Verdict]:
     end = workspace.job(record.job_id)
     if end.answer is not None:
         return _on_closed_job(workspace, payload, end.answer)
@@ -146,7 +173,7 @@ def fold(workspace: Workspace, record: ProposalRecord, offset: int) -> tuple[Wor
     if record.round < known.number:
         return workspace, IGNORED
     if record.round > known.number:
-        known = Round(job_id=record.job_id, number=record.round)
+        known = Round(job_id=record.job_id, number=record.round, edited=known.edited)
     if known.answer is not None:
         return workspace, Verdict(known.answer, is_repeat=True)
     return _on_open_round(workspace, record, known, payload, offset)
@@ -210,6 +237,10 @@ def _answer(workspace: Workspace, kind: AnswerKind, reason: str) -> Answer:
     return Answer(kind=kind, change=workspace.changes, reason=reason[:MAX_REASON_CHARS])
 
 
+def _with_contested(answer: Answer, terms: Terms, paths: tuple[str, ...]) -> Answer:
+    return msgspec.structs.replace(answer, contested=paths[:MAX_CONTESTED]) if terms.takes_turns else answer
+
+
 def _void(workspace: Workspace, void: Void) -> Answer:
     answer = _answer(workspace, AnswerKind.VOID, void.reason)
     return msgspec.structs.replace(
@@ -246,6 +277,8 @@ def _settle(
     workspace: Workspace, record: ProposalRecord, known: Round, answer: Answer
 ) -> tuple[Workspace, Verdict]:
     settled = msgspec.structs.replace(known, answer=answer, conflict=None, queued=NOT_QUEUED)
+    if answer.kind is AnswerKind.LANDED:
+        settled = msgspec.structs.replace(settled, edited=())
     return _put_round(workspace, record, settled), Verdict(answer, conflict=known.conflict)
 
 
@@ -275,6 +308,8 @@ def _on_proposed(
         check_proposal(proposed, workspace)
         check_protected(proposed)
         check_silencing(proposed)
+        if proposed.terms.takes_turns:
+            known = msgspec.structs.replace(known, edited=claims.list_edited(proposed))
         if proposed.extends is not None:  # conflicts are left to the author's task
             return _hold(workspace, record, known, offset)
         if must_explain(proposed):
@@ -284,6 +319,7 @@ def _on_proposed(
         if stale and (is_judgement or proposed.terms.consistency is Consistency.STRONG):
             reason = f"changed since snapshot {proposed.snapshot}: {', '.join(stale[:5])}"
             sent_back = _answer(workspace, AnswerKind.SENT_BACK, reason)
+            sent_back = _with_contested(sent_back, proposed.terms, stale)
             return _settle(workspace, record, known, msgspec.structs.replace(sent_back, stale=stale))
         if proposed.is_stacked and needs_merge(workspace, known, proposed):
             return _on_stacked(workspace, record, known, proposed, offset)
@@ -386,6 +422,9 @@ def _accept(
     """
     if must_hold(workspace, proposed):
         return _hold(workspace, record, known, offset)
+    reserved = claims.find_reserved(workspace.claims, record.task_id, proposed)
+    if reserved and _can_defer(known, proposed):
+        return _defer_merge(workspace, record, known, proposed, offset)
     is_gated = proposed.terms.is_gated and _has_gate(workspace) and not proposed.commit
     is_stamped_unchecked = proposed.stamp is not None and proposed.stamp.basis is Basis.UNCHECKED
     if proposed.needs_check and (not is_gated or is_stamped_unchecked):
@@ -531,6 +570,7 @@ def _on_check_failed(
         is_free=failed.is_free,
         is_early=failed.is_early,
         is_head_red=failed.is_head_red,
+        contested=failed.contested[:MAX_CONTESTED],
     )
     if failed.is_head_red:
         answer = msgspec.structs.replace(answer, reason=answer.check_cause)
@@ -600,6 +640,37 @@ def _on_conflict(
     return _start_merge(workspace, record, known, again, conflict.merge.strategy)
 
 
+def _can_defer(known: Round, proposed: Proposed) -> bool:
+    """Return whether a proposal may wait for a reservation. Those of people, and checked ones, never do."""
+    if not proposed.terms.takes_turns or proposed.commit or proposed.is_stacked or known.queued != NOT_QUEUED:
+        return False
+    if known.conflict is not None and known.conflict.merge.number >= MAX_MERGES:
+        return False
+    # A merge that the user has ruled out for a file must not be made just because the proposal has waited.
+    firsts = {(edit.strategies or proposed.terms.strategies)[:1] for edit in proposed.edits}
+    return firsts <= {(Strategy.THREE_WAY,), (Strategy.STRUCTURAL,)}
+
+
+def _defer_merge(
+    workspace: Workspace, record: ProposalRecord, known: Round, proposed: Proposed, offset: int
+) -> tuple[Workspace, Verdict]:
+    """Treat reserved files as if they had changed already, with a merge that waits until they have."""
+    earlier = known.conflict
+    if earlier is not None and proposed.merge != earlier.merge:
+        return workspace, Verdict(conflict=earlier, is_repeat=True)
+    reserved = claims.find_reserved(workspace.claims, record.task_id, proposed)
+    own = (edit.strategies for edit in proposed.edits if edit.path in reserved)
+    strategies = max((one or proposed.terms.strategies for one in own), key=_tries_before_overwriting)
+    conflict = Conflict(
+        proposal=earlier.proposal if earlier else offset,
+        merge=earlier.merge if earlier else _NO_TRY,
+        files=reserved,
+        next=strategies[1:],
+        terms=proposed.terms,
+    )
+    return _start_merge(workspace, record, known, conflict, strategies[0], is_deferred=True)
+
+
 def strategies_of(workspace: Workspace, proposed: Proposed) -> tuple[Strategy, ...]:
     """Return the strategies of the first conflicting file that has its own, or else the proposal's.
 
@@ -637,6 +708,7 @@ def _on_unmerged(
         unmerged=unmerged.paths,
         to_confirm=True,
     )
+    answer = _with_contested(answer, conflict.terms, unmerged.paths)
     return _settle(workspace, record, known, answer)
 
 
@@ -663,7 +735,8 @@ def _try_next(
 ) -> tuple[Workspace, Verdict]:
     """Go on to the next strategy of a conflict; send the proposal back if a worker can't carry it out."""
     following = conflict.next
-    if conflict.terms.is_last_round and following[:1] == (Strategy.REWORK,):
+    terms = conflict.terms
+    if terms.is_last_round and not terms.may_rework and following[:1] == (Strategy.REWORK,):
         following = following[1:]
     strategy = next(iter(following), None)
     rest = following[1:]
@@ -678,15 +751,22 @@ def _try_next(
         sent_back = msgspec.structs.replace(
             answer, tried=conflict.tried, strategies=following, unmerged=unmerged
         )
+        sent_back = _with_contested(sent_back, terms, unmerged or conflict.files)
         return _settle(workspace, record, known, sent_back)
     return _start_merge(workspace, record, known, msgspec.structs.replace(conflict, next=rest), strategy)
 
 
 def _start_merge(
-    workspace: Workspace, record: ProposalRecord, known: Round, conflict: Conflict, strategy: Strategy
+    workspace: Workspace,
+    record: ProposalRecord,
+    known: Round,
+    conflict: Conflict,
+    strategy: Strategy,
+    *,
+    is_deferred: bool = False,
 ) -> tuple[Workspace, Verdict]:
     merge = MergeTry(strategy=strategy, number=conflict.merge.number + 1)
-    tried = msgspec.structs.replace(conflict, merge=merge, after=workspace.changes)
+    tried = msgspec.structs.replace(conflict, merge=merge, after=workspace.changes, is_deferred=is_deferred)
     merging = msgspec.structs.replace(known, conflict=tried)
     return _put_round(workspace, record, merging), Verdict(conflict=tried)
 

@@ -10,7 +10,7 @@ from codeconvoy.schemas.events import Entry, Strategy, Tried
 from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.persistent_map import PersistentMap
-from codeconvoy.schemas.proposals import IN_GIT, NOT_QUEUED, MergeTry, Terms, TreeListing
+from codeconvoy.schemas.proposals import IN_GIT, NOT_QUEUED, ClaimKind, MergeTry, Terms, TreeListing
 from codeconvoy.schemas.results import Published
 from codeconvoy.schemas.workspace.path_names import Spelling
 
@@ -49,6 +49,8 @@ class Conflict(_State, frozen=True, kw_only=True):
     overtaken: int = 0
     """The number of merges that were out of date when they arrived."""
     tried: tuple[Tried, ...] = ()
+    is_deferred: bool = False
+    """See `MergeBegun.is_deferred`."""
 
 
 class Round(_State, frozen=True, kw_only=True):
@@ -60,6 +62,25 @@ class Round(_State, frozen=True, kw_only=True):
     conflict: Conflict | None = None
     queued: int = NOT_QUEUED
     """The offset of the round's proposal while it is in the gate's queue. A `conflict` is merged by then."""
+    edited: tuple[str, ...] = ()
+    """The `claims.list_edited` of the task's last proposal, if it takes turns and has not landed."""
+
+
+class Claim(_State, frozen=True, kw_only=True):
+    """A task's turn on some files, or its place in line: see `FilesClaimed`."""
+
+    job_id: str
+    task_id: str
+    round: int
+    title: str
+    kind: ClaimKind
+    paths: tuple[str, ...]
+    edited: tuple[str, ...]
+    """The `paths`, and all others that the task's change edits."""
+    tests: tuple[str, ...]
+    held_since: int | None = None
+    """The offset since which no rival can get the paths; None while the claim waits for a rival."""
+    is_granted: bool = False
 
 
 class JobEnd(_State, frozen=True, kw_only=True):
@@ -224,6 +245,8 @@ class Workspace(_State, frozen=True, kw_only=True):
     gate: GateState = NEW_GATE
     applied: AppliedChanges = NOTHING_APPLIED
     choices: Choices = NO_CHOICES
+    claims: tuple[Claim, ...] = ()
+    """The tasks that take turns, the oldest first."""
 
     def file(self, path: str) -> File:
         """Return the current version of a path."""

@@ -28,6 +28,9 @@ from tests.simulation.plans import WORKSPACE
 from tests.simulation.refold import MAX_SHOWN, Refold, differences, records_of, refold
 from tests.simulation.world import CODEC
 
+OF_COMMANDS = -1
+"""The partition of the commands that are written straight to their job's log."""
+
 
 def problems(fleet: SimulatedFleet) -> list[str]:
     """Everything that is wrong; empty if nothing is."""
@@ -119,6 +122,7 @@ def _answers(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
             is_id = outcome == keys.get(record.key)
             if key != record.key or (not is_id and " " not in outcome):
                 yield f"the submission of {record.key} was answered with {outcome} under {key}"
+    answers.pop((OF_COMMANDS, 0), None)
     if answers:
         yield f"answers to nothing: {answers}"
 
@@ -259,6 +263,8 @@ def _nothing_open(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
     for task_id, known in folded.line.workspace.rounds.items():
         if known.job_id:
             yield f"round {known.number} of task {task_id} is left"
+    for claim in folded.line.workspace.claims:
+        yield f"task {claim.task_id} still claims {claim.paths}"
 
 
 def _dead_letters(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:

@@ -18,7 +18,7 @@ from codeconvoy.schemas.job.state import RUNNER_ROLE, TaskStatus
 from codeconvoy.schemas.job.state_parts.features import Following
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage
-from codeconvoy.schemas.proposals import Edit, Proposed, Terms
+from codeconvoy.schemas.proposals import Edit, FilesClaimed, Proposed, Terms
 from codeconvoy.schemas.results import Checked, Worked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.checks.time_limits import PATIENCE_SECONDS
@@ -81,6 +81,7 @@ class GateJob(GateWorld):
         self._working = {goal.path for goal in goals}
         self._queued: dict[str, bytes] = {}
         self._answers: dict[str, asyncio.Future[Answer]] = {}
+        self._turns: dict[str, asyncio.Event] = {}
         self._work = asyncio.Queue()
         self._lives = lives
         checks = RecordedChecks(self, self.writer)
@@ -130,6 +131,8 @@ class GateJob(GateWorld):
         seen = self._base
         for round_ in range(1, 10):
             answer = await self._propose(goal, round_, terms, seen)
+            if answer.contested:
+                await self._wait_for_turn(goal, round_ + 1, answer)
             seen = dict(self._tree)
             if answer.kind is AnswerKind.LANDED or answer.is_head_red:
                 return
@@ -137,6 +140,13 @@ class GateJob(GateWorld):
             await asyncio.sleep(REPAIR_SHARE * self.project.seconds)
         if not (self.project.flakiness or self._is_unknowable()):
             self.problems.append(f"{goal.path} never lands")
+
+    async def _wait_for_turn(self, goal: Goal, round_: int, answer: Answer) -> None:
+        self._working.discard(goal.path)
+        self._turns[goal.path] = asyncio.Event()
+        self.log.add(self.record(FilesClaimed(paths=answer.contested), goal.path, round_))
+        await self._turns[goal.path].wait()
+        self._working.add(goal.path)
 
     def _is_unknowable(self) -> bool:
         """Before any pass, an outage of all tests looks like a red base, which each new test makes worse."""
@@ -202,6 +212,8 @@ class GateJob(GateWorld):
     def _observe(self, record):
         was_green = self.state.green is not None
         verdict = self._fold(record)
+        for claim in verdict.claims:
+            self._turns[claim.task_id].set()
         if verdict.answer is None or verdict.is_repeat:
             return verdict
         payload = record.payload

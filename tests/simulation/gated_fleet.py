@@ -1,10 +1,11 @@
 """A simulated fleet whose jobs go through the real gate. Agents err, and people push.
 
 The check may be flaky, and an outage may fail all of its runs for a while. Each line of a file is a test.
-`broken N` fails, and so do `left N` and `right N` if a tree has both.
+`broken N` fails, and so do `left N` and `right N` if a tree has both, and `migration N` if it is there twice.
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from random import Random
@@ -65,8 +66,9 @@ def gated_plan_of(seed: int, *, stormy: bool = False) -> Plan:
 
 def failing_tests(contents: Iterable[bytes]) -> frozenset[str]:
     """Return the lines that fail in a tree with these files."""
-    lines = {line for content in contents for line in content.decode().splitlines()}
+    lines = Counter(line for content in contents for line in content.decode().splitlines())
     clashing = {line for line in lines if line.startswith("left") and line.replace("left", "right") in lines}
+    clashing |= {line for line, count in lines.items() if line.startswith("migration") and count > 1}
     return frozenset(clashing | {line for line in lines if line.startswith("broken")})
 
 

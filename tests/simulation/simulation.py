@@ -7,6 +7,7 @@ from functools import partial
 from random import Random
 
 from tests.simulation.checks import problems as fleet_problems
+from tests.simulation.crowded_fleet import CrowdedFleet, crowd_problems, crowded_plan_of
 from tests.simulation.engine_checks import engine_problems
 from tests.simulation.engine_plans import engine_plan_of, tiny_plan
 from tests.simulation.engine_world import SimulatedEngines
@@ -22,6 +23,8 @@ from tests.simulation.world import Engines, SimulatedWorld
 MAX_STEPS = 300_000
 END_SECONDS = 1_000.0
 """Virtual time in which everything has to be done, and to come to rest."""
+LENGTHS = {"crowd": 5, "hundred": 10}
+"""The factors on both limits for the worlds in which goals land one by one, or agents hang for minutes."""
 SEED_VARIABLE = "CONVOY_SIM_SEED"
 WORLD_VARIABLE = "CONVOY_SIM_WORLD"
 
@@ -78,14 +81,15 @@ def simulate(
         end_seconds: virtual time in which everything has to be done, and to come to rest.
     """
     order = "a tiny world" if world in STRIKES else str(seed)
+    length = LENGTHS.get(world, 1)
     # A loop without IO leaves the methods for IO out.
     loop = SimulationLoop(  # type: ignore[abstract]
-        Random(f"loop {order}"), MAX_STEPS, SimProcess.track, lambda error: isinstance(error, Killed)
+        Random(f"loop {order}"), length * MAX_STEPS, SimProcess.track, lambda error: isinstance(error, Killed)
     )
     here, problems = WORLDS[world](seed, loop, engines or Engines(), stormy)
     chaos = Chaos(here)
     try:
-        loop.run_until_complete(_live(here, chaos, end_seconds))
+        loop.run_until_complete(_live(here, chaos, length * end_seconds))
     except Stuck as stuck:
         here.problems.append(str(stuck))
     finally:
@@ -131,6 +135,11 @@ def _reviews(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) ->
     return fleet, partial(fleet_problems, fleet)
 
 
+def _crowd(goals: int, seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
+    fleet = CrowdedFleet(crowded_plan_of(seed, goals), loop, engines)
+    return fleet, partial(crowd_problems, fleet)
+
+
 def _engines(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
     world = SimulatedEngines(engine_plan_of(seed, stormy=stormy), loop, engines)
     return world, partial(engine_problems, world)
@@ -150,6 +159,8 @@ WORLDS: Mapping[str, Callable[[int, SimulationLoop, Engines, bool], Checked]] = 
     "fleet": _fleet,
     "gate": _gate,
     "reviews": _reviews,
+    "crowd": partial(_crowd, 0),
+    "hundred": partial(_crowd, 100),
     "engines": _engines,
 } | {name: partial(_at_point, strike) for name, strike in STRIKES.items()}
 """What can be simulated, by the name that selects it. Where a tiny world is struck at a point, the

@@ -8,6 +8,7 @@ everything is done exactly once, and all that is left is what one undisturbed fo
     fleet     one to three jobs over shared files: every process of a fleet but agents and git
     gate      the same fleet with goals and a check: agents err, people push, the check is flaky
     reviews   either of the two, with testers, reviewers and arbiters of whole changes
+    crowd     up to twelve goals on one place, or a `hundred`: agents crash or hang, users drop and cancel
     kill …    the smallest world of engines, struck once: at its first point, its second, and so on
 
 `CONVOY_SIM_WORLD` and `CONVOY_SIM_SEED` select what `-k replay` runs.
@@ -32,6 +33,7 @@ ENGINE_SEEDS = 1_000
 FLEET_SEEDS = 150
 GATE_SEEDS = 60
 REVIEW_SEEDS = 50
+CROWD_SEEDS = 40
 ROOT = Path(__file__).parents[2]
 
 
@@ -60,6 +62,19 @@ def test_gate(seed: int) -> None:
 @pytest.mark.parametrize("seed", rotated(seeds(REVIEW_SEEDS), 1))
 def test_reviews(seed: int) -> None:
     verdict = simulate("reviews", seed)
+    assert not verdict.problems, verdict.report()
+
+
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", rotated(seeds(CROWD_SEEDS), 1))
+def test_crowd(seed: int) -> None:
+    verdict = simulate("crowd", seed)
+    assert not verdict.problems, verdict.report()
+
+
+@pytest.mark.extended
+def test_a_hundred_goals_on_one_place_need_at_most_199_turns() -> None:
+    verdict = simulate("hundred", 0)
     assert not verdict.problems, verdict.report()
 
 

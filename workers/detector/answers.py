@@ -1,5 +1,7 @@
 """Derives from a record of `proposals` the fact for its job: an outcome, or a merge task."""
 
+from collections.abc import Iterator
+
 import msgspec
 
 from codeconvoy.schemas import ids
@@ -7,6 +9,7 @@ from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.gate_records import CheckFailed
 from codeconvoy.schemas.job.state import merge_role
 from codeconvoy.schemas.job_facts import (
+    ClaimAnswered,
     CloseAnswered,
     FactPayload,
     JobFact,
@@ -70,9 +73,24 @@ def fact_of(record: ProposalRecord, verdict: Verdict, offset: int) -> JobFact | 
         merge=conflict.merge,
         files=conflict.files[:MAX_FILES],
         tried=conflict.tried,
+        is_deferred=conflict.is_deferred,
         failed_turns=_failed_turns(record),
     )
     return _fact(record, fact_id, begun)
+
+
+def answer_claims(record: ProposalRecord, verdict: Verdict, change: int, offset: int) -> Iterator[JobFact]:
+    """Yield a fact for each claim that a record has decided. `change` is the workspace's latest."""
+    for claim in verdict.claims:
+        answered = ClaimAnswered(
+            task_id=claim.task_id,
+            round=claim.round,
+            workspace=record.workspace,
+            change=change,
+            is_granted=claim.is_granted,
+        )
+        fact_id = ids.answer_id(claim.job_id, "claim", claim.task_id, claim.round, offset)
+        yield msgspec.structs.replace(_fact(record, fact_id, answered), job_id=claim.job_id)
 
 
 def _failed_turns(record: ProposalRecord) -> int:
@@ -151,7 +169,7 @@ def _round_answered(record: ProposalRecord, verdict: Verdict, offset: int) -> Ro
 
 def merge_task_of(record: ProposalRecord, verdict: Verdict) -> Task | None:
     conflict = verdict.conflict
-    if conflict is None or verdict.answer is not None:
+    if conflict is None or conflict.is_deferred or verdict.answer is not None:
         return None
     terms = conflict.terms
     return Task(

@@ -19,7 +19,7 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import Topics, file_key
 from codeconvoy.schemas.workspace.landing import fold
 from codeconvoy.schemas.workspace.state import Workspace
-from codeconvoy.workers.detector.answers import DETECTOR, fact_of, merge_task_of, shortened
+from codeconvoy.workers.detector.answers import DETECTOR, answer_claims, fact_of, merge_task_of, shortened
 from codeconvoy.workers.detector.events import events_of
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.records import ReadAhead, outgoing_task
@@ -75,6 +75,8 @@ class Detector(workspace_fields.WorkspaceFold[Workspace]):
         after, verdict = fold(state, proposal, record.offset)
         outputs = list(self._events(events_of(proposal, verdict, state, record.offset)))
         if (fact := fact_of(proposal, verdict, record.offset)) is not None:
+            outputs += self._fact(fact)
+        for fact in answer_claims(proposal, verdict, after.changes, record.offset):
             outputs += self._fact(fact)
         if (task := merge_task_of(proposal, verdict)) is not None:
             outputs += self._task(task)

@@ -15,15 +15,12 @@ from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.workspace.state import QueueEntry
 from codeconvoy.workers.checks.time_limits import pause_after
-from codeconvoy.workers.gate.collisions import Collision
 from codeconvoy.workers.gate.evidence import CheckRun, Doubt, Standing
 from codeconvoy.workers.gate.stack import Stacked
 
 MAX_REMEMBERED = 1_000
 MAX_EARLY_IN_A_ROW = 3
 """The most agents that see a failure early while no run passes. An outage would cost each of them a turn."""
-MAX_REPAIR_SECONDS = 300.0
-"""The longest wait for an agent to propose its repair, while changes with the same collision are queued."""
 
 
 @dataclass(slots=True)
@@ -38,19 +35,6 @@ class _Ticket:
     """The number of the last message that its agent has read."""
     due: float | None = None
     """The time of its next try; None if it was never postponed."""
-    waits_for: str = ""
-    """The task whose repair has to land before this proposal is sent back."""
-    withheld: CheckRun | None = None
-    """See `Standing.withheld`."""
-
-
-@dataclass(frozen=True, slots=True)
-class _Repair:
-    """A proposal that was sent back after a collision, and whose task has not landed since."""
-
-    entry: QueueEntry
-    collision: Collision
-    deadline: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,8 +68,8 @@ class Backlog:
     """When the red head first held up each job."""
     _early_in_a_row: int = 0
     """The number of failures that were shown early since a run has passed."""
-    _repairs: dict[str, _Repair] = field(default_factory=dict)
-    """The repairs on their way, by task."""
+    _collisions: set[str] = field(default_factory=set)
+    """The contested folders of those failures."""
     _messages: dict[int, int] = field(default_factory=dict)
     """The number of the latest message of a user, for each proposal that answers or awaits one."""
     _returned_for: LRUCache[object, float] = field(default_factory=_remember)
@@ -97,10 +81,6 @@ class Backlog:
     _regained: LRUCache[object, float] = field(default_factory=_remember)
     """The offset of the earlier proposal whose place each proposal has."""
 
-    @property
-    def repairs(self) -> list[QueueEntry]:
-        return [repair.entry for repair in self._repairs.values()]
-
     def choose(self, queue: Sequence[QueueEntry], now: float) -> tuple[QueueEntry, ...]:
         """Return the proposals for the next stack: the new ones, or else the postponed, or one slow one."""
         self._tickets = {
@@ -111,11 +91,6 @@ class Backlog:
             proposal: last for proposal, last in self._messages.items() if proposal in proposals
         }
         self._urgent &= proposals
-        tasks = {entry.task_id for entry in queue}
-        self._repairs = {
-            task: repair for task, repair in self._repairs.items() if task in tasks or now < repair.deadline
-        }
-        queue = [entry for entry in queue if not self._waits_for_repair(entry)]
         queue = sorted(queue, key=lambda entry: self._regained.get(entry.proposal, entry.proposal))
         quick = [entry for entry in queue if not self.is_slow(entry)]
         if new := tuple(entry for entry in quick if self._due(entry) == -math.inf):
@@ -171,7 +146,6 @@ class Backlog:
             has_agent=has_agent,
             is_slow=self.is_slow(entry),
             has_unread_message=self._has_unread_message(entry),
-            withheld=ticket.withheld,
         )
 
     def postpone(self, entry: QueueEntry, doubt: Doubt, now: float, order: int) -> None:
@@ -182,7 +156,9 @@ class Backlog:
         else:
             ticket.due = now + pause_after(now - self._blocked.setdefault(entry.job_id, now))
 
-    def note_question(self, entry: QueueEntry, doubt: Doubt, run: CheckRun, now: float) -> None:
+    def note_question(
+        self, entry: QueueEntry, doubt: Doubt, run: CheckRun, now: float, contested: Sequence[str]
+    ) -> None:
         """Note that a proposal is sent back in spite of a doubt."""
         if run.is_warm:
             self._failed_warm[self._tickets[entry.proposal].edits] = now
@@ -193,34 +169,18 @@ class Backlog:
         if doubt is Doubt.SLOW:
             self._slow[self._tickets[entry.proposal].edits] = now
         elif doubt is Doubt.EARLY:
-            self._early_in_a_row += 1
+            # Ten migrations of one number are no sign of an outage.
+            if self._collisions.isdisjoint(contested):
+                self._early_in_a_row += 1
+            self._collisions.update(contested)
             self._vacated[entry.task_id] = _Place(entry.proposal, self._tickets[entry.proposal].edits)
 
     def note_pass(self) -> None:
         self._early_in_a_row = 0
+        self._collisions.clear()
 
     def note_landed(self, task_id: str) -> None:
-        self._repairs.pop(task_id, None)
         self._asked.pop((task_id, Doubt.EARLY), None)  # a follow-up is new work
-
-    def claim_repair(self, entry: QueueEntry, collision: Collision, run: CheckRun, now: float) -> bool:
-        """Return whether a failed proposal may be repaired now. If not, it waits for a similar repair."""
-        self.end_repair(entry)  # nobody waits for a proposal that waits, so there is no cycle
-        rivals = [task for task, repair in self._repairs.items() if repair.collision.is_like(collision)]
-        if rivals and not self._has_unread_message(entry):
-            ticket = self._tickets[entry.proposal]
-            ticket.waits_for = rivals[0]
-            ticket.withheld = run
-            return False
-        self._repairs[entry.task_id] = _Repair(entry, collision, now + MAX_REPAIR_SECONDS)
-        return True
-
-    def end_repair(self, entry: QueueEntry) -> None:
-        self._repairs.pop(entry.task_id, None)
-
-    def has_withheld_failure(self, entry: QueueEntry) -> bool:
-        ticket = self._tickets.get(entry.proposal)
-        return ticket is not None and ticket.withheld is not None
 
     def note_message(self, entry: QueueEntry, number: int) -> None:
         self._messages[entry.proposal] = number
@@ -240,12 +200,6 @@ class Backlog:
     def _has_unread_message(self, entry: QueueEntry) -> bool:
         read = max(self._tickets[entry.proposal].delivered, self._returned_for.get(entry.task_id, 0))
         return self._messages.get(entry.proposal, 0) > read
-
-    def _waits_for_repair(self, entry: QueueEntry) -> bool:
-        ticket = self._tickets.get(entry.proposal)
-        if ticket is None or ticket.waits_for not in self._repairs:
-            return False
-        return not self._has_unread_message(entry)
 
     def _due(self, entry: QueueEntry) -> float:
         ticket = self._tickets.get(entry.proposal)

@@ -69,8 +69,6 @@ class Standing:
     """A run with the same edits was cut short, perhaps on an older head."""
     has_unread_message: bool = False
     """A user has sent its agent a message, which is delivered only after the proposal has left the queue."""
-    withheld: CheckRun | None = None
-    """A failure that its agent has not seen, because another change was repaired first."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -48,7 +48,7 @@ from codeconvoy.workers.checks.time_limits import (
 )
 from codeconvoy.workers.gate.authors import follow_authors
 from codeconvoy.workers.gate.checker import CheckRequest, task_for
-from codeconvoy.workers.gate.collisions import Collision, find_collision
+from codeconvoy.workers.gate.collisions import find_contested_folders
 from codeconvoy.workers.gate.evidence import CheckRun, Doubt, Evidence
 from codeconvoy.workers.gate.inspection import Inspection
 from codeconvoy.workers.gate.memory import CheckMemory
@@ -86,7 +86,6 @@ _WAITS_FOR = {
     Doubt.HEAD: f"it waits, because {RED_HEAD}",
     Doubt.SLOW: "it makes the check slower, so it is checked after the others",
 }
-_WAITS_FOR_REPAIR = "it waits for the repair of another change that fails in the same way"
 
 
 class Gate:
@@ -135,8 +134,6 @@ class Gate:
             if head is None or all(entry.proposal != proposal for entry in head.gate.queue):
                 return
             memory = await self._memory_of(head)
-            if memory.backlog.repairs:
-                await follow_authors(self._jobs, head.gate.queue, memory.backlog)
             await self._restore_places(head, memory)
             chosen = memory.backlog.choose(head.gate.queue, _now())
             if not chosen or await self._expects_more(chosen, memory):
@@ -248,7 +245,7 @@ class Gate:
     async def _expects_more(self, chosen: Sequence[QueueEntry], memory: CheckMemory) -> bool:
         """Return whether a short wait may save a run."""
         now = self._writer.now()
-        if len(chosen) >= memory.batch_size or memory.backlog.has_withheld_failure(chosen[0]):
+        if len(chosen) >= memory.batch_size:
             return False
         if abs(now - chosen[-1].since) / 1000 < MAX_CARRY_SECONDS and await self._is_stacking(chosen):
             return True
@@ -687,24 +684,21 @@ class Gate:
             current_relocation().check_cache()
         self._suspect_tools(_change_step(stack), stack, 1, move.run)
         await follow_authors(self._jobs, head.gate.queue, memory.backlog)
-        collision = await self._collision_of(stack, move) if evidence.first.has_agent else None
-        if collision and not memory.backlog.claim_repair(entry, collision, move.run, _now()):
-            memory.moves += 1
-            await self._writer.report_delay(task_for(stack, 1), f"{_WAITS_FOR_REPAIR}: {move.run.cause}")
-            return
+        contested = await self._find_collision(stack, move) if evidence.first.has_agent else ()
         failed = rejection_of(move, evidence, head.changes, entry.proposal, self._checks.clean)
+        failed = msgspec.structs.replace(failed, contested=contested)
         await self._writer.append(
             self._writer.of_round(head.name, entry.job_id, entry.task_id, entry.round, failed)
         )
         memory.note_rejection(entry, self._writer.now())
-        if collision and not collision.tests:  # the others may collide too, and would spoil the repair's run
+        if contested and not failed.failed_tests:  # the others may collide too, and spoil the repair's run
             memory.returned = None
         if move.doubt is not None:
-            memory.backlog.note_question(entry, move.doubt, move.run, _now())
+            memory.backlog.note_question(entry, move.doubt, move.run, _now(), contested)
 
-    async def _collision_of(self, stack: Stack, move: SendBack) -> Collision | None:
+    async def _find_collision(self, stack: Stack, move: SendBack) -> tuple[str, ...]:
         if move.doubt not in (None, Doubt.EARLY) or move.is_unproven:
-            return None
+            return ()
         first = stack.items[0]
         queued = first.record.payload
         assert isinstance(queued, Proposed), "only proposals are queued"
@@ -712,7 +706,7 @@ class Gate:
         landed = (
             file for change in changes if change.task_id != first.entry.task_id for file in change.files
         )
-        return find_collision(first.changed, landed, move.regressions.failed or move.run.name_failed_tests())
+        return find_contested_folders(first.changed, landed)
 
     async def _write(self, records: Sequence[ProposalRecord]) -> None:
         """Write records in this worker's name, and together, so that a batch is seldom interrupted."""

@@ -22,11 +22,6 @@ _ADVICE = {
         "the change exactly as it is, and just say so: further runs then decide."
     ),
 }
-_WITHHELD = (
-    "This output may be out of date. Another change failed in the same way, and yours has waited for its "
-    "repair. If that change has landed, it is in your copy, but the output does not show it. Base your "
-    "repair on the files as they are now, and not on the names or numbers in the output."
-)
 _UNPROVEN = "it fails without the change too, and its merge lands only with a check that passes"
 
 
@@ -60,8 +55,6 @@ def rejection_of(
     is_early = move.doubt is Doubt.EARLY
     is_free = is_early or (move.doubt is not Doubt.HEAD and move.doubt in evidence.first.free)
     is_overdue = is_free and move.doubt is Doubt.SLOW
-    if run is evidence.first.withheld:
-        output += f"\n\n{_WITHHELD}"
     if run.is_warm:
         output += f"\n\n{CACHE_ADVICE}"
     elif move.doubt in _ADVICE and not is_overdue:  # the job words the question about a slow check

@@ -85,8 +85,6 @@ def next_move(evidence: Evidence) -> Move:
     judged = [prefix for prefix in evidence.prefixes if evidence.verdicts(prefix)]
     if passed := [prefix for prefix in judged if evidence.verdicts(prefix)[-1].has_passed]:
         return LandBatch(passed[-1])
-    if evidence.first.withheld and _may_show_early(evidence):
-        return SendBack(evidence.first.withheld, Doubt.EARLY)
     if not judged:
         return RunChecks((*_spread(0, size, evidence.width - 1), size))
     if evidence.is_green:

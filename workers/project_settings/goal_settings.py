@@ -36,8 +36,14 @@ def choose_for_goals(files: SettingsFiles, spec: JobSpec, chosen: JobDefaults) -
     _check_complete(files, spec, _needed_keys(spec, given))
     path = file_in(files.nearest(spec.directory) or "")
     check_agents(chosen.agents, chosen.model, given.fleet_agents, f"the job or in {path}")
-    limits = JobLimits.of(with_options(spec, asdict(chosen)))
-    return GoalSettings(agents=chosen.agents, model=chosen.model, usd=chosen.budget, limits=limits)
+    limited = with_options(spec, asdict(chosen))
+    return GoalSettings(
+        agents=chosen.agents,
+        model=chosen.model,
+        usd=chosen.budget,
+        limits=JobLimits.of(limited),
+        is_deadline_given=limited.is_deadline_given,
+    )
 
 
 def check_agents(agents: tuple[str, ...], model: str, known: Mapping[str, bool], place: str) -> None:

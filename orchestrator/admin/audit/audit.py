@@ -36,7 +36,14 @@ from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.events import Entry, Event
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_facts import CloseAnswered, JobFact, MergeBegun, Queued, RoundAnswered
+from codeconvoy.schemas.job_facts import (
+    ClaimAnswered,
+    CloseAnswered,
+    JobFact,
+    MergeBegun,
+    Queued,
+    RoundAnswered,
+)
 from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, Proposed
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.detector.answers import DETECTOR
@@ -347,6 +354,8 @@ def answer_in(fact: JobFact) -> object | None:
     match fact.payload:
         case RoundAnswered(answer=answer) | CloseAnswered(answer=answer):
             return answer.kind, answer.change
+        case ClaimAnswered() as answered:
+            return answered
         case MergeBegun(merge=merge):
             return merge
         case Queued(proposal=proposal):

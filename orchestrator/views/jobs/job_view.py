@@ -317,6 +317,7 @@ async def read_job_view(fleet: Fleet, job: JobState, timeline: Timeline | None =
         activities=await fleet.activities().read(of_agents),
         gate=gate,
         branch=branch,
+        claims=workspace.claims if workspace is not None else (),
         now=fleet.now(),
         coding_roles={name for name, role in fleet.roles.items() if not role.needs_path},
     )

@@ -15,8 +15,9 @@ from codeconvoy.orchestrator.views.jobs.gate import (
     queue_places,
 )
 from codeconvoy.orchestrator.views.needs_person.decisions import open_decisions
-from codeconvoy.orchestrator.views.titles import label_of, reply_command
+from codeconvoy.orchestrator.views.titles import label_of, reply_command, short_goal
 from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.life_cycle.preflight import is_preflight
 from codeconvoy.schemas.job.reviews.voting import awaits_vote
 from codeconvoy.schemas.job.scheduling.needs import unmet_needs
@@ -29,7 +30,8 @@ from codeconvoy.schemas.job.work_kinds import kind_of, queue_of
 from codeconvoy.schemas.queues import describe_queue, queue_name, split_queue
 from codeconvoy.schemas.results import Checked, Found, Tested
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.schemas.workspace.state import GateState
+from codeconvoy.schemas.workspace.claims import find_blocker
+from codeconvoy.schemas.workspace.state import Claim, GateState
 from codeconvoy.workers.coding.turns.activities import Activity
 
 NO_WORKER_YET = "waits for its agent to start"
@@ -70,6 +72,8 @@ class WaitCause(Enum):
     ANSWER = auto()
     VOTE = auto()
     RESOLUTION = auto()
+    TURN = auto()
+    """Another task, which redoes its work on the same files first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +104,8 @@ class Observations:
     """The branch of the job's workspace."""
     now: int = field(default=0, compare=False)
     """The time of the observation, in milliseconds since the epoch."""
+    claims: tuple[Claim, ...] = ()
+    """The tasks of all jobs that take turns in the job's workspace."""
 
     @cached_property
     def places(self) -> Mapping[str, str]:
@@ -149,6 +155,8 @@ def wait_of(job: JobState, state: TaskState, observed: Observations = NOTHING_OB
         return Wait(WaitCause.GATE, place, Phase.GATE)
     if state.waits_for_needs:
         return Wait(WaitCause.NEEDS, f"waits for {', '.join(need.name for need in unmet_needs(job, state))}")
+    if state.waits_for_turn:
+        return Wait(WaitCause.TURN, _describe_turn(state, observed.claims))
     if waits_for_money(job, state):
         return Wait(WaitCause.MONEY, "waits for money: the rest of the budget is reserved for running goals")
     if awaits_vote(state):
@@ -156,6 +164,18 @@ def wait_of(job: JobState, state: TaskState, observed: Observations = NOTHING_OB
     if state.status is TaskStatus.DISPATCHED:
         return _wait_of_dispatched(state, observed, job.pool)
     return _WAITS[state.status]
+
+
+def _describe_turn(state: TaskState, claims: tuple[Claim, ...]) -> str:
+    """Return a phrase such as `waits for its turn on uv.lock, after “Add retries”`."""
+    paths = list(state.merge.files if state.merge else state.claim.paths)
+    after = ""
+    if blocked := find_blocker(claims, state.task.task_id):
+        rival, paths = blocked
+        after = f", after “{short_goal(rival.title)}”"
+        if rival.job_id != state.task.job_id:
+            after += f" of job {rival.job_id[:SHORT_ID]}"
+    return plain(f"waits for its turn on {first_names(paths, 2)}{after}")
 
 
 def _wait_of_dispatched(state: TaskState, observed: Observations, pool: str) -> Wait | None:
@@ -314,6 +334,8 @@ def _standstill_reasons(job: JobState, observed: Observations) -> Iterator[str]:
     for state in job.tasks.values():
         if state.open_question:
             yield f"An agent waits for: {reply_command(state)}"
+        if state.waits_for_turn:
+            yield f"{plain(label_of(state))} {_describe_turn(state, observed.claims)}"
     for decision in open_decisions(job):
         what = "new version" if decision.rejection else "split vote"
         yield f"A {what} waits for you. See `convoy task show {decision.task_id[:SHORT_ID]}`"
@@ -322,7 +344,7 @@ def _standstill_reasons(job: JobState, observed: Observations) -> Iterator[str]:
 
 
 def _has_started(state: TaskState) -> bool:
-    return state.status.is_open and not state.is_blocked
+    return state.status.is_open and not (state.is_blocked or state.waits_for_turn)
 
 
 def _tasks_for_workers(job: JobState) -> Iterator[Task]:

@@ -254,6 +254,8 @@ def hand_to_author(step: Step, state: TaskState, answer: Answer) -> None:
     )
     extra_rounds = state.extra_rounds.updated(free=task.round)
     state = replace(state, task=task, extra_rounds=extra_rounds, troubles=())
+    if task.terms.takes_turns:  # the waves keep apart only the changes of this job
+        state = state.with_contested(answer.contested or change.paths)
     step.send_again(_for_author(state, change), BranchMoved(change.cause, reason))
 
 

@@ -210,14 +210,14 @@ def _free_agents(step: Step) -> int:
         return 0
     if awaits_groundwork(step):
         return 0
-    statuses = [step.tasks[share.attempt.task_id].status for share in campaign.open]
-    working = sum(1 for status in statuses if status not in _WITHOUT_AGENT)
+    states = [step.tasks[share.attempt.task_id] for share in campaign.open]
+    working = sum(1 for state in states if not (state.status in _WITHOUT_AGENT or state.waits_for_turn))
     # Tasks that wait for the gate grow stale, so they are limited too. A single agent builds on its own work.
     most_open = 2 * agents if agents > 1 else 1
     is_piloted = campaign.pilot in (Pilot.RUNNING, Pilot.WAITING)
     groundwork_tasks = 1 if campaign.groundwork else 0
     most_started = spec.pilot + groundwork_tasks if is_piloted else MAX_TASKS
-    return max(0, min(agents - working, most_open - len(statuses), most_started - campaign.started))
+    return max(0, min(agents - working, most_open - len(states), most_started - campaign.started))
 
 
 def _ask_finder(step: Step, tasks: int) -> None:

@@ -56,6 +56,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
             cancels_if_stopped=fact.cancels_if_stopped,
             stops_any_role=fact.stops_any_role,
             names_sections=fact.names_sections,
+            takes_turns=fact.takes_turns,
         ),
         gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),
     )

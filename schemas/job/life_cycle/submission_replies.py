@@ -65,6 +65,7 @@ def _is_same(again: JobSpec, first: JobSpec) -> bool:
     """Compare two jobs, ignoring a default owner: the same key may be submitted from another login."""
     if again.goals and again.given and again.given.is_from_command:
         again = in_long_form(again, first)
+    again = msgspec.structs.replace(again, is_deadline_given=first.is_deadline_given)  # old logs lack it
     if again.has_default_owner:
         again = msgspec.structs.replace(again, owner=first.owner, has_default_owner=first.has_default_owner)
     if first.given is None:  # it may be from before that was recorded

@@ -14,7 +14,7 @@ from functools import partial
 
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.budget import Amounts, cap_of
-from codeconvoy.schemas.job.scheduling.pacing import FEW_GOALS, affordable_goals
+from codeconvoy.schemas.job.scheduling.pacing import FEW_GOALS, LEAST_REMAINING, affordable_goals
 from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.features import GoalCosts
 from codeconvoy.schemas.job.step import Step
@@ -71,7 +71,7 @@ def _starts_goal(task: Task) -> bool:
 
 def _rank(step: Step, task_id: str) -> tuple[int, int]:
     """Order tasks by their priority, and then by how far along their goals are."""
-    return -step.tasks[task_id].task.priority, -_spent(step, task_id)
+    return -step.tasks[task_id].priority, -_spent(step, task_id)
 
 
 # Goals and money ----------------------------------------------------------------------------------
@@ -116,13 +116,15 @@ def _pace(step: Step, working: Sequence[str], queue: Sequence[str]) -> frozenset
     ahead = [goal for goal in waiting if active and tasks[goal].reason and rank(goal) < rank(active[-1])]
     leading = sorted((*active, *ahead), key=rank)
     waiting = [goal for goal in waiting if goal not in ahead]
+    in_line = sum(_spent(step, task_id) for task_id in step.job.claims.tasks if tasks[task_id].waits_for_turn)
     count = affordable_goals(
-        cap_of(step.spec.budget).nano_usd - step.job.ledger.spent.nano_usd,
+        cap_of(step.spec.budget).nano_usd - step.job.ledger.spent.nano_usd - int(LEAST_REMAINING * in_line),
         costs,
         [_spent(step, task_id) for task_id in leading],
         [_spent(step, task_id) for task_id in waiting],
     )
-    if not count and (active or not any(_is_landing(step, unit_id) for unit_id in costs.open)):
+    has_holder = any(tasks[task_id].holds_turn for task_id in waiting)
+    if not count and (active or has_holder or not any(_is_landing(step, unit_id) for unit_id in costs.open)):
         count = 1
     unpaid = frozenset((*leading, *waiting)[count:])
     paused = [task_id for task_id in active if task_id in unpaid]
@@ -137,9 +139,9 @@ def _pace(step: Step, working: Sequence[str], queue: Sequence[str]) -> frozenset
 
 
 def _is_landing(step: Step, unit_id: str) -> bool:
-    """Return whether a goal is being reviewed, merged or checked, and so may need more money soon."""
+    """Return whether a goal is being landed or waits for its turn, and so may need more money soon."""
     for author in (step.tasks[task_id] for task_id in step.units[unit_id].authors):
-        if author.status in (TaskStatus.MERGING, TaskStatus.QUEUED):
+        if author.status in (TaskStatus.MERGING, TaskStatus.QUEUED) or author.waits_for_turn:
             return True
         if author.status is TaskStatus.HELD and author.acceptance is not None:
             helpers = (step.tasks[task_id] for task_id in author.acceptance.tasks)

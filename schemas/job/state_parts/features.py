@@ -4,6 +4,7 @@ Each part names the module with its rules, which can't define it because they im
 """
 
 from collections.abc import Mapping
+from enum import StrEnum
 from typing import Any, Self
 
 import msgspec
@@ -72,6 +73,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """Every task of a role that can't run is stopped, also a review or an escalated task."""
     names_sections: bool = False
     """Agents are asked for a section of their last message, and not for the marker `REASON:`."""
+    takes_turns: bool = False
+    """Reworks of the same files take turns and cost no round, and landings extend the default deadline."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):
@@ -106,6 +109,16 @@ class AgentSlots(Part, frozen=True, kw_only=True):
     """The goals in the queue wait for money, not for an agent."""
     pausing: tuple[str, ...] = ()
     """The ids of the tasks whose rounds are being voided for lack of money."""
+
+
+class JobClaims(Part, frozen=True, kw_only=True):
+    """The tasks of a job that take turns. The rules are in `turn_taking`."""
+
+    tasks: tuple[str, ...] = ()
+    """The ids of the open tasks that have claimed files, the oldest first."""
+    asked_at: int = 0
+    rework_ms: tuple[int, ...] = ()
+    """The durations of the latest reworks."""
 
 
 class GateUse(Part, frozen=True, kw_only=True):
@@ -306,6 +319,35 @@ class PaidTurns(Part, frozen=True, kw_only=True):
     """The id of the latest turn, whose fact may come twice."""
 
 
+class ClaimStatus(StrEnum):
+    """The status of a task's claim."""
+
+    RELEASED = "released"
+    """The task has no turn, and waits for none."""
+    WAITING = "waiting"
+    HOLDING = "holding"
+
+
+class ClaimState(Part, frozen=True, kw_only=True):
+    """A task's turn on the files in which others were quicker. The rules are in `turn_taking`."""
+
+    paths: tuple[str, ...] = ()
+    tests: tuple[str, ...] = ()
+    """See `FilesClaimed.tests`."""
+    overtaken: int = 0
+    """The number of times that the task was sent back for these paths."""
+    status: ClaimStatus = ClaimStatus.RELEASED
+    round: int = 0
+    """The latest round that has claimed them."""
+    stage: str = ""
+    """The `TaskStatus` that the holder has had from the time `since`."""
+    since: int = 0
+    began_at: int | None = None
+    """The start of the running rework."""
+    rework_ms: int = 0
+    """The duration of the previous rework."""
+
+
 class Acceptance(Part, frozen=True, kw_only=True):
     """The progress of a held proposal. The rules are in `before_landing`."""
 
@@ -360,4 +402,4 @@ class ExtraRounds(Part, frozen=True, kw_only=True):
     free: int = 0
     """Rounds that were granted, such as for a question or for the release of an accepted proposal."""
     overtaken: int = 0
-    """Reviews, test runs and reworks whose file changed in the meantime."""
+    """Reviews and test runs whose file changed in the meantime; in old logs, reworks too."""

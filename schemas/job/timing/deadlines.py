@@ -6,6 +6,7 @@ from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.branch.gate import on_late_gate
 from codeconvoy.schemas.job.life_cycle.ending import ask_to_close, give_up
 from codeconvoy.schemas.job.life_cycle.prepare_runs import on_preparing
+from codeconvoy.schemas.job.scheduling.turn_taking import claim_files
 from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job.state_parts.delay_causes import most_frequent
@@ -141,6 +142,8 @@ def _on_late_merge(step: Step, state: TaskState) -> None:
     merge = task_for_worker(state)
     late = step.move(state, TaskEvent.LATE, wait=state.wait.reminded())
     assert late is not None, "a merge is waited for until it is answered"
+    if state.waits_for_turn:  # it was not dispatched yet
+        return
     if begun is not None and state.wait.is_delayed:
         unmerged = Unmerged(merge=begun.merge, reason=_why_late(step, state)[:MAX_REASON_CHARS])
         step.commands.append(Propose(state.task.task_id, state.task.round, unmerged))
@@ -207,3 +210,5 @@ def on_merge_begun(step: Step, fact: MergeBegun, timestamp: int) -> None:
     )
     if begun is not None and state.merge is None:
         step.count(conflicts=1)
+    if begun is not None and fact.is_deferred:
+        claim_files(step, begun)

@@ -63,7 +63,7 @@ from codeconvoy.schemas.tasks import (
     Task,
     TestWork,
 )
-from codeconvoy.workers.detector.answers import fact_of, merge_task_of
+from codeconvoy.workers.detector.answers import answer_claims, fact_of, merge_task_of
 from tests.support.extended import sampled
 from tests.support.samples.submitted import submitted
 from tests.support.samples.workspaces import WORKSPACE, ProposalLog, edit
@@ -276,6 +276,8 @@ class TwoJobs:
         offset = len(self.proposals.records) - 1
         if (fact := fact_of(record, verdict, offset)) is not None:
             self._send(job, fact.payload)
+        for fact in answer_claims(record, verdict, self.proposals.workspace.changes, offset):
+            self._send(fact.job_id, fact.payload)
         if (task := merge_task_of(record, verdict)) is not None:
             self._send(job, task)
 

@@ -12,6 +12,7 @@ from codeconvoy.schemas.job.step import Command, Dispatch, Propose, Say, strateg
 from codeconvoy.schemas.job.timing.waits import due_facts, next_wait
 from codeconvoy.schemas.job_facts import (
     CancelRequested,
+    ClaimAnswered,
     CloseAnswered,
     CommandAction,
     CommandSubmitted,
@@ -29,7 +30,7 @@ from codeconvoy.schemas.job_facts import (
 )
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.paid_turns import TurnCause
-from codeconvoy.schemas.proposals import Close, MergeTry, Void
+from codeconvoy.schemas.proposals import Close, FilesClaimed, MergeTry, Void
 from codeconvoy.schemas.results import Checked, Imported, Planned, Published, Result, Reviewed, Tested, Worked
 from codeconvoy.schemas.tasks import (
     CheckWork,
@@ -84,6 +85,8 @@ class JobWorld:
         self.now = 1_000
         self.changes = 0
         """The number of the workspace's last change."""
+        self.grants_turns = True
+        """Whether every claim of files is granted at once."""
         if job is not None:
             self.say(submit(job))
 
@@ -118,8 +121,15 @@ class JobWorld:
                 self.queue.append(task)
             case Propose():
                 self.proposed.append(command)
+                if isinstance(command.payload, FilesClaimed) and self.grants_turns:
+                    self._fold(self.grant_of(command.task_id))
             case Say(payload=payload):
                 self._fold(payload)
+
+    def grant_of(self, task_id: str) -> ClaimAnswered:
+        """Return the fact that gives the open round of a task its turn."""
+        task = self.state.tasks[task_id].task
+        return ClaimAnswered(task_id=task_id, round=task.round, workspace=task.workspace, change=self.changes)
 
     def _check_counters(self) -> None:
         state = self.state

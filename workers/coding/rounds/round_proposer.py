@@ -4,7 +4,6 @@ import asyncio
 
 import msgspec
 
-from codeconvoy.schemas.merge_rules import MAX_CONFIRMATIONS
 from codeconvoy.schemas.proposals import IN_GIT, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.agents.contract import Edits
@@ -70,8 +69,7 @@ class RoundProposer:
     def _confirms_merges(self) -> bool:
         """Whether the agent may be asked to confirm a merge. That needs a resumable conversation."""
         program = self._run.program
-        has_conversation = bool(self._run.conversation.session_id) and program.can_resume
-        return has_conversation and len(self._state.work.confirmations) < MAX_CONFIRMATIONS
+        return bool(self._run.conversation.session_id) and program.can_resume
 
     async def _offset_of_base(self, change: FileChange) -> int:
         versions = await self._tools.workspaces.versions(self._task.workspace, change.path)

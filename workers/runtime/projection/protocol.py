@@ -32,7 +32,7 @@ from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.results import Imported, Published
 from codeconvoy.schemas.workspace.base_tree import ListedFiles
 from codeconvoy.schemas.workspace.landing import Changed, RequiredKeys
-from codeconvoy.schemas.workspace.state import NEW_GATE, Base, GateState, Round, Workspace
+from codeconvoy.schemas.workspace.state import NEW_GATE, Base, Claim, GateState, Round, Workspace
 from codeconvoy.workers.runtime.bus.forgotten import Ends
 from codeconvoy.workers.runtime.projection.job_index import JobSummary
 
@@ -117,6 +117,7 @@ class WorkspaceView:
     gate: GateState = NEW_GATE
     applied: AppliedChanges = NOTHING_APPLIED
     choices: Choices = NO_CHOICES
+    claims: tuple[Claim, ...] = ()
 
     @property
     def has_pull_request(self) -> bool:

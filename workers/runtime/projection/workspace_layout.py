@@ -32,6 +32,7 @@ from codeconvoy.schemas.workspace.state import (
     NO_ROUND,
     OPEN,
     Base,
+    Claim,
     File,
     GateState,
     JobEnd,
@@ -86,6 +87,7 @@ class Head(msgspec.Struct, frozen=True, array_like=True):
     gate: GateState = NEW_GATE
     applied: AppliedChanges = NOTHING_APPLIED
     choices: Choices = NO_CHOICES
+    claims: tuple[Claim, ...] = ()
 
 
 class WorkspaceFold(ArchivingFold[S]):
@@ -202,9 +204,17 @@ def dump(before: Workspace | None, after: Workspace) -> dict[str, bytes | None]:
                 changes[f"{part.prefix}{after.name}:{key}"] = _pack(now)
             elif old is not None and old != part.absent:
                 changes[f"{part.prefix}{after.name}:{key}"] = None
-    head = Head(after.base, after.changes, after.published, after.gate, after.applied, after.choices)
+    head = Head(
+        after.base, after.changes, after.published, after.gate, after.applied, after.choices, after.claims
+    )
     if before is None or head != Head(
-        before.base, before.changes, before.published, before.gate, before.applied, before.choices
+        before.base,
+        before.changes,
+        before.published,
+        before.gate,
+        before.applied,
+        before.choices,
+        before.claims,
     ):
         changes[head_field(after.name)] = _pack(head)
     return changes
@@ -259,6 +269,7 @@ async def load(
             gate=head.gate,
             applied=head.applied,
             choices=head.choices,
+            claims=head.claims,
         )
         parts: dict[str, Any] = {}
         for part, decoder, keys in zip(_PARTS, _DECODERS, missing, strict=True):

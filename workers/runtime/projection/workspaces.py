@@ -87,7 +87,14 @@ class StoredWorkspaces(Workspaces):
         if head.base is None:
             return None
         return WorkspaceView(
-            workspace, head.base, head.changes, head.published, head.gate, head.applied, head.choices
+            workspace,
+            head.base,
+            head.changes,
+            head.published,
+            head.gate,
+            head.applied,
+            head.choices,
+            head.claims,
         )
 
     @override

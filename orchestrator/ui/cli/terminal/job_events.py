@@ -30,6 +30,7 @@ from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, JobState, TaskSta
 from codeconvoy.schemas.job.state_parts.delay_causes import cause_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.results import Checked, Found, Planned
+from codeconvoy.schemas.workspace.claims import find_blocker
 
 _RESOLVING = {
     Strategy.THREE_WAY: "git merges it",
@@ -152,6 +153,10 @@ def _milestone(goal: GoalView) -> str:
         return ""
     if goal.state is GoalState.WAITING:
         wait = goal.authors[0].wait if goal.authors else None
+        if wait and wait.cause is WaitCause.TURN:
+            author = goal.authors[0]
+            is_blocked = find_blocker(author.observed.claims, author.state.task.task_id) is not None
+            return "in line" if is_blocked else ""  # not again for each goal before it
         if wait and wait.cause in (WaitCause.NEEDS, WaitCause.MONEY):
             return goal.reason
         return ""

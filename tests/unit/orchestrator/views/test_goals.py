@@ -131,5 +131,5 @@ def test_a_queued_change_shows_why_the_gate_has_put_it_off_and_no_earlier_delay(
     world.delay(paging, "HTTP 503")
     world.queues(paging)
     assert standings(world) == [(GoalState.LANDING, "waits for the check")]
-    world.delay(paging, "it waits for the repair of another change")
-    assert standings(world) == [(GoalState.LANDING, "it waits for the repair of another change")]
+    world.delay(paging, "it makes the check slower")
+    assert standings(world) == [(GoalState.LANDING, "it makes the check slower")]

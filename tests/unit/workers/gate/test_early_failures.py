@@ -4,8 +4,7 @@ from random import Random
 
 import pytest
 
-from codeconvoy.workers.gate.backlog import MAX_EARLY_IN_A_ROW, MAX_REPAIR_SECONDS
-from codeconvoy.workers.gate.collisions import Collision
+from codeconvoy.workers.gate.backlog import MAX_EARLY_IN_A_ROW
 from tests.simulation.gate_job import GateJob, Goal
 from tests.simulation.gate_project import Outage, Project, Trait
 
@@ -88,19 +87,3 @@ def test_changes_with_the_same_number_are_each_repaired_once(ends, has_report):
     job = play(*goals, has_report=has_report, has_recheck=has_report)
     assert (job.shown_early, job.lost_rounds) == ([goal.path for goal in goals[1:]], [])
     assert 0 not in prefixes(job)
-
-
-def test_the_wait_for_a_repair_ends_and_holds_up_no_sound_change(monkeypatch):
-    monkeypatch.setattr("tests.simulation.gate_job.REPAIR_SHARE", 8)
-    job = play(*migrations(0, 1, 2), Goal("sound", 250, [Trait.SOUND]))
-    second, third, sound = (job.answered_at[path][0] for path in ("migrations/1", "migrations/2", "sound"))
-    assert sound < third == pytest.approx(second + MAX_REPAIR_SECONDS, abs=2)
-
-
-@pytest.mark.parametrize(
-    ("folder", "tests", "is_like"),
-    [("db", "ab", True), ("db", "b", False), ("db", "", False), ("web", "a", False)],
-)
-def test_unrelated_failures_are_repaired_side_by_side(folder, tests, is_like):
-    first = Collision(frozenset({"db"}), frozenset("a"))
-    assert first.is_like(Collision(frozenset({folder}), frozenset(tests))) is is_like

@@ -1,0 +1,158 @@
+"""Decides whose turn it is, if several tasks must redo work on the same files.
+
+Suppose that A, B and C edit one line, and A lands. If B and C were reworked side by side, only one could
+land, and the other would be paid a third time. So each *claims* the file, and C waits until B has landed.
+
+1. Two claims are rivals if one is for a file that the other's change edits. A repair, such as that of a
+   migration's number, claims the folder to which it adds files.
+2. The oldest claim gets all its files at once, as soon as no rival holds any. Later rivals can't pass a claim
+   that waits only for holders. They pass one that waits further back, so a crowd blocks no other files.
+3. A claim ends if its task lands, if its round is void or refused, or if its job releases it or closes.
+4. First turns claim nothing, and may overtake a holder. A claim that *reserves* prevents that: it is granted
+   once the older proposals have left the gate's queue, and newer ones wait to be merged after it.
+
+The claims of all jobs are here, on the one log that orders their changes. Jobs decide when to claim and when
+to release: see `job.scheduling.turn_taking`.
+"""
+
+from collections.abc import Iterable, Sequence
+from posixpath import dirname
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.proposals import ClaimKind, FilesClaimed, FilesReleased, ProposalRecord, Proposed
+from codeconvoy.schemas.workspace.state import Claim, QueueEntry, Workspace
+
+_KEEPS_CLAIM = (AnswerKind.SENT_BACK, AnswerKind.HELD)
+
+
+def grant_turns(claims: Sequence[Claim], queue: Sequence[QueueEntry], offset: int) -> tuple[Claim, ...]:
+    """Return the claims, with all turns granted that can begin at this offset of the log."""
+    holders = [claim for claim in claims if claim.held_since is not None]
+    next_in_line: list[Claim] = []
+
+    def decide(claim: Claim) -> Claim:
+        if claim.kind is ClaimKind.MERGE:
+            return replace(claim, is_granted=not _has_rival(claim, holders))
+        held_since = claim.held_since
+        if held_since is None:
+            if _has_rival(claim, next_in_line):
+                return claim
+            if _has_rival(claim, holders):
+                next_in_line.append(claim)
+                return claim
+            held_since = offset
+            holders.append(claim)
+        awaits_gate = claim.kind is ClaimKind.RESERVE and any(one.proposal < held_since for one in queue)
+        return replace(claim, held_since=held_since, is_granted=not awaits_gate)
+
+    return tuple(map(decide, claims))
+
+
+def _has_rival(claim: Claim, others: Iterable[Claim]) -> bool:
+    return any(_find_disputed(claim, other) for other in others)
+
+
+def _find_disputed(claim: Claim, other: Claim) -> set[str]:
+    """Return the paths for which `claim` has to wait, if `other` comes first."""
+    if other.kind is ClaimKind.MERGE:
+        return set()
+    edited = set(other.paths).intersection(claim.edited)
+    if claim.kind is ClaimKind.MERGE:
+        return edited if other.kind is ClaimKind.RESERVE else set()
+    if _fail_differently(claim, other):
+        return set()
+    return edited | set(claim.paths).intersection(other.edited)
+
+
+def _fail_differently(claim: Claim, other: Claim) -> bool:
+    """Return whether two repairs are for different tests, so that they only happen to share a folder."""
+    return bool(claim.tests and other.tests) and set(claim.tests).isdisjoint(other.tests)
+
+
+def find_blocker(claims: Sequence[Claim], task_id: str) -> tuple[Claim, list[str]] | None:
+    """Return the rival that a task waits for, and their common paths; None if there is no such rival."""
+    own = next((claim for claim in claims if claim.task_id == task_id), None)
+    if own is None or own.held_since is not None:
+        return None
+    for other in sorted(claims, key=lambda claim: claim.held_since is None):
+        if other is not own and (paths := _find_disputed(own, other)):
+            return other, sorted(paths)
+    return None
+
+
+def list_edited(proposed: Proposed) -> tuple[str, ...]:
+    """Return a proposal's files, and the folders to which it adds files."""
+    added = (edit.path for edit in proposed.edits if edit.base is None)
+    return (*(edit.path for edit in proposed.edits), *sorted(list_folders(added)))
+
+
+def list_folders(paths: Iterable[str]) -> set[str]:
+    """Return the folders of some files, as in `db/migrations/`. Files at the top have nothing in common."""
+    return {f"{dirname(path)}/" for path in paths} - {"/"}
+
+
+def find_reserved(claims: Sequence[Claim], task_id: str, proposed: Proposed) -> tuple[str, ...]:
+    """Return the files of a proposal that other tasks have reserved."""
+    holders = [claim for claim in claims if claim.held_since is not None]
+    if any(claim.task_id == task_id for claim in holders):  # two holders must never wait for each other
+        return ()
+    reserved = {path for claim in holders if claim.kind is ClaimKind.RESERVE for path in claim.paths}
+    if not reserved:
+        return ()
+    return tuple(
+        edit.path
+        for edit in proposed.edits
+        if edit.path in reserved or (edit.base is None and list_folders([edit.path]) & reserved)
+    )
+
+
+def update_claims(
+    workspace: Workspace, record: ProposalRecord, answer: Answer | None, offset: int
+) -> tuple[Workspace, tuple[Claim, ...]]:
+    """Return the workspace with its claims after a record, and the claims whose jobs get an answer."""
+    payload = record.payload
+    claims = workspace.claims
+    if isinstance(payload, FilesClaimed):
+        claims = _add_claim(workspace, record, payload)
+    elif answer is not None and answer.kind is AnswerKind.CLOSED:
+        claims = tuple(claim for claim in claims if claim.job_id != record.job_id)
+    elif isinstance(payload, FilesReleased) or (answer is not None and answer.kind not in _KEEPS_CLAIM):
+        claims = tuple(one for one in claims if one.task_id != record.task_id or one.round > record.round)
+    decided = grant_turns(claims, workspace.gate.queue, offset)
+    if isinstance(payload, FilesClaimed) and payload.is_repeat:
+        # A grant may have been lost. If a release was, the holder's job answers its grant with another one.
+        answered = [claim for claim in decided if claim.is_granted or claim.task_id == record.task_id]
+    else:
+        answered = [now for was, now in zip(claims, decided, strict=True) if now.is_granted != was.is_granted]
+    kept = tuple(claim for claim in decided if not (claim.kind is ClaimKind.MERGE and claim.is_granted))
+    if kept != workspace.claims:
+        workspace = replace(workspace, claims=kept)
+    return workspace, tuple(answered)
+
+
+def _add_claim(workspace: Workspace, record: ProposalRecord, claimed: FilesClaimed) -> tuple[Claim, ...]:
+    """Add a claim, unless it is late or repeated. A task that is sent back again keeps its place."""
+    known = workspace.round(record.task_id)
+    is_answered = record.round < known.number or (record.round == known.number and known.answer is not None)
+    if is_answered or workspace.job(record.job_id).answer is not None:
+        return workspace.claims
+    by_task = {claim.task_id: claim for claim in workspace.claims}
+    earlier = by_task.get(record.task_id)
+    if earlier is not None and earlier.round >= record.round:
+        return workspace.claims
+    paths = set(claimed.paths)
+    if claimed.kind is ClaimKind.RESERVE:
+        paths.update(path for path in known.edited if not path.endswith("/"))
+    by_task[record.task_id] = Claim(
+        job_id=record.job_id,
+        task_id=record.task_id,
+        round=record.round,
+        title=claimed.title,
+        kind=claimed.kind,
+        paths=tuple(sorted(paths)),
+        edited=tuple(sorted(paths.union(known.edited))),
+        tests=claimed.tests,
+    )
+    return tuple(by_task.values())

@@ -1,0 +1,127 @@
+"""Whose turn it is, and what waits for a reservation."""
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.gate_records import GateSettings
+from codeconvoy.schemas.proposals import ClaimKind, Close, FilesClaimed, FilesReleased, Terms, Void
+from codeconvoy.schemas.workspace.claims import find_blocker
+from tests.support.samples.workspaces import ProposalLog, edit, proposed, record
+
+TERMS = Terms(takes_turns=True, is_gated=True, strategies=(Strategy.THREE_WAY, Strategy.REWORK))
+
+
+class Crowd(ProposalLog):
+    """A workspace with the files f, g and h. Each task has a job of its own name."""
+
+    def __init__(self, *, has_gate=False):
+        super().__init__(dict.fromkeys("fgh", b"0"))
+        if has_gate:
+            base = replace(self.workspace.base, gate=GateSettings(seconds=60))
+            self.workspace = replace(self.workspace, base=base)
+
+    def write(self, task, payload, round_=2):
+        """Return the tasks that get their turn by a record."""
+        verdict = self.add(record(payload, task, round_, job=task))
+        return [claim.task_id for claim in verdict.claims if claim.is_granted]
+
+    def claim(self, task, *paths, also="", round_=2, **fields):
+        if also:
+            self.offer(task, *paths, *also, round_=1, terms=replace(TERMS, hold=True))
+        return self.write(task, FilesClaimed(paths=paths, **fields), round_)
+
+    def offer(self, task, *paths, round_=2, terms=TERMS, **fields):
+        edits = (edit(path, b"0" if path in "fgh" else None, task.encode()) for path in paths)
+        return self.write(task, replace(proposed(*edits), terms=terms, **fields), round_)
+
+
+def test_the_oldest_claim_follows_a_landing_and_other_files_are_not_held_up():
+    log = Crowd()
+    assert [log.claim(task, path) for task, path in ("af", "bf", "cf", "dg")] == [["a"], [], [], ["d"]]
+    assert log.offer("a", "f") == ["b"]
+    blocker, paths = find_blocker(log.workspace.claims, "c")
+    assert (blocker.task_id, paths, find_blocker(log.workspace.claims, "b")) == ("b", ["f"], None)
+
+
+@pytest.mark.parametrize("end", [FilesReleased(), Void(reason="dead"), Close(number=1)])
+def test_a_holder_that_will_not_land_loses_its_turn(end):
+    log = Crowd()
+    log.claim("a", "f")
+    log.claim("b", "f")
+    assert log.write("a", end) == ["b"]
+
+
+@pytest.mark.parametrize(("first", "second", "granted"), [("h", "h", ["b"]), ("g", "h", []), ("h", "f", [])])
+def test_a_file_that_both_edit_counts_only_if_one_of_them_was_overtaken_in_it(first, second, granted):
+    log = Crowd()
+    log.claim("a", "f", also=first)
+    assert log.claim("b", "g", also=second) == granted
+
+
+@pytest.mark.parametrize(("ahead", "granted"), [("a", []), ("ab", ["small"])])
+def test_a_wide_claim_is_passed_only_until_it_is_next_in_line(ahead, granted):
+    log = Crowd()
+    for task in ahead:
+        log.claim(task, "f")
+    log.claim("wide", "f", "g")
+    assert log.claim("small", "g") == granted
+
+
+@pytest.mark.parametrize(
+    ("folder", "tests", "granted"),
+    [("db/", "xy", []), ("db/", "", []), ("db/", "y", ["b"]), ("web/", "x", ["b"])],
+)
+def test_unrelated_failures_are_repaired_side_by_side(folder, tests, granted):
+    log = Crowd()
+    log.claim("a", "db/", tests=("x",))
+    assert log.claim("b", folder, tests=tuple(tests)) == granted
+
+
+def test_a_holder_keeps_its_place_for_its_next_round_and_late_records_change_nothing():
+    log = Crowd()
+    log.claim("a", "f")
+    log.claim("b", "f")
+    assert log.claim("a", "f", round_=3) == ["a"]
+    assert log.claim("a", "f", round_=3) == log.claim("a", "f") == log.write("a", FilesReleased()) == []
+    assert log.claim("b", "f", is_repeat=True) == ["a"]
+    log.offer("a", "f", round_=3)
+    log.write("b", Close(number=1))
+    assert log.claim("a", "f", round_=3) == log.claim("a", "f") == log.claim("b", "f") == []
+
+
+@pytest.mark.parametrize("path", ["f", "g", "db/2"])
+def test_an_edit_of_reserved_files_is_merged_after_their_holder(path):
+    log = Crowd()
+    log.offer("wide", "f", "g", round_=1, terms=replace(TERMS, hold=True))
+    log.claim("wide", "f", "db/", kind=ClaimKind.RESERVE)
+    log.offer("small", path, "h")
+    conflict = log.verdicts[-1].conflict
+    assert (conflict.is_deferred, conflict.files, conflict.next) == (True, (path,), (Strategy.REWORK,))
+    assert log.claim("small", kind=ClaimKind.MERGE) == []
+    assert log.offer("wide", "f", "g") == ["small"]
+    assert (log.workspace.changes, log.workspace.claims) == (1, ())
+
+
+@pytest.mark.parametrize(
+    ("kind", "path", "terms"),
+    [
+        (ClaimKind.REWORK, "f", TERMS),
+        (ClaimKind.RESERVE, "g", TERMS),
+        (ClaimKind.RESERVE, "f", replace(TERMS, takes_turns=False)),
+        (ClaimKind.RESERVE, "f", replace(TERMS, strategies=(Strategy.HUMAN,))),
+    ],
+)
+def test_other_proposals_pass_a_claim(kind, path, terms):
+    log = Crowd()
+    log.claim("a", "f", kind=kind)
+    log.offer("b", path, terms=terms)
+    assert log.verdicts[-1].answer.kind is AnswerKind.LANDED
+
+
+def test_a_reservation_is_granted_once_the_older_proposals_have_left_the_gate():
+    log = Crowd(has_gate=True)
+    log.offer("older", "f")
+    assert log.claim("wide", "f", kind=ClaimKind.RESERVE) == log.offer("newer", "g") == []
+    assert log.write("older", Void(reason="stopped")) == ["wide"]

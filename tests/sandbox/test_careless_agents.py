@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from tests.support.agents.careless_agents import Story
+from tests.support.agents.refactoring_agents import RefactoringStory
 from tests.support.extended import rotated
 
 pytestmark = pytest.mark.smoke
@@ -13,5 +14,13 @@ pytestmark = pytest.mark.smoke
 @pytest.mark.parametrize("seed", rotated(range(20, 40), 1))
 def test_every_line_that_git_keeps_is_on_the_branch_or_was_shown(tmp_path, seed):
     story = Story(tmp_path, seed, overlay_files=seed % 2)
+    asyncio.run(story.play())
+    assert story.find_faults() == [], "\n".join(story.trace)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("seed", rotated(range(30), 1))
+def test_agents_that_refactor_lose_nothing_and_careful_ones_need_one_turn(tmp_path, seed):
+    story = RefactoringStory(tmp_path, seed)
     asyncio.run(story.play())
     assert story.find_faults() == [], "\n".join(story.trace)

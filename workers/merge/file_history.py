@@ -108,6 +108,16 @@ def find_lacking(texts: Sequence[bytes], edited: bytes, *, ignores_blank: bool =
     return lacking.union(_find_rearranged(texts, edited, counts)) - {0}
 
 
+def blame_lines(texts: Sequence[bytes]) -> list[int]:
+    """Return the index of the version that wrote each line of the last text."""
+    return _blame(texts)[0]
+
+
+def find_replaced_lines(before: bytes, after: bytes) -> set[int]:
+    """Return the numbers of the lines that an edit removes or replaces, from 0."""
+    return {start + index for start, old, _ in _hunks(before, after) for index in range(len(old))}
+
+
 def find_writers(texts: Sequence[bytes], spans: Sequence[range]) -> list[set[int]]:
     """Return, for each span of lines of the last text, the versions that wrote or deleted lines there."""
     writers, deletions = _blame(texts)
@@ -126,7 +136,7 @@ def _find_rearranged(
 
     Blame misses these: if two lines were swapped, the diff that swaps them back may move the other one.
     """
-    distance = partial(_distance, counts=counts)
+    distance = partial(count_changed_lines, counts=counts)
     for version, (before, after) in enumerate(pairwise(texts), 1):
         if (
             set(split_lines(after)) <= set(split_lines(before))
@@ -140,10 +150,10 @@ def only_repeats(merged: bytes, edited: bytes, last: bytes) -> bool:
     """Return whether a merge into an edit of `last` adds no new line, and does not bring it closer to
     `last`."""
     has_same_lines = set(split_lines(merged)) == set(split_lines(edited))
-    return has_same_lines and _distance(last, merged) >= _distance(last, edited)
+    return has_same_lines and count_changed_lines(last, merged) >= count_changed_lines(last, edited)
 
 
-def _distance(left: bytes, right: bytes, counts: Callable[[bytes], object] = bool) -> int:
+def count_changed_lines(left: bytes, right: bytes, counts: Callable[[bytes], object] = bool) -> int:
     """Return the number of lines that a diff removes and adds."""
     return sum(1 for _, old, new in _hunks(left, right) for line in (*old, *new) if counts(line))
 

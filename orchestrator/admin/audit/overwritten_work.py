@@ -1,17 +1,22 @@
 """Finds changes that removed or rewrote concurrent work, although their agent had no notice of it.
 
 It compares the contents of the files, so it does not rely on what a worker has found.
+
+Suppose that change 9 began on snapshot 3, and that its checkout was updated up to snapshot 6. Its agent then
+answers for the changes 4 to 6. The changes 7 and 8 were merged by the job's strategies, and may lose by them.
 """
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 
 from codeconvoy.orchestrator.admin.audit.report import Check, Report
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.proposals import UNKNOWN_START, Notice, Proposed
-from codeconvoy.schemas.workspace.landing import Changed
+from codeconvoy.schemas.proposals import UNKNOWN_START, Proposed
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.merge.concurrent.fate import trace_changes
+from codeconvoy.workers.merge.concurrent.restoration import restore
 from codeconvoy.workers.merge.file_history import FileVersion
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.tasks.agent_work.concurrent_work import read_concurrent_work, steps_of
@@ -27,8 +32,6 @@ async def audit_undone(
         if change.began in (UNKNOWN_START, change.snapshot):
             continue
         meanwhile = changes[change.began : position]
-        if not _paths(meanwhile) & {file.path for file in change.files}:
-            continue
         try:
             undone = await _find_undone(files, workspace, change, meanwhile, read)
         except (BadInput, Unavailable) as error:
@@ -45,24 +48,17 @@ async def _find_undone(
     landed = await read(change.offset)
     if landed is None:
         return ()
-    # What lands after the author's last snapshot is decided by the job's strategies, and may lose by them.
+    authors = {change.task_id, *landed.authors}
+    own = {other.number for other in meanwhile if other.task_id in authors}
+    merged = [other for other in meanwhile if other.number > change.snapshot]
     skipped = await _paths_of_tester(landed, read)
     if change.merged_by is not Strategy.THREE_WAY:
-        skipped |= _paths([other for other in meanwhile if other.number > change.snapshot])
-    edits: list[Changed] = [file for file in change.files if file.path not in skipped]
-    authors = {change.task_id, *landed.authors}
-    others = {
-        other.number
-        for other in meanwhile
-        if other.number <= change.snapshot and other.task_id not in authors
-    }
-    notices = set(landed.notices)
-
-    def is_protected(version: FileVersion) -> bool:
-        return version.change in others and Notice(path=version.path, change=version.change) not in notices
-
-    work = await read_concurrent_work(files, workspace, steps_of(meanwhile), edits, {})
-    restoration = await asyncio.to_thread(work.restore, edits, is_protected)
+        skipped |= _paths(merged)
+    work = await read_concurrent_work(files, workspace, steps_of(meanwhile), change.files, {})
+    work = replace(work, exempt=own | {other.number for other in merged}, notices=set(landed.notices))
+    traces = await asyncio.to_thread(trace_changes, work)
+    traces = [trace for trace in traces if skipped.isdisjoint((trace.path, trace.edited.path))]
+    restoration = await asyncio.to_thread(restore, work, traces)
     return [after for undoing in restoration.undoings for _, after in undoing.changes]
 
 

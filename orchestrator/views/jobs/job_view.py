@@ -216,7 +216,7 @@ class JobView:
 
     @property
     def overlaps(self) -> list[tuple[TaskState, Overlap]]:
-        """The concurrent work that its agents have undone after a notice, or that was restored."""
+        """The concurrent work that its agents have undone knowingly, or that was restored."""
         return [(state, overlap) for state in self.job.tasks.values() for overlap in state.overlaps]
 
     @property

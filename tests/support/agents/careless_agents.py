@@ -142,8 +142,8 @@ class ScriptedRun(AgentRun):
 class Story:
     """One seeded interleaving of agents. Only one of them moves at a time."""
 
-    def __init__(self, root, seed, overlay_files):
-        self.place = CheckoutWorld(root, FILES)
+    def __init__(self, root, seed, overlay_files, more_files=()):
+        self.place = CheckoutWorld(root, FILES | dict(more_files))
         self.random = Random(seed)
         self.overlay_files = overlay_files
         self.log = self.place.world.log

@@ -23,6 +23,7 @@ from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.first_message import paragraphs
+from codeconvoy.workers.merge.concurrent.restoration import MARKED, Undoing
 from codeconvoy.workers.merge.markers import (
     conflicts_by_line,
     has_conflict,
@@ -30,7 +31,6 @@ from codeconvoy.workers.merge.markers import (
     original_of,
     without_examples,
 )
-from codeconvoy.workers.merge.restoration import MARKED, Undoing
 
 _NAMED_PLACES = 10
 _MAX_NAMED_CHARS = 1_200

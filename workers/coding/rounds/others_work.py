@@ -1,14 +1,10 @@
 """Keeps a coding agent from undoing the changes that others have landed, unless it was notified of them.
 
-Nothing here depends on what the agent has read. A search, a backup or a test run reads files that its model
-never sees, and the model then writes them from memory.
-
-If a change was in the checkout before the round began, and the edits show that they were made from its lines,
-the agent needs no notice. What it alters is still reported to the user.
+`workers.merge.concurrent` decides. This module reads its input, and remembers the agent's notices.
 """
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping, Sequence, Set
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from codeconvoy.schemas.events import Entry, Mode
@@ -33,7 +29,10 @@ from codeconvoy.workers.coding.wording.undo_notice import (
     write_notice,
 )
 from codeconvoy.workers.git.commit_text import title_of
-from codeconvoy.workers.merge.file_history import FileVersion, HistoryStep
+from codeconvoy.workers.merge.concurrent.fate import Fate, Trace, trace_changes
+from codeconvoy.workers.merge.concurrent.restoration import MARKED, Undoing, list_undoings, restore
+from codeconvoy.workers.merge.concurrent.work import ConcurrentWork
+from codeconvoy.workers.merge.file_history import HistoryStep
 from codeconvoy.workers.merge.marker_labels import label_conflicts
 from codeconvoy.workers.merge.markers import (
     conflicts_by_line,
@@ -42,12 +41,12 @@ from codeconvoy.workers.merge.markers import (
     original_of,
     take_own_side,
 )
-from codeconvoy.workers.merge.restoration import MARKED, ConcurrentWork, Undoing
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.snapshots.update import FileChange
 from codeconvoy.workers.tasks.agent_work.concurrent_work import (
     BRANCH_TITLE,
+    list_notices,
     notices_of,
     overlaps_of,
     read_concurrent_work,
@@ -69,8 +68,6 @@ class Reconciled:
     overlaps: Sequence[Overlap]
     notice: UndoNotice
     """The message that explains `restored` to the agent."""
-    adapted: Set[Notice] = frozenset()
-    """The changes whose lines these edits may rewrite without a notice."""
 
     @property
     def questions(self) -> list[Undoing]:
@@ -84,7 +81,6 @@ class OthersWork:
         self._checkouts = checkouts
         self._task = task
         self._checkout = checkout
-        self._opened_at = checkout.snapshot
         self.began = checkout.snapshot
         """The oldest snapshot whose files the agent may still hold."""
         self.known: Mapping[str, bytes] = {}
@@ -123,19 +119,13 @@ class OthersWork:
         unmerged = {edit.path: (edit.result, edit.content) for edit in drafted if edit.path in to_confirm}
         edits = self._with_files(self._own_side(collected, paths), unmerged)
         changes, work = await self._read(edits)
-        restoration = await asyncio.to_thread(
-            work.restore, _changed(edits), self._guard(changes, is_notified=None)
-        )
-        undoings = [  # without the files of earlier notices, which the agent has dealt with
-            undoing._replace(question="")
-            for undoing in restoration.undoings
-            if undoing.path in (*paths, *to_confirm) or not notices_of([undoing]) <= self._notices
-        ]
+        traces = await asyncio.to_thread(trace_changes, work)
+        undoings = _find_conflicting(traces, {*paths, *to_confirm})
         self._notices |= notices_of(undoings)
         marked = [
             path for path in paths if path in collected and has_conflict(collected[path].content or b"")
         ]
-        labelled = await asyncio.to_thread(_labelled, collected, marked, work, self._titles(changes))
+        labelled = await asyncio.to_thread(_labelled, collected, marked, work, traces, self._titles(changes))
         await asyncio.to_thread(self._checkout.write_edits, labelled.values())
         originals = {original_of(path) for path in collected}
         aside = {
@@ -160,13 +150,8 @@ class OthersWork:
         by_path = {edit.path: edit for edit in collected.edits}
         edits = self._without_settled(by_path)
         changes, work = await self._read(edits)
-        restoration = await asyncio.to_thread(
-            work.restore, _changed(edits), self._guard(changes, is_notified=False)
-        )
-        adapted = await asyncio.to_thread(self._find_adapted, work, edits, restoration.undoings)
-        if adapted:
-            guard = self._guard(changes, is_notified=False, adapted=adapted)
-            restoration = await asyncio.to_thread(work.restore, _changed(edits), guard)
+        traces = await asyncio.to_thread(trace_changes, work)
+        restoration = await asyncio.to_thread(restore, work, traces, is_checked=self._task.terms.is_gated)
         contents = {**work.contents, **restoration.contents}
         shown = undone_changes(restoration.undoings, self._titles(changes), contents, _contents(edits))
         restored = {
@@ -175,13 +160,13 @@ class OthersWork:
         }
         edits = self._with_files(edits, restored)
         marked = [path for path, _, question in restoration.undoings if question == MARKED and path in edits]
-        edits = {**edits, **await asyncio.to_thread(_labelled, edits, marked, work, self._titles(changes))}
-        contents |= {edit.after.blob: edit.content or b"" for edit in edits.values() if edit.after}
-        work = replace(work, contents=contents)
-        notified = _changed(edits), self._guard(changes, is_notified=True, adapted=adapted)
-        rewritten = (await asyncio.to_thread(work.restore, *notified)).undoings
-        self._notices |= notices_of(rewritten) - adapted  # those that were only listed
-        undone = await asyncio.to_thread(work.find_gone, *notified) if rewritten else ()
+        edits = {
+            **edits,
+            **await asyncio.to_thread(_labelled, edits, marked, work, traces, self._titles(changes)),
+        }
+        rewritten = list_undoings(trace for trace in traces if trace.fate is not Fate.KEPT)
+        self._notices |= notices_of(rewritten) & work.notices  # the audit needs those that were only listed
+        undone = list_undoings(trace for trace in traces if trace.is_altered)
         merged = [undoing for undoing in restoration.undoings if not undoing.question]
         return Reconciled(
             collected=replace(
@@ -200,7 +185,6 @@ class OthersWork:
                 *overlaps_of(merged, changes, is_undone=False),
             ],
             notice=write_notice(restoration.undoings, shown),
-            adapted=adapted,
         )
 
     async def reconcile_again(
@@ -215,7 +199,6 @@ class OthersWork:
             restored=[*earlier.restored, *later.restored],
             overlaps=[*later.overlaps, *(overlap for overlap in earlier.overlaps if not overlap.is_undone)],
             notice=earlier.notice.followed_by(later.notice),
-            adapted=later.adapted,
         )
 
     async def hand_back(self, reconciled: Reconciled) -> None:
@@ -230,41 +213,12 @@ class OthersWork:
         """
         asked = notices_of(reconciled.restored) if reconciled.questions else set()
         overlaps = (*reconciled.overlaps, *self._restored)
-        # The audit needs these. It does not compare with a former workspace, so that work stays protected.
-        adapted = {notice for notice in reconciled.adapted if notice.change != BRANCH_CHANGE}
-        return with_overlaps(proposed, self._task, self.began, self._notices | asked | adapted, overlaps)
-
-    def _find_adapted(self, work: ConcurrentWork, edits: Edits, undoings: Sequence[Undoing]) -> set[Notice]:
-        earlier = {notice for notice in notices_of(undoings) if notice.change <= self._opened_at}
-        if not earlier:
-            return set()
-        unedited = {
-            edit.before.blob: self._checkout.content_of(path) or b""
-            for path, edit in edits.items()
-            if edit.before and edit.before.mode is not Mode.SUBMODULE
-        }
-        adapted = replace(work, contents={**unedited, **work.contents}).find_adapted(
-            _changed(edits), lambda version: Notice(path=version.path, change=version.change) in earlier
-        )
-        return notices_of(adapted)
+        return with_overlaps(proposed, self._task, self.began, self._notices | asked, overlaps)
 
     def _titles(self, changes: Sequence[Change]) -> Mapping[int, str]:
         carried = self._task.carried
         branch = carried.commits if carried and carried.commits else BRANCH_TITLE
         return {BRANCH_CHANGE: branch} | {change.number: change_title(change) for change in changes}
-
-    def _guard(
-        self, changes: Sequence[Change], *, is_notified: bool | None, adapted: Set[Notice] = frozenset()
-    ) -> Callable[[FileVersion], bool]:
-        """Select the changes of others of which the agent has, or has not, had a notice. None: both."""
-        own = {change.number for change in changes if change.task_id in task_ids(self._task)}
-
-        def selects(version: FileVersion) -> bool:
-            notice = Notice(path=version.path, change=version.change)
-            has_notice = version.change <= self._listed or notice in self._notices or notice in adapted
-            return version.change not in own and is_notified in (None, has_notice)
-
-        return selects
 
     async def _read(self, edits: Edits) -> tuple[Sequence[Change], ConcurrentWork]:
         files = self._checkouts.files
@@ -273,7 +227,18 @@ class OthersWork:
         contents = {blob_id(content): content for content in self.known.values()}
         contents |= {edit.after.blob: edit.content or b"" for edit in edits.values() if edit.after}
         steps = [*await self._branch_steps(), *steps_of(changes)]
-        return changes, await read_concurrent_work(files, workspace, steps, _changed(edits), contents)
+        if steps:
+            contents |= await asyncio.to_thread(self._read_unedited, edits)
+        work = await read_concurrent_work(files, workspace, steps, _changed(edits), contents)
+        own = {change.number for change in changes if change.task_id in task_ids(self._task)}
+        return changes, replace(work, exempt=own, notices=self._notices | list_notices(work, self._listed))
+
+    def _read_unedited(self, edits: Edits) -> Mapping[str, bytes]:
+        return {
+            edit.before.blob: self._checkout.content_of(path) or b""
+            for path, edit in edits.items()
+            if edit.before and edit.before.mode is not Mode.SUBMODULE
+        }
 
     async def _branch_steps(self) -> list[HistoryStep]:
         """Return the difference from the agent's former workspace as one more change."""
@@ -323,6 +288,22 @@ class OthersWork:
         return FileChange(path, entry, entry, self._checkout.content_of(path))
 
 
+def _find_conflicting(traces: Sequence[Trace], paths: Collection[str]) -> list[Undoing]:
+    """Return the changes that the agent's side would rewrite in some files, also in moved code."""
+    undoings = []
+    for path in sorted(paths):
+        rewritten = (
+            trace
+            for trace in traces
+            if trace.fate in (Fate.ADAPTED, Fate.GONE)
+            if any(
+                f"{name}/".startswith(f"{path}/") for name in (trace.path, trace.edited.path, *trace.targets)
+            )
+        )
+        undoings += [undoing._replace(path=path) for undoing in list_undoings(rewritten)]
+    return undoings
+
+
 def _text(entry: Entry, content: bytes) -> tuple[Entry, bytes]:
     return Entry(blob=blob_id(content), mode=entry.mode), content
 
@@ -335,12 +316,21 @@ def _contents(edits: Edits) -> Mapping[str, bytes]:
     return {path: edit.content or b"" for path, edit in edits.items()}
 
 
-def _labelled(edits: Edits, marked: Sequence[str], work: ConcurrentWork, titles: Mapping[int, str]) -> Edits:
+def _labelled(
+    edits: Edits,
+    marked: Sequence[str],
+    work: ConcurrentWork,
+    traces: Sequence[Trace],
+    titles: Mapping[int, str],
+) -> Edits:
     """Return the `marked` edits, with the titles of the other changes on their conflict markers."""
     labelled = {}
     for path in marked:
         if (edit := edits[path]).after is not None:
-            content = label_conflicts(edit.content or b"", work.histories.get(path), work.contents, titles)
+            # Code that the agent has moved here has the history of its former file.
+            sources = (one.history for one in traces if path in (one.edited.path, *one.targets))
+            history = work.histories.get(path) or next(sources, None)
+            content = label_conflicts(edit.content or b"", history, work.contents, titles)
             labelled[path] = FileChange(path, edit.before, *_text(edit.after, content))
     return labelled
 

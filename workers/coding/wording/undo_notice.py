@@ -5,20 +5,24 @@ from typing import NamedTuple
 
 from codeconvoy.workers.coding.wording.file_diff import FileDiff, diff_file
 from codeconvoy.workers.coding.wording.first_message import paragraphs
-from codeconvoy.workers.coding.wording.messages import changes_message
+from codeconvoy.workers.coding.wording.messages import changes_message, listed
 from codeconvoy.workers.coding.wording.other_changes import (
     OtherChange,
     OtherChanges,
     list_changes,
     whole_diffs,
 )
+from codeconvoy.workers.merge.concurrent.restoration import MARKED, OUTDATED, Undoing
 from codeconvoy.workers.merge.file_history import FileVersion
-from codeconvoy.workers.merge.restoration import MARKED, Undoing
 
 _RESTORED = (
     "Read the files below again, and keep both your work and that of others in them. Your versions lacked "
     "changes made since your task began, so those were put back. If your task does need to remove or "
     "rewrite them, do that again: it then lands, and is reported to the user."
+)
+_APPLY = (
+    "Apply the changes below to your code in {paths}. You have moved or copied it as it was before others "
+    "changed it. If it has to differ, leave it: it then lands, and is reported to the user."
 )
 _BY_HOOK = "The project's pre-commit hook has edited your files. The following notice is about its edits."
 
@@ -50,7 +54,12 @@ def write_notice(undoings: Sequence[Undoing], changes: OtherChanges) -> UndoNoti
     }
     if not unmarked:
         return UndoNotice(changes_message(changes), "", whole_diffs(changes))
-    message, stored = (paragraphs(_RESTORED, list_changes(listed)) for listed in (changes, unmarked))
+    outdated = [path for path, _, question in undoings if question == OUTDATED]
+    is_restored = any(question not in (MARKED, OUTDATED) for _, _, question in undoings)
+    request = paragraphs(
+        _APPLY.format(paths=listed(outdated)) if outdated else "", _RESTORED if is_restored else ""
+    )
+    message, stored = (paragraphs(request, list_changes(shown)) for shown in (changes, unmarked))
     return UndoNotice(message, stored, whole_diffs(changes))
 
 

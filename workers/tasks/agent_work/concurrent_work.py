@@ -1,7 +1,9 @@
 """Reads what has landed in the files of some edits while their agent worked, and what they undo of it."""
 
 import asyncio
+import dataclasses
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from posixpath import splitext
 
 from msgspec.structs import replace
 
@@ -13,12 +15,16 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.merge.concurrent.fate import Fate, trace_changes
+from codeconvoy.workers.merge.concurrent.restoration import Undoing, list_undoings
+from codeconvoy.workers.merge.concurrent.work import ConcurrentWork
 from codeconvoy.workers.merge.file_history import HistoryStep, trace_files
-from codeconvoy.workers.merge.restoration import ConcurrentWork, Undoing
 from codeconvoy.workers.runtime.projection.protocol import Change, Records, SeenFile
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 
 BRANCH_TITLE = "The branch has changed since the work began"
+MAX_SOURCES = 500
+"""The most changed files that are searched for code which an agent has copied, besides the edited ones."""
 
 
 def steps_of(changes: Iterable[Change]) -> list[HistoryStep]:
@@ -32,25 +38,27 @@ async def read_concurrent_work(
     edits: Sequence[Changed],
     contents: Mapping[str, bytes],
 ) -> ConcurrentWork:
-    """Read the histories of the files that both the steps and the edits change.
+    """Read the histories of the files that the steps change, and that the edits change or may copy.
 
     `steps` are the changes since the agent began, and `edits` are on top of the last one. `contents` holds
     the blobs that the workspace may lack.
     """
-    paths = _related_paths(steps, {edit.path for edit in edits})
+    by_path = {edit.path: edit for edit in edits}
+    suffixes = {splitext(path)[1] for path in by_path}
+    sources = [file.path for step in steps for file in step.files if splitext(file.path)[1] in suffixes]
+    paths = _related_paths(steps, set(by_path)).union(sources[:MAX_SOURCES])
     steps = [
         HistoryStep(number, [file for file in changed if file.path in paths]) for number, changed in steps
     ]
     touched = [file for step in steps for file in step.files]
     if not touched:
-        return ConcurrentWork({}, {})
-    shared = {file.path for file in touched}
-    needed = [*touched, *(edit for edit in edits if edit.path in shared or edit.before is None)]
-    contents = {**contents, **await _read_contents(files, workspace, needed, contents.keys())}
+        return ConcurrentWork(by_path, {}, {})
+    contents = {**contents, **await _read_contents(files, workspace, [*touched, *edits], contents.keys())}
     histories = await asyncio.to_thread(trace_files, steps, contents)
     rules = (await files.snapshot(workspace, names_above(histories))).files.values()
     with Attributes({file.path: file.content for file in rules if file.content is not None}) as attributes:
-        return ConcurrentWork(histories, contents, frozenset(filter(attributes.is_union, histories)))
+        unions = frozenset(filter(attributes.is_union, histories))
+    return ConcurrentWork(by_path, histories, contents, unions)
 
 
 def _related_paths(steps: Sequence[HistoryStep], paths: set[str]) -> set[str]:
@@ -80,6 +88,12 @@ async def _read_contents(
                 versions[file.entry.blob] = file
     filled = await files.fill(workspace, list(versions.values()))
     return {file.entry.blob: file.content for file in filled if file.entry and file.content is not None}
+
+
+def list_notices(work: ConcurrentWork, last: int) -> set[Notice]:
+    """Return a notice for each change up to the `last` one, for an agent that was shown all of them."""
+    versions = (version for history in work.histories.values() for version in history[1:])
+    return {Notice(path=path, change=change) for path, _, change in versions if change <= last}
 
 
 def notices_of(undoings: Iterable[Undoing]) -> set[Notice]:
@@ -124,14 +138,16 @@ async def read_earlier_start(records: Records, task: Task) -> int | None:
 async def record_rework(files: FileReader, task: Task, proposed: Proposed, began: int) -> Proposed:
     """Record what a proposal undoes of the changes since `began`, all of which its agent was shown."""
     changes = await files.workspaces.changes(task.workspace, began, proposed.snapshot)
-    others = {change.number for change in changes if change.task_id not in task_ids(task)}
+    own = {change.number for change in changes if change.task_id in task_ids(task)}
     edits = [Changed(edit.path, edit.base, edit.result) for edit in proposed.edits]
     new_contents = {
         edit.result.blob: edit.content for edit in proposed.edits if edit.result and edit.content is not None
     }
     work = await read_concurrent_work(files, task.workspace, steps_of(changes), edits, new_contents)
-    rewritten = await asyncio.to_thread(work.restore, edits, lambda version: version.change in others)
-    undone = await asyncio.to_thread(work.find_gone, edits, lambda version: version.change in others)
+    work = dataclasses.replace(work, exempt=own, notices=list_notices(work, proposed.snapshot))
+    traces = await asyncio.to_thread(trace_changes, work)
+    rewritten = list_undoings(trace for trace in traces if trace.fate is not Fate.KEPT)
+    altered = list_undoings(trace for trace in traces if trace.is_altered)
     return with_overlaps(
-        proposed, task, began, notices_of(rewritten.undoings), overlaps_of(undone, changes, is_undone=True)
+        proposed, task, began, notices_of(rewritten), overlaps_of(altered, changes, is_undone=True)
     )

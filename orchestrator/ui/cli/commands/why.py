@@ -86,7 +86,7 @@ def why_lines(causes: Causes, turns: Sequence[ModelCall] = ()) -> list[str]:
     if change.rules:
         rows.append(("rules", ", ".join(change.rules)))
     rows += [
-        ("altered", f"{describe_overlap(overlap)}, after a notice")
+        ("altered", describe_overlap(overlap))
         if overlap.is_undone
         else ("restored", describe_overlap(overlap))
         for overlap in causes.overlaps

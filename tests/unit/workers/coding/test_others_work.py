@@ -160,6 +160,8 @@ def test_a_mode_is_merged_back(tmp_path):
 
 
 INNOCENT = {
+    "their lines move": ({"d/a": TEXT + b"their words\n"}, "cp ../copy/a d/a; echo their words > e"),
+    "renaming what they created": ({"new": TEXT + b"x\n"}, "mv new e"),
     "the next line": ({"d/a": THEIRS}, "sed -i 's/line 10/mine/' d/a"),
     "the line beside a deletion": ({"d/a": SHORTER}, "sed -i 's/line 10/mine/' d/a"),
     "the line beside swapped ones": ({"d/a": SWAPPED}, "sed -i 's/line 10/mine/' d/a"),
@@ -198,10 +200,8 @@ ASKED = {
         {"d/a": b"their first\n" + TEXT + b"their last\n"},
         "sed -i '/their last/d' d/a; echo 1 > mine",
     ),
-    "their lines move": ({"d/a": TEXT + b"their words\n"}, "cp ../copy/a d/a; echo their words > e"),
     "deleting what they edited": ({"d/a": THEIRS}, "rm d/a"),
     "editing what they deleted": ({"d/a": None}, FROM_MEMORY),
-    "renaming what they created": ({"new": TEXT + b"x\n"}, "mv new e"),
     "another file under the old name": ({"d/a": None, "e": TEXT}, "echo see e > d/a"),
     "another file under the new name": ({"d/a": None, "e": TEXT}, "echo mine > e"),
     "another binary file under the new name": ({"logo": None, "e": b"\0 1"}, r"printf '\0 3' > e"),
@@ -222,7 +222,7 @@ def test_an_agent_that_does_it_again_after_the_notice_means_it(tmp_path, case):
     race.finish(script, script)
     assert "Their purpose" in race.told[1]
     assert {edit.path: edit.content for edit in race.proposed.edits} == edits(once.work.checkout)
-    is_kept = case in ("a line that they deleted", "their lines move")
+    is_kept = case == "a line that they deleted"
     assert [number for _, number in race.undone] == ([] if is_kept else [1])
 
 
@@ -356,6 +356,42 @@ def test_the_audit_counts_a_change_that_undid_concurrent_work_without_a_notice(t
     assert audit(race.agent).found[Check.UNDONE] == count
 
 
+STALE_MOVE = "head -6 ../copy/a > d/a; tail -6 ../copy/a > e"
+STALE_COPY = "tail -6 ../copy/a > e"
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("script", [STALE_MOVE, STALE_COPY])
+@pytest.mark.parametrize("theirs", [THEIRS, SHORTER], ids=["edited", "deleted"])
+def test_the_audit_finds_a_move_or_copy_from_memory(tmp_path, theirs, script):
+    race = Race(tmp_path, {"d/a": theirs})
+    race.work.others.began = 1
+    race.work.run.script = lambda root: as_agent(race.work.checkout, script)
+    proposed = replace(asyncio.run(race.work.complete(None)), began=0)
+    race.world.log.add(race.world.record(proposed, "careless"))
+    assert audit(race.agent).found[Check.UNDONE] == 1
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("reply", "altered"), [("sed -i /9/d e", []), (":", [("e", 1)])])
+def test_an_outdated_copy_lands_only_after_a_notice(tmp_path, reply, altered):
+    race = Race(tmp_path, {"d/a": SHORTER})
+    race.finish(STALE_COPY, reply)
+    assert race.told[1].startswith("Apply the changes below to your code in e.")
+    assert "-line 9" in race.told[1]
+    assert "put back" not in race.told[1]
+    assert race.undone == altered
+
+
+@pytest.mark.extended
+def test_a_conflict_in_moved_code_names_the_other_change(tmp_path):
+    race = Race(tmp_path, {"d/a": THEIRS})
+    race.finish(f"{STALE_MOVE}; sed -i s/9/99/ e", "sed -i -e '/^[<=>]/d' -e /99/d e")
+    assert ">>>>>>> Their purpose" in race.told[1]
+    assert "line 7" not in race.told[1]
+    assert not race.undone
+
+
 def with_hook(race, content):
     """Give the agent a hook that writes `d/a`, as a generator does."""
 
@@ -454,7 +490,7 @@ def test_a_rename_reaches_the_new_callers_of_two_updates_without_a_notice(tmp_pa
     renamer = Renamer(tmp_path)
     for path, caller in {"new.py": CALLER, "a.py": b"x = 1\nprint(_kwmark)\n"}.items():
         renamer.update({path: caller})
-        assert path in renamer.take_turns(RENAME)
+        assert renamer.take_turns(RENAME) == []
         assert renamer.agent.content(path) == caller.replace(b"_kwmark", b"_KWMARK")
     renamer.update({"news": b"1\n"})
     renamer.take_turns("echo 'x = 1' > a.py")  # from memory: `sed` has shown it nothing

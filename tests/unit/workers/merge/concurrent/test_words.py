@@ -2,7 +2,9 @@
 
 import pytest
 
-from codeconvoy.workers.merge.gone_work import TextChange, is_gone, shares_only_headings
+from codeconvoy.workers.merge.concurrent.words import shares_only_headings
+from codeconvoy.workers.merge.concurrent.work import TextChange
+from tests.support.samples.concurrent_work import Meeting
 
 AROUND = "import os\n\n\n\n{}\n\n\n\nprint(os.name)\n"
 
@@ -52,7 +54,7 @@ GONE = {
     "another value of a new name": ("", "self.timeout = 10", "self.timeout = 20"),
     "an operator": ("ok = i < n", "ok = i <= n", "ok = i < n and j"),
     "one of many lines": ("", "a(1)\nb(2)\nvalidate(x)\nc(3)", "a(1)\nb(2)\nlog(x)\nc(3)"),
-    "one of two equal calls": ("pay(x)", "pay(x)\nwait()\npay(x)", "pay(x)\nwait()"),
+    "one of two equal calls": ("", "pay(x)\nwait()\npay(x)", "pay(x)\nwait()"),
     "commented out": ("go()", "check(x)\ngo()", "# check(x)\ngo(1)"),
     "a comment": ("go()", "# The server needs this first.\ngo()", "go(1)"),
     "both versions of a line": ("old(x)", "new(x)", "old(x)\nnew(x)"),
@@ -65,8 +67,8 @@ GONE = {
 
 
 def gone(before, after, mine, path="a.py", other_files=()):
-    before, after, mine = (AROUND.format(text).encode() for text in (before, after, mine))
-    return is_gone(TextChange(path, before, after), TextChange(path, after, mine), other_files)
+    before, after, mine = ({path: AROUND.format(text)} for text in (before, after, mine))
+    return Meeting(before, after, mine | dict(other_files), has_notice=True).is_altered
 
 
 @pytest.mark.parametrize("case", KEPT)
@@ -82,7 +84,7 @@ def test_work_is_gone(case):
 def test_work_that_has_moved_to_another_file_is_not_gone():
     texts = "", "def area(r):\n    return PI * r * r", ""
     assert gone(*texts)
-    assert not gone(*texts, other_files=[TextChange("b.py", b"", f"{texts[1]}\n".encode())])
+    assert not gone(*texts, other_files={"b.py": f"{texts[1]}\n"})
 
 
 def test_a_repeated_heading_may_go_but_not_one_of_several_entries():

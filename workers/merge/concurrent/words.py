@@ -13,6 +13,8 @@ from collections.abc import Iterable, Sequence
 from itertools import product
 from typing import NamedTuple
 
+from codeconvoy.workers.merge.concurrent.work import TextChange
+from codeconvoy.workers.merge.file_history import count_changed_lines
 from codeconvoy.workers.merge.losses import hunks, is_like, without_comments
 from codeconvoy.workers.source_code.charset import as_utf_8
 
@@ -40,29 +42,26 @@ class _Edit(NamedTuple):
     new: Sequence[_Line]
 
 
-class TextChange(NamedTuple):
-    """One file before and after a change."""
-
-    path: str
-    before: bytes
-    after: bytes
-
-
-def is_gone(change: TextChange, edited: TextChange, other_files: Iterable[TextChange] = ()) -> bool:
+def is_gone(
+    change: TextChange, edited: TextChange, doubtful: Iterable[int], targets: Sequence[TextChange]
+) -> bool:
     """Return whether an agent's edits remove what a change wrote, or bring back what it removed.
 
     Args:
         change: the change of others.
         edited: the agent's edit of that file, made on a version that has the change.
-        other_files: its further edits, to which it may have moved lines.
+        doubtful: the numbers of the change's lines in that version whose words have to be found.
+        targets: the agent's edits of the files to which it has moved code.
     """
     theirs = _edits(change)
     whole = _Edit(
         [line for edit in theirs for line in edit.old], [line for edit in theirs for line in edit.new]
     )
     if Counter(whole.old) == Counter(whole.new):  # only the layout or the order has changed
-        return _changed_lines(change.before, edited.after) < _changed_lines(change.after, edited.after)
-    mine = _AgentEdits(edited, other_files)
+        return count_changed_lines(change.before, edited.after) < count_changed_lines(
+            change.after, edited.after
+        )
+    mine = _AgentEdits(edited, doubtful, targets)
     own_code = _added_code(whole)  # without what it has only moved
     if len(whole.old) * len(mine.inserted) > MAX_COMPARISONS:
         return True
@@ -93,13 +92,17 @@ def shares_only_headings(change: TextChange, edited: TextChange) -> bool:
 class _AgentEdits:
     """An agent's edits of one file."""
 
-    def __init__(self, edited: TextChange, other_files: Iterable[TextChange]) -> None:
+    def __init__(self, edited: TextChange, doubtful: Iterable[int], targets: Sequence[TextChange]) -> None:
         edits = _edits(edited, _NEARBY)
         self._edits = edits
-        moved = _new_lines(edit for file in other_files for edit in _edits(file))
+        moved = _new_lines(edit for file in targets for edit in _edits(file))
+        removed = _new_lines(map(_reverse, edits))
+        self._rewritten_elsewhere = list((moved - removed).elements())
+        lines = _lines(edited.path, edited.before)
+        self._doubtful = {lines[number] for number in doubtful if number < len(lines)}
         # A heading or comment that was there twice has lost nothing.
         prose = {line for line in _lines(edited.path, edited.after) if not line.code}
-        self._lost = (_new_lines(map(_reverse, edits)) - moved).keys() - prose
+        self._lost = (removed - moved).keys() - prose
         self._replacing: dict[_Line, set[int]] = {}
         for index, edit in enumerate(edits):
             for line in edit.old:
@@ -110,11 +113,14 @@ class _AgentEdits:
 
     def drop(self, theirs: _Edit, own_code: Counter[str]) -> bool:
         """Return whether the edits drop code that `theirs` added, or half its words in a line of prose."""
-        rewritten = [line for line in _new_lines([theirs]).elements() if line in self._lost]
+        rewritten = [
+            line for line in _new_lines([theirs]).elements() if line in self._lost and line in self._doubtful
+        ]
         # Without the lines between two edits that count as one.
         places = [(Counter(edit.old), Counter(edit.new)) for edit in self._edits_of(rewritten)]
         old = [line for before, after in places for line in (before - after).elements() if line in self._lost]
         new = [line for before, after in places for line in (after - before).elements()]
+        new += self._rewritten_elsewhere
         if (_code(old) - _code(new)) & _code(rewritten) & _added_code(theirs) & own_code:
             return True
         prose = _added_prose(theirs)
@@ -190,7 +196,3 @@ def _code(lines: Iterable[_Line]) -> Counter[str]:
 
 def _prose(lines: Iterable[_Line]) -> Counter[str]:
     return Counter(word for line in lines for word in line.prose)
-
-
-def _changed_lines(before: bytes, after: bytes) -> int:
-    return sum(len(hunk.old) + len(hunk.new) for hunk in hunks(before, after))

@@ -1,0 +1,174 @@
+"""Only a text that can't have been written from memory keeps, moves or adapts the lines of others."""
+
+import pytest
+
+from codeconvoy.workers.merge.concurrent.fate import Fate
+from codeconvoy.workers.merge.concurrent.restoration import FOLLOWED, MARKED, OUTDATED
+from tests.support.agents.refactorings import PROJECT, Goal
+from tests.support.samples.concurrent_work import Meeting
+
+FEE = "def fee(cart):|  check(cart)|  log(cart)|  return cart.total * "
+# Each case is a file before the change of others, after it, and as the agent has left it.
+# In another file, the agent renames `old` to `new`.
+ADAPTED = {
+    "a new caller": ("a", "a|f(old)", "a|f(new)"),
+    "a changed caller": ("f(old)", "f(old, 1)", "f(new, 1)"),
+    "a further parameter": ("def f(a):", "def f(a, x=0):", "def f(a, y=1, x=0):"),
+    "a line that is broken anew": ("", f"{FEE}2", f"{FEE}(|    2|  )"),
+    "a total and a digest": ("n 1|h 1a2b3c4d|a", "n 2|h 2b3c4d5e|a|b", "n 3|h 3c4d5e6f|a|b|c"),
+    "a generated total": ("# DO NOT EDIT|n 1", "# DO NOT EDIT|n 2", "# DO NOT EDIT|n 3"),
+    "a line in which they have only renamed": ("f(x)|g(x)|h(x)", "f(y)|g(y)|h(y)", "f(y)|h(y)"),
+}
+ALTERED = {
+    "a value in their function": ("", f"{FEE}2", f"{FEE}3"),
+    "a name in their function": ("", f"{FEE}rate", f"{FEE}tax"),
+    "a value beside their new line": ("n = 1|a", "n = 2|a|use(n)", "n = 5|a|use(n)"),
+}
+OVERWRITTEN = {
+    "a similar import": ("a", "a|from x.y import b", "a|from x.y import c"),
+    "a longer name": ("a", "a|pytest", "a|pytest-cov"),
+    "a similar entry": ("", "- Add a|- Add b|- Add c", "- Add a|- Add b|- Add d"),
+    "a similar function": ("", f"{FEE}2", f"{FEE}2".replace("fee", "tax")),
+    "a rename in the older line": ("f(old)", "f(old, 1)", "f(new)"),
+    "their rename is taken back": ("f(new)", "f(old)", "f(new)"),
+    "their rename in one line": ("f(x)|g(x)|h(x)", "f(y)|g(y)|h(y)", "f(y)|g(x, 1)|h(y)"),
+    "another new name": ("f(x)|g(x)|h(x)", "f(y)|g(y)|h(y)", "f(z)|g(z)|h(z)"),
+    "one of two callers is lost": ("a", "f(old)|a|f(old)", "f(new)|a"),
+    "another hunk is lost": ("a|b = 1", "f(old)|a|b = 2", "f(new)|a|b = 1"),
+    "a deleted caller is back": ("a|g(old, 1)", "f(old)|a", "f(new)|a|g(new, 1)"),
+    "a deleted line is back, edited": ("a|g(b, c, d)", "f(old)|a", "f(new)|a|g(b, c, e)"),
+    "one value for another": ("b = 1", "b = 2", "b = 3"),
+    "the same words at another place": ("f(a, b)", "f(a + 1, b)", "f(a, b + 1)"),
+    "the same line in another function": ("f:| a|g:| a", "f:| use(x)| a|g:| a", "f:| a|g:| use(x)| a"),
+    "an older indentation": ("f(old)", "  f(old)", "f(new)"),
+    "a generator without their input": ("n 1|h 1a2b3c4d|a", "n 2|h 2b3c4d5e|a|b", "n 2|h 3c4d5e6f|a|c"),
+    "a generated number": ("# DO NOT EDIT|200,", "# DO NOT EDIT|200,|404,", "# DO NOT EDIT|200,|500,"),
+}
+CASES = ADAPTED | ALTERED | OVERWRITTEN
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_each_rewritten_line_needs_a_proof(case):
+    base, theirs, mine = ({"a": f"{text}|".replace("|", "\n")} for text in CASES[case])
+    (trace,) = Meeting(base | {"b": "def old():\n"}, theirs, mine | {"b": "def new():\n"}).traces
+    assert trace.fate is (Fate.ADAPTED if case in ADAPTED else Fate.GONE)
+    assert trace.is_overwritten == (case in OVERWRITTEN)
+
+
+def test_one_replaced_value_is_no_rename():
+    older = "a = on\nb = on\nc = on\nd = off\n"
+    mine = older.replace("a = on", "a = off")
+    assert Meeting({"a": older}, {"a": f"{older}e = on\n"}, {"a": f"{mine}e = off\n"}).is_restored
+
+
+def test_a_rename_may_cover_hundreds_of_their_lines():
+    base = "job.func = None\n"
+    theirs = base + "".join(f"assert job.func({number})\n" for number in range(800))
+    meeting = Meeting({"a.py": base}, {"a.py": theirs}, {"a.py": theirs.replace("func", "action")})
+    assert fates(meeting) == {Fate.ADAPTED}
+
+
+def do(kind, files, method="cart_wrap"):
+    return files | Goal(kind, "Cart", method, "prices").apply(files)
+
+
+def fates(meeting):
+    return {trace.fate for trace in meeting.traces}
+
+
+EDITS = ("add", "repeat", "change", "delete", "method")
+CART = "cart_wrap.py"
+
+
+@pytest.mark.parametrize("kind", EDITS)
+def test_a_move_takes_their_edit_along(kind):
+    theirs = do(kind, PROJECT)
+    moved = do("move", theirs)
+    assert fates(Meeting(PROJECT, theirs, moved)) == {Fate.KEPT if kind == "delete" else Fate.MOVED}
+    assert Fate.GONE not in fates(Meeting(PROJECT, theirs, do("rename", moved)))
+    assert Fate.GONE not in fates(Meeting(PROJECT, theirs, moved | {"old.py": theirs["shop.py"]}))
+
+
+def test_a_split_may_leave_nothing_of_the_file():
+    theirs = do("add", PROJECT)
+    parts = {f"{number}.py": f"{text}\n" for number, text in enumerate(theirs["shop.py"].split("\n\n"))}
+    assert fates(Meeting(PROJECT, theirs, {"shop.py": None, **parts})) == {Fate.MOVED}
+
+
+@pytest.mark.parametrize("kind", EDITS)
+def test_work_from_memory_is_merged_at_the_new_place_whoever_has_moved_the_code(kind):
+    edited = do(kind, PROJECT)
+    moved = do("move", PROJECT)
+    for meeting in (Meeting(PROJECT, edited, moved), Meeting(PROJECT, moved, edited)):
+        assert (meeting.files, meeting.questions) == (do("move", edited), {})
+
+
+def test_without_a_check_the_agent_has_to_read_that_merge():
+    meeting = Meeting(PROJECT, do("delete", PROJECT), do("move", PROJECT), is_checked=False)
+    assert meeting.questions == {CART: FOLLOWED}
+
+
+def test_two_edits_of_a_moved_line_conflict_at_the_new_place():
+    mine = do("move", {"shop.py": PROJECT["shop.py"].replace("cart_wrap_rate = 10", "cart_wrap_rate = 7")})
+    meeting = Meeting(PROJECT, do("change", PROJECT), mine)
+    assert meeting.questions == {CART: MARKED}
+    assert meeting.files["shop.py"] == mine["shop.py"]
+
+
+@pytest.mark.parametrize("backup", ["old.py", "shop.py.bak"])
+@pytest.mark.parametrize("kind", ["move", "rename"])
+def test_a_backup_keeps_no_work(kind, backup):
+    theirs = do("method", PROJECT)
+    assert fates(Meeting(PROJECT, theirs, do(kind, PROJECT) | {backup: theirs["shop.py"]})) == {Fate.GONE}
+
+
+@pytest.mark.parametrize("method", ["cart_wrap", "cart_bulk"])
+@pytest.mark.parametrize("kind", EDITS)
+def test_only_an_outdated_copy_is_put_to_the_agent(kind, method):
+    theirs = do(kind, PROJECT, method)
+    assert Meeting(PROJECT, theirs, {"copy.py": do("move", PROJECT)[CART]}).questions == {"copy.py": OUTDATED}
+    assert Meeting(PROJECT, theirs, {"copy.py": do("move", theirs)[CART]}).traces == []
+
+
+def test_an_outdated_copy_is_found_in_the_same_file():
+    theirs = do("add", PROJECT)
+    copy = do("move", PROJECT)[CART].replace("class Cart", "class Basket")
+    assert Meeting(PROJECT, theirs, {"shop.py": theirs["shop.py"] + copy}).questions == {"shop.py": OUTDATED}
+
+
+def test_a_deleted_line_does_not_return_with_a_move_inside_the_file():
+    theirs = do("delete", PROJECT)
+    assert Meeting(PROJECT, theirs, do("reorder", PROJECT)).files == do("reorder", theirs)
+
+
+def test_code_that_both_sides_have_moved_is_not_doubled_without_a_notice():
+    assert Meeting(PROJECT, do("move", PROJECT), do("move", PROJECT, "cart_post")).questions
+    meeting = Meeting(PROJECT, do("move", PROJECT), do("reorder", PROJECT))
+    assert meeting.questions or meeting.files == do("move", PROJECT)
+
+
+def test_equal_imports_are_no_copy():
+    imports = "import abc\nimport json\nimport os\nimport re\n"
+    assert (
+        Meeting({"a.py": imports}, {"a.py": imports.replace("import os\n", "")}, {"b.py": imports}).traces
+        == []
+    )
+
+
+@pytest.mark.parametrize("kind", ["change", "delete"])
+def test_moved_lines_are_not_the_work_of_the_mover(kind):
+    renamed = do("rename", PROJECT)
+    moved = do("move", renamed)
+    assert fates(Meeting(PROJECT, renamed, moved, do(kind, moved))) == {Fate.ADAPTED}
+    assert Meeting(PROJECT, renamed, moved, {CART: "from fees import surcharge\n"}).questions
+
+
+@pytest.mark.parametrize("kind", ["add", "delete"])
+def test_work_that_a_third_agent_has_moved_stays_protected(kind):
+    edited = do(kind, PROJECT)
+    assert Meeting(PROJECT, edited, do("move", edited), {CART: do("move", PROJECT)[CART]}).questions
+
+
+def test_a_folder_from_a_copy_does_not_move_code_back():
+    moved = do("move", PROJECT)
+    assert Meeting(PROJECT, moved, PROJECT | {CART: None}).files == moved

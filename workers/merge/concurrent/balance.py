@@ -1,0 +1,80 @@
+"""Counts what edits add and remove, wherever it is. Code that only moves or is indented cancels out.
+
+Lines alone would hide too much, since `return None` may go in one function and come in another. So each line
+is also counted together with the next one.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from itertools import pairwise
+from typing import NamedTuple
+
+from codeconvoy.workers.merge.concurrent.work import TextChange
+from codeconvoy.workers.merge.file_history import split_lines
+from codeconvoy.workers.merge.moved_code.lines import indentation
+
+_WORD = re.compile(rb"[\w\x80-\xff]")
+_TWO_WORDS = re.compile(rb"\w\W+\w")
+
+
+class Pair(NamedTuple):
+    """Two stripped lines with only blank lines between them."""
+
+    first: bytes
+    second: bytes
+    step: int
+    """The growth of the indentation from the first to the second."""
+
+
+class Balance:
+    """The net effect of some edits: positive counts for what they add, and negative for what they remove."""
+
+    def __init__(self, changes: Iterable[TextChange]) -> None:
+        self.lines = Counter[bytes]()
+        self.pairs = Counter[Pair]()
+        for _, before, after in changes:
+            self.lines.update(strip_lines(after))
+            self.lines.subtract(strip_lines(before))
+            self.pairs.update(list_pairs(split_lines(after)))
+            self.pairs.subtract(list_pairs(split_lines(before)))
+        self.added = +self.lines
+        self.removed = -self.lines
+
+
+def strip_lines(text: bytes) -> list[bytes]:
+    """Return the lines that are not blank, without their indentation."""
+    return [stripped for line in text.split(b"\n") if (stripped := line.strip())]
+
+
+def list_pairs(lines: Sequence[bytes]) -> list[Pair]:
+    """Return the pairs of lines that are more than brackets."""
+    return [
+        Pair(first.strip(), second.strip(), len(indentation(second)) - len(indentation(first)))
+        for first, second in pairwise(filter(bytes.strip, lines))
+        if has_word(first) or has_word(second)
+    ]
+
+
+def list_pairs_around(lines: Sequence[bytes], span: range) -> list[Pair]:
+    """Return the pairs that include a line of the span, or the one that bridges an empty span."""
+    start = max(span.start - 1, 0)
+    while start > 0 and lines[start].isspace():
+        start -= 1
+    end = span.stop
+    while end < len(lines) and lines[end].isspace():
+        end += 1
+    return list_pairs(lines[start : end + 1])
+
+
+def has_word(line: bytes) -> bool:
+    return _WORD.search(line) is not None
+
+
+def is_distinctive(line: bytes) -> bool:
+    """Return whether two authors are unlikely to write a line alike."""
+    return _TWO_WORDS.search(line) is not None
+
+
+def find_distinctive_lines(text: bytes) -> set[bytes]:
+    return set(filter(is_distinctive, strip_lines(text)))

@@ -1,0 +1,277 @@
+"""Looks in an agent's text for proof that it was written from a change, and not from memory.
+
+A similar line is no proof: `pytest-cov` may replace `pytest` because two agents have each added a dependency.
+So nothing that the change has removed may be back, and each of its lines that the agent has touched is
+
+- moved: it is still beside one of its neighbours;
+- inherited: the change has only moved it here, so it is not the change's work;
+- joined: the change has edited it, and the agent's line contains that edit; or
+- regenerated: only a number or a digest differs, in a file that a program writes.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence, Set
+from dataclasses import dataclass
+from functools import cached_property, partial
+from itertools import pairwise
+
+from codeconvoy.workers.merge.concurrent.balance import (
+    Balance,
+    Pair,
+    has_word,
+    is_distinctive,
+    list_pairs_around,
+    strip_lines,
+)
+from codeconvoy.workers.merge.concurrent.words import MAX_COMPARISONS
+from codeconvoy.workers.merge.concurrent.work import TextChange
+from codeconvoy.workers.merge.file_history import count_changed_lines, split_lines
+from codeconvoy.workers.merge.lock_files import is_lock_file
+from codeconvoy.workers.merge.losses import is_like
+from codeconvoy.workers.merge.moved_code.lines import diff_lines, indentation
+
+_TOKEN = re.compile(rb"[\w\x80-\xff]+|\S")
+_DIGEST = re.compile(rb"\b(?=[0-9a-f]*\d)[0-9a-f]{7,}\b|\b(?=[A-Za-z+/]*\d)[A-Za-z0-9+/]{32,}=*")
+_VALUE = re.compile(_DIGEST.pattern + rb"|\b\d[\dTZ]*\b")
+_GENERATED = re.compile(rb"@generated|auto-?generated|generated (?:by|from|file)|do not edit", re.IGNORECASE)
+_HEADER_BYTES = 500
+_MIN_DELETED_LINES = 3
+"""If a change deletes fewer lines, an agent's new lines there may be its rewrite of those."""
+
+
+@dataclass(frozen=True)
+class Evidence:
+    """Compares one change of a file with an agent's edits. Line numbers refer to `edited.before`."""
+
+    change: TextChange
+    edited: TextChange
+    targets: Sequence[TextChange]
+    """The agent's edits of the files to which it has moved code from this one."""
+    mine: Balance
+    """The balance of `edited` and `targets`."""
+    written: Set[int]
+    """The lines that the change has written."""
+    touched: Set[int]
+    """The lines that the agent removes or replaces."""
+    carried: Set[bytes]
+    """The older lines that the change has only moved, within or between files."""
+
+    @cached_property
+    def missing(self) -> list[int]:
+        """Return the change's lines that are neither in their place nor moved."""
+        lines = sorted(self.written & self.touched)
+        return [line for line in lines if has_word(self._lines[line]) and not self._has_moved(line)]
+
+    @cached_property
+    def unexplained(self) -> list[int]:
+        """Return the missing lines that are not inherited, regenerated or joined either."""
+        lines = [
+            line for line in self.missing if not (self._is_inherited(line) or self._is_regenerated(line))
+        ]
+        if len(lines) * (len(self.mine.added) + len(self._theirs.removed)) > MAX_COMPARISONS:
+            return lines
+        return [line for line in lines if not self._is_joined(line)]
+
+    @cached_property
+    def brings_back(self) -> bool:
+        """Return whether a line, an order or an indentation is back that the change has removed."""
+        added = Counter[bytes]()
+        for edit in (self.edited, *self.targets):
+            added.update(split_lines(edit.after))
+            added.subtract(split_lines(edit.before))
+        old = split_lines(self.change.before)
+        new = split_lines(self.change.after)
+        removed = set(old).difference(new)
+        if any(added[line] > 0 and has_word(line) and line.strip() not in self.carried for line in removed):
+            return True
+        for hunk in diff_lines(old, new):
+            # A new definition may move away and close its gap. New statements only work in their place.
+            is_bound = all(indentation(new[line]) for line in hunk.new)
+            removes = any(old[line].strip() for line in hunk.old)
+            pairs = list_pairs_around(old, hunk.old) if removes or is_bound else []
+            dropped = [pair for pair in pairs if self._theirs.pairs[pair] < 0 and not self._may_meet(pair)]
+            if any(self.mine.pairs[pair] > 0 for pair in dropped):
+                return True
+            if not hunk.new and any(self._is_back_edited(pair.first, pair.second) for pair in dropped):
+                return True
+        return False
+
+    @property
+    def is_disturbed(self) -> bool:
+        """Return whether the agent has touched the neighbours of removed lines, or has most of those."""
+        touched = {self._lines[line].strip() for line in self.touched}
+        returned = -self._theirs.pairs & +self.mine.pairs
+        if len(returned) >= _MIN_DELETED_LINES and 2 * len(returned) > len(-self._theirs.pairs):
+            return True
+        is_parted = bool(+self._theirs.pairs & -self.mine.pairs)
+        return is_parted or any(not touched.isdisjoint((pair.first, pair.second)) for pair in returned)
+
+    @cached_property
+    def is_conclusive(self) -> bool:
+        """Return whether the lines show anything. Those of a small deletion, or of brackets, don't."""
+        if self.targets or self._kept or any(has_word(self._lines[n]) for n in self.written & self.touched):
+            return True
+        return sum(1 for line in self._theirs.removed if has_word(line)) >= _MIN_DELETED_LINES
+
+    @cached_property
+    def keeps_most(self) -> bool:
+        """Return whether the agent has half of the new lines, which nobody writes from memory."""
+        return bool(self._kept) and 2 * len(self._kept) >= len(self._novel)
+
+    def is_edited_in_place(self) -> bool:
+        """Return whether each unexplained line has a successor that was evidently made from it."""
+        if len(self.unexplained) * (len(self.mine.added) + len(self.written)) > MAX_COMPARISONS:
+            return False
+        successors = list(self.mine.added.elements())
+        for line in self.unexplained:
+            successor = min(successors, key=partial(_measure_distance, self._lines[line]), default=b"")
+            is_new_value = self._keeps_new_line and _mask(successor) == _mask(self._lines[line])
+            if not (is_new_value or self._is_edit_inside_block(line, successor)):
+                return False
+            successors.remove(successor)
+        return True
+
+    @cached_property
+    def _lines(self) -> Sequence[bytes]:
+        return split_lines(self.edited.before)
+
+    @cached_property
+    def _theirs(self) -> Balance:
+        return Balance([self.change])
+
+    @cached_property
+    def _novel(self) -> set[int]:
+        older = set(strip_lines(self.change.before))
+        distinctive = (line for line in self.written if is_distinctive(self._lines[line]))
+        return {line for line in distinctive if self._lines[line].strip() not in older}
+
+    @cached_property
+    def _kept(self) -> set[int]:
+        return self._novel.difference(self.missing)
+
+    @cached_property
+    def _keeps_new_line(self) -> bool:
+        """Return whether a line is kept that is more than a new value: two agents can reach one total."""
+        replaced = set(map(_mask, self._theirs.removed))
+        kept = (self._lines[line] for line in self.written - {*self.missing})
+        return any(has_word(text) and _mask(text) not in replaced for text in kept)
+
+    def _may_meet(self, pair: Pair) -> bool:
+        """Return whether two lines that the change has only parted may meet again as definitions move out."""
+        is_parted = self._theirs.removed.keys().isdisjoint((pair.first, pair.second))
+        return bool(self.targets) and is_parted and b"\n\n" + pair.second in self.change.before
+
+    def _has_moved(self, line: int) -> bool:
+        text = self._lines[line]
+        pairs = list_pairs_around(self._lines, range(line, line + 1))
+        intact = [pair for pair in pairs if self.mine.pairs[pair] >= 0]
+        if text.strip() in self.mine.removed:  # the agent may have removed an equal line elsewhere
+            return bool(pairs) and intact == pairs
+        # An import or a constant can move alone.
+        return bool(intact) or (line in self._novel and not indentation(text))
+
+    def _is_inherited(self, line: int) -> bool:
+        return self._lines[line].strip() in self.carried and self._builds_on_change
+
+    @cached_property
+    def _builds_on_change(self) -> bool:
+        _, before, after = self.change
+        mine = b"".join(edit.after for edit in (self.edited, *self.targets))
+        return count_changed_lines(after, mine) < count_changed_lines(before, mine)
+
+    def _is_regenerated(self, line: int) -> bool:
+        return _mask(self._lines[line]) in self._regenerated
+
+    @cached_property
+    def _regenerated(self) -> set[bytes]:
+        """Return the masks of the lines that a generator has given other values."""
+        before = Counter(map(_mask, self.mine.removed.elements()))
+        after = Counter(map(_mask, self.mine.added.elements()))
+        masks = {mask for mask in before if after[mask] >= before[mask]}
+        is_declared = is_lock_file(self.edited.path) or _GENERATED.search(self.edited.before[:_HEADER_BYTES])
+        if not self._keeps_new_line:  # an entry such as `404,` may then have lost its place to `500,`
+            inserted = Counter(map(_mask, self._theirs.added)) - Counter(map(_mask, self._theirs.removed))
+            masks -= inserted.keys() & set(map(_mask, strip_lines(self.change.before)))
+            return masks if is_declared else set()
+        has_new_digest = any(_mask(text) in masks and _DIGEST.search(text) for text in self._theirs.added)
+        return masks if is_declared or has_new_digest else set()
+
+    def _is_joined(self, line: int) -> bool:
+        text = self._lines[line]
+        old = min(self._theirs.removed, key=partial(_measure_distance, text), default=b"")
+        gained = _count_tokens(text) - _count_tokens(old)
+        if not (gained and _is_related(old, text)):
+            return False
+        needed = Counter({token: count for token, count in _count_tokens(text).items() if token in gained})
+        words = Counter({token: count for token, count in needed.items() if has_word(token)})
+        dropped = _pair_tokens(old) - _pair_tokens(text)
+        return any(
+            (words or needed) <= _count_tokens(new) and dropped.isdisjoint(_pair_tokens(new))
+            for new in self.mine.added
+            if _is_related(text, new)
+        )
+
+    def _is_back_edited(self, neighbour: bytes, deleted: bytes) -> bool:
+        """Return whether the agent has a line that resembles a deleted one, in that one's place."""
+        if deleted not in self._theirs.removed:
+            return False
+        followers = (pair.second for pair in self._new_pairs if pair.first == neighbour)
+        return any(is_like(_list_words(deleted), _list_words(text)) for text in followers)
+
+    @cached_property
+    def _new_pairs(self) -> list[Pair]:
+        known = set(strip_lines(self.edited.before))
+        return [pair for pair in +self.mine.pairs if pair.second not in known]
+
+    def _is_edit_inside_block(self, line: int, successor: bytes) -> bool:
+        """Return whether the agent has kept most of the new lines around one, including their first.
+
+        Two agents may write nearly the same function, but they give it different names.
+        """
+        text = self._lines[line]
+        block = sorted(self._novel.intersection(self._walk_block(line)))
+        kept = self._kept.intersection(block)
+        if 2 * len(kept) <= len(block) or block[0] not in kept:
+            return False
+        rivals = [*self._theirs.removed, *(self._lines[other] for other in kept)]
+        nearest = min(_measure_distance(rival, successor) for rival in rivals)
+        return _measure_distance(text, successor) < nearest and is_like(
+            _list_words(text), _list_words(successor)
+        )
+
+    def _walk_block(self, start: int) -> Iterator[int]:
+        for step in (-1, 1):
+            line = start
+            while line in self.written:
+                yield line
+                line += step
+
+
+def _mask(line: bytes) -> bytes:
+    return _VALUE.sub(b"0", line.strip())
+
+
+def _count_tokens(line: bytes) -> Counter[bytes]:
+    return Counter(_TOKEN.findall(line))
+
+
+def _pair_tokens(line: bytes) -> set[tuple[bytes, bytes]]:
+    return set(pairwise([b"", *_TOKEN.findall(line), b""]))
+
+
+def _list_words(line: bytes) -> tuple[str, ...]:
+    return tuple(token.decode(errors="replace") for token in _TOKEN.findall(line) if has_word(token))
+
+
+def _is_related(one: bytes, other: bytes) -> bool:
+    """Return whether two lines share half of the words of the shorter one."""
+    left = set(_list_words(one))
+    right = set(_list_words(other))
+    return bool(left & right) and 2 * len(left & right) >= min(len(left), len(right))
+
+
+def _measure_distance(one: bytes, other: bytes) -> int:
+    left = _count_tokens(one)
+    right = _count_tokens(other)
+    return (left - right).total() + (right - left).total()

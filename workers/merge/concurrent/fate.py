@@ -1,0 +1,222 @@
+"""Decides what became of each concurrent change. The notice, the summary and the audit all rely on this."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from enum import Enum, auto
+from functools import cached_property
+from itertools import pairwise
+from typing import NamedTuple
+
+from codeconvoy.workers.merge.concurrent import whole_files
+from codeconvoy.workers.merge.concurrent.balance import Balance, strip_lines
+from codeconvoy.workers.merge.concurrent.evidence import Evidence
+from codeconvoy.workers.merge.concurrent.places import Places
+from codeconvoy.workers.merge.concurrent.renames import (
+    Renames,
+    choose_renames,
+    find_renamed_names,
+    rename,
+    rename_change,
+)
+from codeconvoy.workers.merge.concurrent.words import is_gone, shares_only_headings
+from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, TextChange
+from codeconvoy.workers.merge.file_history import (
+    FileVersion,
+    History,
+    blame_lines,
+    find_lacking,
+    find_replaced_lines,
+    split_lines,
+)
+from codeconvoy.workers.merge.moved_code.lines import diff_lines
+
+
+class Fate(Enum):
+    """What an agent's edits have made of a change of one file."""
+
+    KEPT = auto()
+    """Its lines are untouched."""
+    MOVED = auto()
+    """Its lines are at another place, or in another file."""
+    ADAPTED = auto()
+    """Its lines are rewritten, and still hold its work: renamed, extended, reformatted or generated again."""
+    GONE = auto()
+    """Something that it wrote is missing, or something that it removed is back."""
+
+
+class Trace(NamedTuple):
+    """The fate of one version of a file in an agent's edits."""
+
+    history: History
+    position: int
+    """The index of the change's version in the history."""
+    edited: FileVersion
+    """The agent's version of the file, or its copy of the file's code."""
+    fate: Fate
+    is_deliberate: bool
+    """The agent has had a notice of the change, or has evidently edited its lines."""
+    targets: tuple[str, ...] = ()
+    """The files to which the agent has moved code from this one."""
+    is_copy: bool = False
+
+    @property
+    def version(self) -> FileVersion:
+        return self.history[self.position]
+
+    @property
+    def path(self) -> str:
+        return self.edited.path if self.is_copy else self.history[-1].path
+
+    @property
+    def is_altered(self) -> bool:
+        return self.fate is Fate.GONE and self.is_deliberate
+
+    @property
+    def is_overwritten(self) -> bool:
+        return self.fate is Fate.GONE and not self.is_deliberate
+
+
+def trace_changes(work: ConcurrentWork) -> list[Trace]:
+    """Return the fate of the others' changes in each edited file, and in each outdated copy."""
+    if not work.histories:
+        return []
+    tracer = _Tracer(work)
+    traces = [trace for history, edited in work.pair_files() for trace in tracer.trace_file(history, edited)]
+    copies = [copy for history in work.list_histories() for copy in tracer.trace_copies(history, traces)]
+    return [trace for trace in (*traces, *copies) if trace.version.change not in work.exempt]
+
+
+class _Verdict(NamedTuple):
+    fate: Fate
+    is_evident: bool = False
+    """The agent's text shows that it knew the change."""
+
+
+def _weigh(evidence: Evidence, *, has_notice: bool) -> _Verdict:
+    """Decide on a change whose lines the agent has touched."""
+    is_credible = evidence.is_conclusive and not evidence.brings_back
+    if is_credible and not evidence.unexplained:
+        return _Verdict(Fate.ADAPTED if evidence.missing else Fate.MOVED)
+    if evidence.targets and evidence.brings_back:
+        return _Verdict(Fate.GONE)
+    is_evident = is_credible and evidence.is_edited_in_place()
+    # Equal words prove little, unless the agent knew the change.
+    if has_notice or is_evident or (is_credible and evidence.keeps_most):
+        gone = is_gone(evidence.change, evidence.edited, evidence.unexplained, evidence.targets)
+        return _Verdict(Fate.GONE if gone else Fate.ADAPTED, is_evident)
+    return _Verdict(Fate.GONE)
+
+
+class _Tracer:
+    def __init__(self, work: ConcurrentWork) -> None:
+        self._work = work
+        edits = work.read_edited_texts()
+        oldest = [work.read(history[0].entry) for history in work.list_histories()]
+        oldest += [edit.before for edit in edits if edit.path not in work.histories]
+        self._older = {line for text in oldest for line in strip_lines(text)}
+        """The lines that the agent has had from its start."""
+        self._renames = find_renamed_names(edits, self._older, is_own=True)
+        self._places = Places(work, self._renames)
+        self._carried: dict[int, set[bytes]] = {}
+
+    def trace_file(self, history: History, edited: FileVersion) -> Iterator[Trace]:
+        work = self._work
+        if whole_files.reuses_free_name(work, history, edited):
+            return
+        verdicts: dict[int, _Verdict] = {}
+        targets: Sequence[TextChange] = ()
+        if whole_files.has_lines(work, history, edited):
+            own = TextChange(edited.path, work.read(history[-1].entry), work.read(edited.entry))
+            targets = self._places.find_targets(own, work.read(history[0].entry))
+            verdicts = dict(self._trace_lines(history, own, targets))
+        undone = set[int]()
+        if edited.entry is not None or not targets:  # a split may leave nothing of the file
+            undone |= whole_files.find_undone_versions(work, history, edited)
+        if not targets:
+            undone |= whole_files.find_overwritten_rename(work, history, edited)
+        verdicts |= dict.fromkeys(undone, _Verdict(Fate.GONE))
+        paths = tuple(target.path for target in targets)
+        for index in range(1, len(history)):
+            fate, is_evident = verdicts.get(index, _Verdict(Fate.KEPT))
+            yield Trace(history, index, edited, fate, is_evident or work.has_notice(history[index]), paths)
+
+    def trace_copies(self, history: History, traces: Sequence[Trace]) -> Iterator[Trace]:
+        own = [trace for trace in traces if trace.history == history]
+        targets = {path for trace in own for path in trace.targets}
+        # In a file that lacks other work, an older copy is part of what was written from memory.
+        traced = targets | {trace.edited.path for trace in own if trace.fate is not Fate.KEPT}
+        for index, change in self._read_changes(history):
+            for path in self._places.find_outdated_copies(change, traced):
+                copy = FileVersion(path, self._work.edits[path].after)
+                yield Trace(
+                    history, index, copy, Fate.GONE, self._work.has_notice(history[index]), is_copy=True
+                )
+
+    def _trace_lines(
+        self, history: History, own: TextChange, targets: Sequence[TextChange]
+    ) -> Iterator[tuple[int, _Verdict]]:
+        """Yield the verdict on each version whose lines are not simply kept, with its index."""
+        indices = whole_files.list_contents(history)
+        texts = [self._work.read(history[index].entry) for index in indices]
+        rewritten = find_lacking(texts, own.after)
+        edited_texts = [own.after, *Balance(targets).added.elements()]
+        renames = choose_renames(self._renames, self._their_renames, texts, edited_texts)
+        texts = [rename(text, renames) for text in texts]
+        own = rename_change(own, renames)
+        targets = [rename_change(target, renames) for target in targets]
+        lacking = find_lacking(texts, own.after)
+        writers = blame_lines(texts)
+        touched = find_replaced_lines(own.before, own.after)
+        mine = Balance([own, *targets])
+        for step, index in enumerate(indices[1:], 1):
+            change = TextChange(own.path, texts[step - 1], texts[step])
+            written = {line for line, writer in enumerate(writers) if writer == step}
+            carried = {rename(line, renames) for line in self._find_carried_lines(history[index].change)}
+            evidence = Evidence(change, own, targets, mine, written, touched, carried)
+            # Blame does not show that a deleted line is back in moved code.
+            has_returned = (targets or evidence.is_disturbed) and evidence.brings_back
+            if (step in lacking or has_returned) and not shares_only_headings(change, own):
+                yield index, _weigh(evidence, has_notice=self._work.has_notice(history[index]))
+            elif step in rewritten:
+                yield index, _Verdict(Fate.ADAPTED)
+
+    @cached_property
+    def _their_renames(self) -> Renames:
+        found = (find_renamed_names(files, self._older, is_own=False) for files in self._changes.values())
+        return {old: new for renames in found for old, new in renames.items()}
+
+    def _find_carried_lines(self, number: int) -> set[bytes]:
+        """Return the older lines that a change has removed at one place, and has added at another."""
+        if number not in self._carried:
+            removed = set[bytes]()
+            added = set[bytes]()
+            for _, before, after in self._changes.get(number, ()):
+                old = split_lines(before)
+                new = split_lines(after)
+                for hunk in diff_lines(old, new):
+                    old_lines = {old[line].strip() for line in hunk.old}
+                    new_lines = {new[line].strip() for line in hunk.new}
+                    removed |= old_lines - new_lines
+                    added |= new_lines - old_lines
+            former_names = {new: old for old, new in self._their_renames.items()}
+            self._carried[number] = {
+                line
+                for line in removed & added
+                if not self._older.isdisjoint((line, rename(line, former_names)))
+            }
+        return self._carried[number]
+
+    @cached_property
+    def _changes(self) -> Mapping[int, Sequence[TextChange]]:
+        """Return the texts of each change, by its number."""
+        changes = defaultdict(list)
+        for history in self._work.list_histories():
+            for index, change in self._read_changes(history):
+                changes[history[index].change].append(change)
+        return changes
+
+    def _read_changes(self, history: History) -> Iterator[tuple[int, TextChange]]:
+        work = self._work
+        for index, (old, new) in enumerate(pairwise(history), 1):
+            if work.is_text(old.entry) and work.is_text(new.entry):
+                yield index, TextChange(new.path, work.read(old.entry), work.read(new.entry))

@@ -1,0 +1,96 @@
+"""Finds the names that a side has replaced, so that lines which differ only in these compare as equal."""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence, Set
+from itertools import pairwise
+
+from codeconvoy.workers.merge.concurrent.balance import Balance
+from codeconvoy.workers.merge.concurrent.work import TextChange
+
+_NAME = re.compile(rb"((?<![\w\x80-\xff])[A-Za-z_\x80-\xff][\w\x80-\xff]*)")
+MIN_RENAMED_LINES = 3
+"""A name that is replaced in fewer lines may be a fix of those, as when `True` becomes `False`."""
+_MAX_LINE_BYTES = 500
+"""Longer lines are data or minified code, and their cost grows with the square of their names."""
+
+Renames = Mapping[bytes, bytes]
+"""The new names, by the old ones."""
+
+
+def find_renamed_names(changes: Sequence[TextChange], older: Set[bytes], *, is_own: bool) -> Renames:
+    """Return the names that edits replace in the `older` lines.
+
+    A newer line proves nothing: `import a` may replace `import b` because two agents have each added one.
+    For the agent's own edits one line is enough, if the new name is new or the old one has mostly gone.
+    """
+    balance = Balance(changes)
+    removed = _index_by_template(line for line in balance.removed.elements() if line in older)
+    if not removed:
+        return {}
+    added = _index_by_template(balance.added.elements())
+    votes = Counter[tuple[bytes, bytes]]()
+    for template, old_names in removed.items():
+        new_names = added.get(template, [])
+        if len(set(old_names)) == len(set(new_names)):
+            successors = dict(zip(dict.fromkeys(old_names), dict.fromkeys(new_names), strict=True))
+            votes.update((old, successors[old]) for old in old_names)
+    before = _count_names(change.before for change in changes)
+    after = _count_names(change.after for change in changes)
+    return {
+        old: new
+        for (old, new), lines in reversed(votes.most_common())
+        if lines >= MIN_RENAMED_LINES or (is_own and (2 * after[old] < before[old] or not before[new]))
+    }
+
+
+def choose_renames(own: Renames, theirs: Renames, texts: Sequence[bytes], edited: Iterable[bytes]) -> Renames:
+    """Return the renames that can be left out of a comparison, because that hides no undoing.
+
+    Args:
+        own: the agent's renames.
+        theirs: the renames of the other changes.
+        texts: the versions of a file, the oldest first.
+        edited: the agent's version of that file, and the lines that it has moved out of it.
+    """
+    if not (own or theirs):
+        return {}
+    versions = [_count_names([text]) for text in texts]
+    mine = _count_names(edited)
+
+    def was_exchanged(old: bytes, new: bytes) -> bool:
+        growths = (
+            (after[old] - before[old], after[new] - before[new]) for before, after in pairwise(versions)
+        )
+        return any(min(growth) < 0 < max(growth) for growth in growths)
+
+    def is_adopted(old: bytes, new: bytes) -> bool:
+        return mine[old] <= versions[-1][old] and mine[new] > versions[0][new]
+
+    adopted = {old: new for old, new in theirs.items() if is_adopted(old, new)}
+    return adopted | {old: new for old, new in own.items() if not was_exchanged(old, new)}
+
+
+def rename(text: bytes, renames: Renames) -> bytes:
+    if not renames:
+        return text
+    return _NAME.sub(lambda name: renames.get(name[0], name[0]), text)
+
+
+def rename_change(change: TextChange, renames: Renames) -> TextChange:
+    return TextChange(change.path, rename(change.before, renames), rename(change.after, renames))
+
+
+def _index_by_template(lines: Iterable[bytes]) -> Mapping[bytes, list[bytes]]:
+    """Return names by the rest of their line: `f(a)` has `f` under `_(a)`, and `a` under `f(_)`."""
+    names = defaultdict(list)
+    for line in lines:
+        parts = _NAME.split(line) if len(line) <= _MAX_LINE_BYTES else []
+        for name in dict.fromkeys(parts[1::2]):
+            if name != line:
+                names[b"".join(b"\0" if part == name else part for part in parts)].append(name)
+    return names
+
+
+def _count_names(texts: Iterable[bytes]) -> Counter[bytes]:
+    return Counter(name for text in texts for name in _NAME.findall(text))

@@ -1,0 +1,84 @@
+"""Finds the changes that an agent undoes as a whole file: by its existence, name, mode or binary content."""
+
+from collections.abc import Callable
+from itertools import pairwise
+
+from codeconvoy.schemas.events import Entry
+from codeconvoy.workers.merge.concurrent.balance import has_word, strip_lines
+from codeconvoy.workers.merge.concurrent.work import ConcurrentWork
+from codeconvoy.workers.merge.file_history import FileVersion, History
+
+
+def find_undone_versions(work: ConcurrentWork, history: History, edited: FileVersion) -> set[int]:
+    """Return the indices of the versions that the agent's file undoes, whatever its lines are."""
+    now = history[-1]
+    if edited.entry is None:
+        return set(range(1, len(history)))
+    if now.entry is None:
+        return {len(history) - 1}
+    indices = set[int]()
+    if edited.entry.mode is not now.entry.mode:
+        indices |= find_last_mode(history)
+    if edited.path != now.path and not _renames_new_file(work, history, edited):
+        indices |= find_last_name(history)
+    if edited.entry.blob != now.entry.blob and not has_lines(work, history, edited):
+        blobs = [version.entry and version.entry.blob for version in history]
+        indices |= {new for old, new in pairwise(list_contents(history)) if blobs[old] != blobs[new]}
+    return indices
+
+
+def has_lines(work: ConcurrentWork, history: History, edited: FileVersion) -> bool:
+    return history[-1].entry is not None and all(work.is_text(one.entry) for one in (*history, edited))
+
+
+def reuses_free_name(work: ConcurrentWork, history: History, edited: FileVersion) -> bool:
+    """Return whether the agent has written an ordinary new file, knowing that the old one was renamed."""
+    now = history[-1]
+    if now.entry is None or edited.path == now.path or work.is_deleted(now.path):
+        return False
+    return all(history[index].change in work.exempt for index in find_last_name(history))
+
+
+def find_overwritten_rename(work: ConcurrentWork, history: History, edited: FileVersion) -> set[int]:
+    """Return the index of the rename to this path, if the agent seems to have written another file there.
+
+    No change has written the lines of a renamed file, so their loss would otherwise count as an edit.
+    """
+    named = find_last_name(history)
+    if not named or edited.path != history[-1].path or history[min(named) - 1].entry is None:
+        return set()
+    moved = _read_lines(work, history[min(named)].entry) & _read_lines(work, history[-1].entry)
+    if 2 * len(moved - _read_lines(work, edited.entry)) > len(moved):
+        return named
+    return set()
+
+
+def list_contents(history: History) -> list[int]:
+    """Return the indices of the first version and of those that exist: a deletion in between is a rewrite."""
+    return [index for index, version in enumerate(history) if not index or version.entry is not None]
+
+
+def find_last_name(history: History) -> set[int]:
+    """Return the index of the last version that has created or renamed the file, if there is one."""
+    return _find_last_change(history, lambda version: version.entry and version.path)
+
+
+def find_last_mode(history: History) -> set[int]:
+    return _find_last_change(history, lambda version: version.entry and version.entry.mode)
+
+
+def _find_last_change(history: History, aspect: Callable[[FileVersion], object]) -> set[int]:
+    changed = [index for index, (old, new) in enumerate(pairwise(history), 1) if aspect(old) != aspect(new)]
+    return set(changed[-1:])
+
+
+def _renames_new_file(work: ConcurrentWork, history: History, edited: FileVersion) -> bool:
+    """Return whether the agent moves a file that others have created. Its lines then decide."""
+    return history[0].entry is None and edited.path not in work.histories
+
+
+def _read_lines(work: ConcurrentWork, entry: Entry | None) -> set[bytes]:
+    """Return the lines that are more than brackets. A binary file or a link is one line."""
+    if not work.is_text(entry):
+        return {work.read(entry)}
+    return set(filter(has_word, strip_lines(work.read(entry))))

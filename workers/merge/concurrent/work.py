@@ -1,0 +1,78 @@
+"""The input of a comparison: an agent's edits, and the histories of the files that others have changed."""
+
+from collections.abc import Iterator, Mapping, Sequence, Set
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.proposals import Notice
+from codeconvoy.schemas.workspace.landing import Changed
+from codeconvoy.workers.merge.file_history import FileVersion, History, find_renames
+from codeconvoy.workers.merge.regions import BINARY_PROBE
+
+
+class TextChange(NamedTuple):
+    """One file before and after a change. An absent file is an empty text."""
+
+    path: str
+    before: bytes
+    after: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class ConcurrentWork:
+    """Some edits, and the changes that have landed while those were being made."""
+
+    edits: Mapping[str, Changed]
+    """The edits of the newest snapshot, by path."""
+    histories: Mapping[str, History]
+    contents: Mapping[str, bytes]
+    """The contents of the histories and of the edits, by blob id."""
+    unions: frozenset[str] = frozenset()
+    """The paths with the attribute `merge=union`."""
+    exempt: Set[int] = frozenset()
+    """The numbers of the changes that the edits may undo freely, such as the agent's own."""
+    notices: Set[Notice] = frozenset()
+
+    def has_notice(self, version: FileVersion) -> bool:
+        return Notice(path=version.path, change=version.change) in self.notices
+
+    def is_protected(self, version: FileVersion) -> bool:
+        return version.change not in self.exempt and not self.has_notice(version)
+
+    def read(self, entry: Entry | None) -> bytes:
+        if entry is None or entry.mode is Mode.SUBMODULE:
+            return b""
+        return self.contents[entry.blob]
+
+    def is_text(self, entry: Entry | None) -> bool:
+        """Return whether a version can be compared by lines. An absent file counts as an empty text."""
+        if entry is None:
+            return True
+        if entry.mode not in (Mode.FILE, Mode.EXECUTABLE) or entry.blob not in self.contents:
+            return False
+        return b"\0" not in self.read(entry)[:BINARY_PROBE]
+
+    def is_deleted(self, path: str) -> bool:
+        return path in self.edits and self.edits[path].after is None
+
+    def list_histories(self) -> Sequence[History]:
+        """Return each history once, although a renamed file has several paths."""
+        return list(dict.fromkeys(self.histories.values()))
+
+    def read_edited_texts(self) -> list[TextChange]:
+        return [
+            TextChange(path, self.read(before), self.read(after))
+            for path, before, after in self.edits.values()
+            if self.is_text(before) and self.is_text(after)
+        ]
+
+    def pair_files(self) -> Iterator[tuple[History, FileVersion]]:
+        """Yield each history whose file is edited, with the agent's version, also under another name."""
+        edits = [edit for edit in self.edits.values() if edit.path in self.histories or edit.before is None]
+        renames = find_renames(edits, self.contents)
+        sources = set(renames.values())
+        # New files come last: one that is an old name of another file is merged into that.
+        for path, _, after in sorted(edits, key=lambda edit: edit.before is None):
+            if path not in sources and (history := self.histories.get(renames.get(path, path))):
+                yield history, FileVersion(path, after)

@@ -32,8 +32,7 @@ def note_next_cause(state: TaskState, answer: Answer) -> TaskState:
         return state
     if answer.kind is AnswerKind.VOID and not answer.check_cause and isinstance(work, EditWork):
         return state  # if the round has had no turn, its cause still applies
-    paths = answer.unmerged or answer.stale
-    cause = TurnCause(_classify_answer(answer), paths[:MAX_TURN_PATHS])
+    cause = TurnCause(_classify_answer(answer), answer.contested[:MAX_TURN_PATHS])
     return replace(state, paid_turns=state.paid_turns.updated(next_cause=cause))
 
 

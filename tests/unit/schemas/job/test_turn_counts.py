@@ -13,7 +13,7 @@ from codeconvoy.schemas.results import Reviewed
 from codeconvoy.schemas.tasks import EditWork, ReviewWork, Task
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
-CONFLICT = {"unmerged": ("urls.py",), "strategies": (Strategy.REWORK,)}
+CONFLICT = {"contested": ("urls.py",), "strategies": (Strategy.REWORK,)}
 
 
 @pytest.fixture
@@ -39,7 +39,7 @@ def meet(world: JobWorld, turns: int, *paths: str) -> None:
     [
         (AnswerKind.SENT_BACK, CONFLICT, "conflict", {"urls.py": 1}),
         (AnswerKind.SENT_BACK, {**CONFLICT, "to_confirm": True}, "confirmation", {"urls.py": 1}),
-        (AnswerKind.SENT_BACK, {"stale": ("read.py",)}, "conflict", {"read.py": 1}),
+        (AnswerKind.SENT_BACK, {"check_output": "FAILED", "contested": ("db/",)}, "check", {"db/": 1}),
         (AnswerKind.SENT_BACK, {"check_output": "FAILED"}, "check", {}),
         (AnswerKind.VOID, {"check_cause": "it fails", "is_retryable": True}, "check", {}),
         (AnswerKind.VOID, {"is_retryable": True}, "restart", {}),

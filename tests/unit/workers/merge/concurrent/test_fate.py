@@ -29,6 +29,7 @@ OVERWRITTEN = {
     "a longer name": ("a", "a|pytest", "a|pytest-cov"),
     "a similar entry": ("", "- Add a|- Add b|- Add c", "- Add a|- Add b|- Add d"),
     "a similar function": ("", f"{FEE}2", f"{FEE}2".replace("fee", "tax")),
+    "another statement in their function": ("", f"{FEE}2", FEE.partition("return")[0] + "raise a.b * 2"),
     "a rename in the older line": ("f(old)", "f(old, 1)", "f(new)"),
     "their rename is taken back": ("f(new)", "f(old)", "f(new)"),
     "their rename in one line": ("f(x)|g(x)|h(x)", "f(y)|g(y)|h(y)", "f(y)|g(x, 1)|h(y)"),
@@ -101,6 +102,24 @@ def test_work_from_memory_is_merged_at_the_new_place_whoever_has_moved_the_code(
     moved = do("move", PROJECT)
     for meeting in (Meeting(PROJECT, edited, moved), Meeting(PROJECT, moved, edited)):
         assert (meeting.files, meeting.questions) == (do("move", edited), {})
+
+
+def test_that_merge_keeps_what_the_agent_has_done_at_the_new_place():
+    moved = do("move", PROJECT)
+    added = do("add", moved, "cart_bulk")
+    meeting = Meeting(PROJECT, moved, do("change", PROJECT) | {CART: added[CART]})
+    assert meeting.files == do("change", added)
+
+
+def test_that_merge_keeps_an_edit_that_was_made_before_the_move():
+    added = do("add", PROJECT, "cart_bulk")
+    moved = do("move", added)
+    assert Meeting(PROJECT, added, moved, do("change", PROJECT)).files == do("change", moved)
+
+
+def test_a_copy_is_not_outdated_by_a_change_elsewhere():
+    theirs = Goal("add", "Order", "order_wrap", "prices").apply(PROJECT)
+    assert Meeting(PROJECT, theirs, {"copy.py": do("move", PROJECT)[CART]}).traces == []
 
 
 def test_without_a_check_the_agent_has_to_read_that_merge():

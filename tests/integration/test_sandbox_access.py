@@ -72,7 +72,8 @@ def test_a_refused_host_is_reported_to_the_agent_and_the_user(world, tmp_path):
     [warning] = ended["warnings"]
     assert other.url in warning
     assert "CONVOY_SANDBOX_MIRRORS" in warning
-    assert warning.encode() in files["told"]
+    assert f"- '{other.url}' was refused".encode() in files["told"]
+    assert b"CONVOY_SANDBOX_MIRRORS" not in files["told"], "only the user can follow the remedy"
     assert b"1.0.0" in files["page"]
     assert other.requests == []
 

@@ -63,3 +63,16 @@ def test_the_notice_of_a_hook_names_the_hook():
     notice = notice_of("").followed_by(notice_of(MARKED))
     assert "pre-commit hook" in notice.message
     assert (notice.stored, notice.diffs) == (notice_of("").stored, notice_of(MARKED).diffs)
+
+
+def test_a_hunk_that_just_fits_has_no_ellipsis():
+    diff = diff_file("a", b"", b"line\n" * MAX_HUNK_LINES)
+    assert diff.excerpt == diff.whole
+
+
+def test_a_very_large_file_has_no_lines():
+    assert diff_file("a", b"text\n", LINES * 300) == FileDiff("a")
+
+
+def test_a_question_stands_beside_its_file():
+    assert "was made; you have deleted the file\n" in notice_of("you have deleted the file").message

@@ -158,7 +158,7 @@ def test_agents_follow_the_workspace_and_resolve_their_conflicts(place: Place) -
     place.run(sed("sed -i 's/^one$/sed/' notes.txt"))
     resolving = server.model = Held(lambda asked: "Resolve the merge conflicts" in str(asked.messages))
     held.release.set()
-    until(lambda: len(resolving.held) >= 2, "both have been sent back")
+    until(lambda: resolving.held, "the first has its turn to resolve the conflict")
     assert all("cat docs/usage.md" in str(asked.body) for asked in resolving.held), "the session goes on"
     names = [name for name in fleet.members if name.partition("/")[0] in REAL_ROLES and fleet[name].runs]
     for name in names:

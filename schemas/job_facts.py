@@ -219,6 +219,8 @@ class ClaimAnswered(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="co
     change: int
     """The workspace's latest change, which the round must see."""
     is_granted: bool = True
+    stacked_on: tuple[int, ...] = ()
+    """See `EditWork.stacked_on`."""
 
 
 class CloseAnswered(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CloseAnswered"):

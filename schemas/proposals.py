@@ -254,6 +254,15 @@ class Notice(_Record, frozen=True, kw_only=True):
     change: int
 
 
+class QueuedRound(_Record, frozen=True, kw_only=True):
+    """A round whose proposal was in the gate's queue when a rework began on top of it."""
+
+    task_id: str
+    round: int
+    proposal: int
+    """The offset of the queued record."""
+
+
 class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Proposed"):
     """The edits of an agent, git or a person, made on one snapshot; or a result without edits.
 
@@ -318,6 +327,9 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The snapshot with which the edits were last merged; 0 if they were not."""
     is_stacked: bool = False
     """The edits build on proposals in the gate's queue. They land after those, and are never merged."""
+    stacked_on: tuple[QueuedRound, ...] = ()
+    """The proposals that the author had on top of `snapshot`. Once they land, this is an ordinary proposal.
+    Until then, `notices` and overlaps count them as the changes after `snapshot`."""
 
     @property
     def last_seen(self) -> int:
@@ -405,6 +417,8 @@ class FilesClaimed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="c
     title: str = ""
     """The task's name, its file or the start of its goal, which is shown for the tasks that wait for it."""
     is_repeat: bool = False
+    may_stack: bool = False
+    """The round can begin on top of its rivals' queued proposals."""
 
 
 class FilesReleased(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.FilesReleased"):

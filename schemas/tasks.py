@@ -77,6 +77,8 @@ class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """The job's `script`, if this task begins with it."""
     report: AgentReport | None = None
     """The report on the goal so far. The result of each round replaces it."""
+    stacked_on: tuple[int, ...] = ()
+    """The offsets of the proposals on which this rework builds, as far as they are still queued."""
 
 
 class CarryWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CarryWork"):
@@ -432,6 +434,11 @@ class Task(_Part, frozen=True, kw_only=True):
         if isinstance(self.work, EditWork | TestWork):
             return self.work.feedback
         return ()
+
+    @property
+    def stacked_on(self) -> tuple[int, ...]:
+        """The offsets of the queued proposals on which this round may build."""
+        return self.work.stacked_on if isinstance(self.work, EditWork | CarryWork) else ()
 
     @property
     def is_confirmation(self) -> bool:

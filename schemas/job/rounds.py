@@ -340,6 +340,8 @@ def _on_sent_back(step: Step, state: TaskState, answer: Answer) -> None:
     """Have a proposal reworked on the newest files: by its author or, with no round left, by a person."""
     of_file = strategies_for(step.spec.overrides, state.task.subject) or step.spec.strategies
     listed = of_file if answer.stale else answer.strategies
+    if answer.has_lost_base:
+        state = state.with_free_round()
     if answer.contested:
         state = state.with_contested(answer.contested)
         # Each free round takes another task's landing, so their number is bounded.
@@ -350,7 +352,7 @@ def _on_sent_back(step: Step, state: TaskState, answer: Answer) -> None:
     elif answer.to_confirm and step.can_retry(state.with_free_round()):
         _confirm_merge(step, state.with_free_round(), answer)
     elif listed[:1] == (Strategy.REWORK,) and step.can_retry(state):
-        if state.strategy is Strategy.REWORK and not answer.contested:  # the rule of old logs
+        if state.strategy is Strategy.REWORK and not state.claim.paths:  # the rule of old logs
             state = _overtaken(state)
         state = msgspec.structs.replace(state, conflict=state.conflict.updated(after_rework=listed[1:]))
         step.send_again(state, _with_attempts(answer), Strategy.REWORK)

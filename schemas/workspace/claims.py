@@ -9,7 +9,8 @@ land, and the other would be paid a third time. So each *claims* the file, and C
    that waits only for holders. They pass one that waits further back, so a crowd blocks no other files.
 3. A claim ends if its task lands, if its round is void or refused, or if its job releases it or closes.
 4. First turns claim nothing, and may overtake a holder. A claim that *reserves* prevents that: it is granted
-   once the older proposals have left the gate's queue, and newer ones wait to be merged after it.
+   once older edits of its files have left the gate's queue, and newer ones wait to be merged after it.
+5. With a slow check, a turn may begin as soon as its rivals are queued: see `stacked_reworks`.
 
 The claims of all jobs are here, on the one log that orders their changes. Jobs decide when to claim and when
 to release: see `job.scheduling.turn_taking`.
@@ -22,12 +23,13 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.proposals import ClaimKind, FilesClaimed, FilesReleased, ProposalRecord, Proposed
-from codeconvoy.schemas.workspace.state import Claim, QueueEntry, Workspace
+from codeconvoy.schemas.workspace.stacked_reworks import choose_stack, note_landing, stop_after_failure
+from codeconvoy.schemas.workspace.state import Claim, GateState, Workspace
 
 _KEEPS_CLAIM = (AnswerKind.SENT_BACK, AnswerKind.HELD)
 
 
-def grant_turns(claims: Sequence[Claim], queue: Sequence[QueueEntry], offset: int) -> tuple[Claim, ...]:
+def grant_turns(claims: Sequence[Claim], gate: GateState, offset: int) -> tuple[Claim, ...]:
     """Return the claims, with all turns granted that can begin at this offset of the log."""
     holders = [claim for claim in claims if claim.held_since is not None]
     next_in_line: list[Claim] = []
@@ -39,12 +41,16 @@ def grant_turns(claims: Sequence[Claim], queue: Sequence[QueueEntry], offset: in
         if held_since is None:
             if _has_rival(claim, next_in_line):
                 return claim
-            if _has_rival(claim, holders):
+            rivals = [holder for holder in holders if _find_disputed(claim, holder)]
+            if rivals and claim.may_stack:
+                claim = replace(claim, stacked_on=choose_stack(rivals, holders, gate))
+            if rivals and not claim.stacked_on:
                 next_in_line.append(claim)
                 return claim
             held_since = offset
             holders.append(claim)
-        awaits_gate = claim.kind is ClaimKind.RESERVE and any(one.proposal < held_since for one in queue)
+        older = (path for entry in gate.queue if entry.proposal < held_since for path in entry.edited)
+        awaits_gate = claim.kind is ClaimKind.RESERVE and not set(claim.paths).isdisjoint(older)
         return replace(claim, held_since=held_since, is_granted=not awaits_gate)
 
     return tuple(map(decide, claims))
@@ -76,7 +82,7 @@ def find_blocker(claims: Sequence[Claim], task_id: str) -> tuple[Claim, list[str
     own = next((claim for claim in claims if claim.task_id == task_id), None)
     if own is None or own.held_since is not None:
         return None
-    for other in sorted(claims, key=lambda claim: claim.held_since is None):
+    for other in sorted(claims, key=lambda claim: -(claim.held_since or 0)):  # the latest holder first
         if other is not own and (paths := _find_disputed(own, other)):
             return other, sorted(paths)
     return None
@@ -108,6 +114,15 @@ def find_reserved(claims: Sequence[Claim], task_id: str, proposed: Proposed) -> 
     )
 
 
+def note_answer(workspace: Workspace, record: ProposalRecord, answer: Answer) -> Workspace:
+    """Record in the claims what the end of a round means for stacking."""
+    claims = stop_after_failure(workspace.claims, record.task_id, answer)
+    if answer.kind is AnswerKind.LANDED and isinstance(proposed := record.payload, Proposed):
+        edited = list_edited(proposed)
+        claims = tuple(note_landing(claim, proposed.dequeues, edited) for claim in claims)
+    return replace(workspace, claims=claims)
+
+
 def update_claims(
     workspace: Workspace, record: ProposalRecord, answer: Answer | None, offset: int
 ) -> tuple[Workspace, tuple[Claim, ...]]:
@@ -120,7 +135,7 @@ def update_claims(
         claims = tuple(claim for claim in claims if claim.job_id != record.job_id)
     elif isinstance(payload, FilesReleased) or (answer is not None and answer.kind not in _KEEPS_CLAIM):
         claims = tuple(one for one in claims if one.task_id != record.task_id or one.round > record.round)
-    decided = grant_turns(claims, workspace.gate.queue, offset)
+    decided = grant_turns(claims, workspace.gate, offset)
     if isinstance(payload, FilesClaimed) and payload.is_repeat:
         # A grant may have been lost. If a release was, the holder's job answers its grant with another one.
         answered = [claim for claim in decided if claim.is_granted or claim.task_id == record.task_id]
@@ -154,5 +169,6 @@ def _add_claim(workspace: Workspace, record: ProposalRecord, claimed: FilesClaim
         paths=tuple(sorted(paths)),
         edited=tuple(sorted(paths.union(known.edited))),
         tests=claimed.tests,
+        may_stack=claimed.may_stack,
     )
     return tuple(by_task.values())

@@ -17,7 +17,8 @@ So every replica, every rebuild and every audit agrees. The rules, in this order
 6. With a gate, a proposal joins the queue instead of landing by rule 4. The gate's worker takes it out again:
    with a stamp it lands in its turn, without one rules 3 to 5 apply again, and `CheckFailed` sends it back.
 7. A proposal that is stacked on queued ones need not fit the head to join the queue. If it does not fit
-   exactly when it leaves the queue, it is sent back.
+   exactly when it leaves the queue, it is sent back. A stacked rework is sent back only if those have not
+   landed: otherwise the gate proposes it as an ordinary one.
 8. A proposal that edits reserved files is merged once they are free: see `claims`.
 """
 
@@ -134,6 +135,8 @@ def fold(workspace: Workspace, record: ProposalRecord, offset: int) -> tuple[Wor
     workspace, verdict = _decide(workspace, record, offset)
     if not (workspace.claims or isinstance(record.payload, FilesClaimed)):
         return workspace, verdict
+    if verdict.answer is not None and not verdict.is_repeat:
+        workspace = claims.note_answer(workspace, record, verdict.answer)
     workspace, answered = claims.update_claims(workspace, record, verdict.answer, offset)
     return workspace, verdict._replace(claims=answered)
 
@@ -292,6 +295,7 @@ def _put_round(workspace: Workspace, record: ProposalRecord, round_: Round) -> W
             round=record.round,
             proposal=round_.queued,
             since=record.timestamp,
+            edited=round_.edited,
         )
         state = gate.enqueue(state, entry)
     rounds = workspace.rounds.updated({record.task_id: round_})
@@ -321,7 +325,7 @@ def _on_proposed(
             sent_back = _answer(workspace, AnswerKind.SENT_BACK, reason)
             sent_back = _with_contested(sent_back, proposed.terms, stale)
             return _settle(workspace, record, known, msgspec.structs.replace(sent_back, stale=stale))
-        if proposed.is_stacked and needs_merge(workspace, known, proposed):
+        if proposed.stacked_on or (proposed.is_stacked and needs_merge(workspace, known, proposed)):
             return _on_stacked(workspace, record, known, proposed, offset)
         if not needs_merge(workspace, known, proposed):
             return _accept(workspace, record, known, proposed, offset)
@@ -335,10 +339,13 @@ def _on_proposed(
 def _on_stacked(
     workspace: Workspace, record: ProposalRecord, known: Round, proposed: Proposed, offset: int
 ) -> tuple[Workspace, Verdict]:
-    """Decide a stacked proposal that does not fit the head."""
-    if workspace.gate.queue and known.queued == NOT_QUEUED:
+    """Decide a proposal that can't land without those on which it is stacked."""
+    if (workspace.gate.queue or proposed.stacked_on) and known.queued == NOT_QUEUED:
         return _enqueue(workspace, record, known, offset)
     answer = _answer(workspace, AnswerKind.SENT_BACK, "the changes before it have not landed as proposed")
+    if proposed.stacked_on:
+        strategies = (Strategy.REWORK, *(one for one in proposed.terms.strategies if one is Strategy.HUMAN))
+        answer = msgspec.structs.replace(answer, strategies=strategies, has_lost_base=True)
     return _settle(workspace, record, known, answer)
 
 

@@ -64,7 +64,7 @@ def _check_edit(edit: Edit, proposed: Proposed, workspace: Workspace) -> None:
             raise BadInput(edit.path, "its content is missing", "Send the whole file")
         if content is not None and result.mode is Mode.SYMLINK:
             _check_target(edit.path, content)
-    if proposed.commit or proposed.is_stacked:
+    if proposed.commit or proposed.is_stacked or proposed.stacked_on:
         return  # what its parents or the queued proposals hold need not be any snapshot
     file = workspace.file(edit.path)
     if file.change <= proposed.snapshot and file.entry not in (base, result):

@@ -81,6 +81,11 @@ class Claim(_State, frozen=True, kw_only=True):
     held_since: int | None = None
     """The offset since which no rival can get the paths; None while the claim waits for a rival."""
     is_granted: bool = False
+    may_stack: bool = False
+    stacked_on: tuple[int, ...] = ()
+    """The offsets of the proposals on which the rework builds, and which have not landed."""
+    is_overtaken: bool = False
+    """Another change of its files has landed during its turn."""
 
 
 class JobEnd(_State, frozen=True, kw_only=True):
@@ -152,6 +157,8 @@ class QueueEntry(_State, frozen=True, kw_only=True):
     """The offset of the proposal on `proposals`."""
     since: int
     """The timestamp of that record, in milliseconds since the epoch. Information only."""
+    edited: tuple[str, ...] = ()
+    """See `Round.edited`."""
 
 
 class Turn(_State, frozen=True, kw_only=True):
@@ -201,7 +208,7 @@ class GateState(_State, frozen=True, kw_only=True):
     red_cause: str = ""
     """One line that explains `red_output`; empty in old logs."""
     usual_seconds: float = 0.0
-    """The longest time of a whole run that has passed, with `prepare`; 0: none has. No rule reads it."""
+    """The longest time of a whole run that has passed, with `prepare`; 0: none has."""
     misled_jobs: tuple[str, ...] = ()
     """The latest jobs that have stopped trusting the caches: see `CacheMisled`."""
     excused: int = 0

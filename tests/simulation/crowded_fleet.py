@@ -1,6 +1,6 @@
 """A simulated fleet in which many goals, of up to three jobs, add a word to one line or number a migration.
 
-Its agents make no mistake, so each goal that nobody stops has to land. With odd seeds, agents crash or hang,
+Each goal that nobody stops has to land. With odd seeds, agents crash, hang or break the check in a rework,
 users drop goals or cancel a job, and processes are killed. Without that, N goals get 2N - 1 turns.
 """
 
@@ -19,10 +19,11 @@ from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.proposals import Edit, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.gate.queued_base import find_queued_base
 from codeconvoy.workers.roles.handlers import Handlers
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.runtime.projection.job_projector import JOBS
-from codeconvoy.workers.runtime.projection.protocol import Workspaces
+from codeconvoy.workers.runtime.projection.protocol import Records, Workspaces
 from codeconvoy.workers.tasks.task_handler import Executor
 from tests.simulation.checks import OF_COMMANDS, Folded, problems
 from tests.simulation.gate_checks import gate_problems
@@ -72,6 +73,7 @@ class CrowdedFleet(SimulatedGatedFleet):
 
     def __init__(self, plan: Plan, loop: SimulationLoop, engines: Engines) -> None:
         super().__init__(plan, loop, engines)
+        self.check_seconds = self.random.choice((0.0, 10.0))
         self.flakiness = 0.0
         self.outage = (0.0, 0.0)
         self.has_faults = plan.storm is not _CALM
@@ -96,7 +98,7 @@ class CrowdedFleet(SimulatedGatedFleet):
 
     def _executor(self, process: SimProcess, handlers: Handlers) -> Executor:
         if process.kind in self.plan.editors:
-            return CrowdAgent(self, handlers.workspaces)
+            return CrowdAgent(self, handlers.workspaces, handlers.records)
         return super()._executor(process, handlers)
 
 
@@ -106,6 +108,7 @@ class CrowdAgent:
 
     fleet: CrowdedFleet
     workspaces: Workspaces
+    records: Records
 
     async def close(self) -> None:
         """See `Executor`."""
@@ -114,17 +117,22 @@ class CrowdAgent:
         """See `Executor`."""
         place, name = task.goal.split()
         path = place + name if place == MIGRATIONS else place
-        seen = await self.workspaces.snapshot(task.workspace, (path,), task.after)
+        base = await find_queued_base(self.workspaces, self.records, task.workspace, task.stacked_on)
+        workspaces = base or self.workspaces
+        seen = await workspaces.snapshot(task.workspace, (path,), task.after)
         file = seen.files[path]
         content = f"{name} ".encode() + (file.content or b"\n")
         if place == MIGRATIONS:
-            changes = await self.workspaces.changes(task.workspace, 0, seen.number)
+            changes = await workspaces.changes(task.workspace, 0, seen.number)
             earlier = [change for change in changes if change.files[0].path.startswith(MIGRATIONS)]
             content = f"migration {len(earlier)}\n".encode()
         await self._take_time(task)
+        if self.fleet.has_faults and self.fleet.turns[task.goal] == 2 and self.fleet.random.random() < 0.15:
+            content += f"broken by-{name}\n".encode()
         result = Entry(blob=blob_id(content))
         edit = Edit(path=path, base=file.entry, result=result, found_at=file.offset, content=content)
-        return Proposed(snapshot=seen.number, edits=(edit,), terms=task.terms, result=Worked())
+        proposed = Proposed(snapshot=seen.number, edits=(edit,), terms=task.terms, result=Worked())
+        return base.mark(proposed) if base else proposed
 
     async def _take_time(self, task: Task) -> None:
         fleet = self.fleet

@@ -18,7 +18,7 @@ from codeconvoy.schemas.job.state import RUNNER_ROLE, TaskStatus
 from codeconvoy.schemas.job.state_parts.features import Following
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage
-from codeconvoy.schemas.proposals import Edit, FilesClaimed, Proposed, Terms
+from codeconvoy.schemas.proposals import Edit, FilesClaimed, FilesReleased, Proposed, Terms
 from codeconvoy.schemas.results import Checked, Worked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.checks.time_limits import PATIENCE_SECONDS
@@ -40,6 +40,7 @@ from tests.support.fakes.workspaces import NAME
 from tests.support.worlds.gate_world import GateWorld
 from tests.support.worlds.task_world import a_task
 
+LAST_ROUND = 9
 REPAIR_SHARE = 0.3
 """The time in which an agent answers the gate, as a share of a run."""
 _TRAITS = dict.fromkeys(Trait, 1) | {Trait.SOUND: 12, Trait.BROKEN: 4, Trait.NUMBERED: 0}
@@ -126,10 +127,14 @@ class GateJob(GateWorld):
             await self.gate.serve(NAME, await self._work.get())
 
     async def _work_on(self, goal: Goal) -> None:
+        await self._play_rounds(goal)
+        self.log.add(self.record(FilesReleased(), goal.path, LAST_ROUND + 1))
+
+    async def _play_rounds(self, goal: Goal) -> None:
         await asyncio.sleep(goal.ends_at)
         terms = Terms(is_gated=True)
         seen = self._base
-        for round_ in range(1, 10):
+        for round_ in range(1, LAST_ROUND + 1):
             answer = await self._propose(goal, round_, terms, seen)
             if answer.contested:
                 await self._wait_for_turn(goal, round_ + 1, answer)

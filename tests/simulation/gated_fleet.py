@@ -89,6 +89,9 @@ class SeenRun:
 class SimulatedGatedFleet(SimulatedFleet):
     """The fleet, and all that its checks have seen."""
 
+    check_seconds = 0.0
+    """The time that each run of the check takes at least."""
+
     def __init__(self, plan: Plan, loop: SimulationLoop, engines: Engines) -> None:
         super().__init__(plan, loop, engines)
         self.roles |= {name: replace(self.roles[name], provider=CODING_AGENT) for name in plan.editors}
@@ -198,7 +201,7 @@ class StubChecker:
         }
         clock = asyncio.get_running_loop().time
         begun = clock()
-        await asyncio.sleep(random.random() * 3)
+        await asyncio.sleep(fleet.check_seconds + random.random() * 3)
         failed = failing_tests(blobs[entry.blob] for entry in tree.values())
         failed |= {OUTAGE} if fleet.outage[0] <= clock() < fleet.outage[1] else set()
         failed |= {"flaky"} if random.random() < fleet.flakiness else set()
@@ -216,4 +219,10 @@ class StubChecker:
             SeenRun(stack.head.changes, proposals, tree, begun, clock(), failed, is_whole=not request.tests)
         )
         report = report_of(failed, lines - failed) if settings and settings.check_report else None
-        return CheckRun(outcome, str(sorted(failed)), report, arguments={test: test for test in failed})
+        return CheckRun(
+            outcome,
+            str(sorted(failed)),
+            report,
+            arguments={test: test for test in failed},
+            seconds=fleet.check_seconds,
+        )

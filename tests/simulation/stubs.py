@@ -32,8 +32,10 @@ from codeconvoy.schemas.tasks import (
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Vote
 from codeconvoy.workers.agents.validators import writable
 from codeconvoy.workers.git.contents import is_in_git
+from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.merge.regions import PartialMerge
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, Workspaces
+from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.git_work.moving.revert import revert
 from codeconvoy.workers.tasks.git_work.workspace_access import PEOPLE, WorkspaceAccess, files_after
 
@@ -157,7 +159,8 @@ class StubGit:
             case PublishWork():
                 return await self._publish(task)
             case RevertWork():
-                return await revert(self.access, task, task.work)
+                snapshots = Snapshots(FileReader(self.access.workspaces, self.access.cache))
+                return await revert(self.access, snapshots, task, task.work)
         raise AgentError(f"role git can't do {type(task.work).__name__}")
 
     async def _import(self, task: Task, work: ImportWork) -> Proposed:

@@ -31,9 +31,9 @@ _AT_ONCE = 2
 class Checkouts:
     """Opens checkouts. None of them sees what is written to another."""
 
-    def __init__(self, files: FileReader) -> None:
+    def __init__(self, files: FileReader, snapshots: Snapshots | None = None) -> None:
         self._files = files
-        self.snapshots = Snapshots(files)
+        self.snapshots = snapshots or Snapshots(files)
         self._writing = asyncio.Semaphore(_AT_ONCE)
 
     @property
@@ -148,17 +148,24 @@ class Checkouts:
         rebased = await asyncio.to_thread(rebase_draft, left, edits, old, new, workspace, follows_moves)
         if workspace == record.workspace:
             return rebased
-        held = await self.snapshots.read(record.workspace, draft.start)
-        for change in changes:
-            if change.task_id in (record.task_id, *draft.authors):
-                before = await self.snapshots.read(record.workspace, change.number - 1)
-                after = await self.snapshots.read(record.workspace, change.number)
-                held = await asyncio.to_thread(cherry_pick, held, before, after)
+        held = await self.read_start(record)
         # Work may have reached the agent during its turn, and have been dropped since.
         arrived = await asyncio.to_thread(edits_between, held, old)
         held = with_edits(held, (edit for edit in arrived if edit.before == new.files.get(edit.path)))
         moved = await asyncio.to_thread(with_known_files, rebased.draft, held, new)
         return rebased._replace(draft=moved)
+
+    async def read_start(self, record: ProposalRecord) -> SnapshotTree:
+        """Return the snapshot that a draft's agent began with, and only its own changes on top."""
+        draft = record.payload
+        assert isinstance(draft, Proposed), "a draft holds edits"
+        held = await self.snapshots.read(record.workspace, draft.start)
+        for change in await self._files.workspaces.changes(record.workspace, draft.start):
+            if change.task_id in (record.task_id, *draft.authors):
+                before = await self.snapshots.read(record.workspace, change.number - 1)
+                after = await self.snapshots.read(record.workspace, change.number)
+                held = await asyncio.to_thread(cherry_pick, held, before, after)
+        return held
 
 
 @dataclass(frozen=True, slots=True)

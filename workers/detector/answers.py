@@ -88,6 +88,7 @@ def answer_claims(record: ProposalRecord, verdict: Verdict, change: int, offset:
             workspace=record.workspace,
             change=change,
             is_granted=claim.is_granted,
+            stacked_on=claim.stacked_on,
         )
         fact_id = ids.answer_id(claim.job_id, "claim", claim.task_id, claim.round, offset)
         yield msgspec.structs.replace(_fact(record, fact_id, answered), job_id=claim.job_id)

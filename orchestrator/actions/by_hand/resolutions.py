@@ -109,6 +109,7 @@ def _proposal(
             protect=opened.proposed.terms.protect,
         ),
         approval=None,
+        stacked_on=(),
         merge=None,
         role=PERSON,
         usage=None,

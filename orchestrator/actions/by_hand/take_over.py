@@ -28,8 +28,9 @@ from codeconvoy.schemas.proposals import IN_GIT, Edit, Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.agents.size_limits import excess_of
-from codeconvoy.workers.checkouts.checkouts import file_change, has_landed
+from codeconvoy.workers.checkouts.checkouts import Checkouts, file_change, has_landed
 from codeconvoy.workers.coding.programs.conversations import conversation_for_user
+from codeconvoy.workers.coding.rounds.stacked_drafts import unstack_draft
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.source import FETCH, Local, locate
 from codeconvoy.workers.git.trees import changed_files
@@ -169,6 +170,8 @@ async def _read_draft(fleet: Fleet, state: TaskState) -> tuple[StoredResult, Pro
     if await activities.read([task.task_id]):
         raise Unavailable("agent", f"it has not stopped within {STOP_SECONDS:.0f} s", "Try again in a moment")
     stored = await latest_draft(fleet.records(), task)
+    if stored is not None:
+        stored = await unstack_draft(Checkouts(fleet.files()), fleet.records(), stored)
     round_ = task.round
     if state.status is TaskStatus.DONE:
         round_ += 1  # a round that has not landed

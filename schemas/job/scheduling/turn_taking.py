@@ -15,13 +15,14 @@ from statistics import median_low
 from msgspec.structs import replace
 
 from codeconvoy.schemas.answers import Answer
+from codeconvoy.schemas.events import Consistency
 from codeconvoy.schemas.job.scheduling.parallel import starts_agent
 from codeconvoy.schemas.job.state import JobState, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.features import ClaimState, ClaimStatus
 from codeconvoy.schemas.job.step import Dispatch, Propose, Step, task_for_worker
 from codeconvoy.schemas.job_facts import ClaimAnswered
 from codeconvoy.schemas.proposals import ClaimKind, FilesClaimed, FilesReleased
-from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.tasks import EditWork, Task
 
 TURN_SECONDS = 300
 """The shortest time for which an agent keeps its turn."""
@@ -36,7 +37,7 @@ _TITLE_CHARS = 100
 _BEING_LANDED = (TaskStatus.MERGING, TaskStatus.QUEUED)
 """A turn does not expire in these statuses: the next rework would be overtaken for certain."""
 _OUTDATED = (
-    "This output may be out of date: other changes have landed while yours waited for its turn. They are in "
+    "This output may be out of date: other changes went first while yours waited for its turn. They are in "
     "your copy. Base your repair on the files as they are now, and not on the names or numbers in the output."
 )
 
@@ -93,20 +94,28 @@ def on_claim_answered(step: Step, fact: ClaimAnswered) -> None:
             _update(step, state, status=ClaimStatus.RELEASED)
             step.commands.append(Dispatch(replace(task_for_worker(state), after=step.job.change)))
         else:
-            _start_rework(step, _update(step, state, status=ClaimStatus.HOLDING, stage=""))
+            _start_rework(step, _update(step, state, status=ClaimStatus.HOLDING, stage=""), fact.stacked_on)
 
 
-def _start_rework(step: Step, state: TaskState) -> None:
+def _start_rework(step: Step, state: TaskState, stacked_on: tuple[int, ...] = ()) -> None:
     task = state.task
-    if (
-        state.strategy is None
-        and task.terms.has_failed_check
-        and task.after < step.job.change
-        and task.feedback
-    ):
-        feedback = (*task.feedback[:-1], f"{task.feedback[-1]}\n\n{_OUTDATED}")
-        state = replace(state, task=replace(task, work=replace(task.work, feedback=feedback)))
-    step.resume(state)
+    work = task.work
+    if isinstance(work, EditWork):
+        is_repair = task.terms.has_failed_check and state.strategy is None
+        if is_repair and work.feedback and (stacked_on or task.after < step.job.change):
+            work = replace(work, feedback=(*work.feedback[:-1], f"{work.feedback[-1]}\n\n{_OUTDATED}"))
+        work = replace(work, stacked_on=stacked_on)
+    claim = state.claim.updated(was_stacked=state.claim.was_stacked or bool(stacked_on))
+    step.resume(replace(state, task=replace(task, work=work), claim=claim))
+
+
+def _may_stack(state: TaskState) -> bool:
+    """Return whether a rework may build on queued proposals. Reviews and finders judge real snapshots."""
+    task = state.task
+    terms = task.terms
+    if terms.hold or terms.quota or terms.consistency is Consistency.STRONG or task.carried:
+        return False
+    return isinstance(task.work, EditWork) and terms.is_gated and not state.claim.was_stacked
 
 
 def _follow_task(step: Step, state: TaskState) -> None:
@@ -126,7 +135,9 @@ def _follow_task(step: Step, state: TaskState) -> None:
 
 def _limit_turn(step: Step, state: TaskState) -> None:
     """End a turn if its wait for a free agent, its rework or its review takes too long."""
-    if state.status in _BEING_LANDED or state.deadline < 0:  # the fact with the deadline brings the time
+    if state.status in _BEING_LANDED and not state.task.terms.may_be_slow:  # else its check may hang
+        return
+    if state.deadline < 0:  # the fact with the deadline brings the time
         return
     now = _now(step.job)
     if state.claim.stage != state.status:
@@ -188,6 +199,8 @@ def _ask(step: Step, state: TaskState, *, is_repeat: bool = False) -> None:
         claimed = replace(claimed, kind=ClaimKind.MERGE, paths=())
     elif claim.overtaken >= RESERVES_AFTER:
         claimed = replace(claimed, kind=ClaimKind.RESERVE)
+    else:
+        claimed = replace(claimed, may_stack=_may_stack(state))
     step.commands.append(Propose(task.task_id, task.round, claimed))
 
 

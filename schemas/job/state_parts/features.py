@@ -346,6 +346,8 @@ class ClaimState(Part, frozen=True, kw_only=True):
     """The start of the running rework."""
     rework_ms: int = 0
     """The duration of the previous rework."""
+    was_stacked: bool = False
+    """A rework has begun on queued proposals. No further one does, so a task loses one turn at most."""
 
 
 class Acceptance(Part, frozen=True, kw_only=True):

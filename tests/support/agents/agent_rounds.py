@@ -146,7 +146,12 @@ class Agent:
         records = SimpleNamespace(draft=AsyncMock(return_value=None))
         return EditRound(
             SimpleNamespace(
-                instructions="", workspaces=log, checkouts=checkouts, agent_id="a", records=records
+                instructions="",
+                workspaces=log,
+                checkouts=checkouts,
+                agent_id="a",
+                records=records,
+                queued_base=None,
             ),
             run,
             self.task.work,

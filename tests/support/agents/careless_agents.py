@@ -226,6 +226,7 @@ class Story:
             run.play = lambda *turn: self._take_turn(agent, *turn)
             tools = SimpleNamespace(
                 instructions="",
+                queued_base=None,
                 workspaces=self.log,
                 checkouts=checkouts,
                 agent_id=agent.name,

@@ -35,7 +35,13 @@ from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording.first_message import Briefing
-from codeconvoy.workers.coding.wording.messages import background_message, continuation_message, loop_message
+from codeconvoy.workers.coding.wording.messages import (
+    background_message,
+    continuation_message,
+    loop_message,
+    stacked_message,
+    unstacked_message,
+)
 from codeconvoy.workers.gate.evidence import CheckRun, Doubt, Evidence
 from codeconvoy.workers.gate.rejections import rejection_of
 from codeconvoy.workers.gate.search import SendBack
@@ -466,3 +472,9 @@ def test_only_a_follow_up_is_told_of_a_new_commit():
     sent = partial(UserMessage, number=1, text="Also log it", by="ann")
     assert "new commit" in continuation_message([sent(is_follow_up=True)])
     assert "new commit" not in continuation_message([sent()])
+
+
+def test_changes_below_a_stacked_rework(message):
+    titles = ["Add a timeout to prompt", "Limit the attempts of prompt"]
+    message("sent_back/stacked", stacked_message(titles))
+    message("sent_back/unstacked", unstacked_message(titles))

@@ -36,6 +36,7 @@ from codeconvoy.workers.coding.rounds.agent_check import JobChecks
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.rounds.briefing import briefing_of, read_jobs
 from codeconvoy.workers.coding.rounds.personal_files import dropped_edits, lend_files
+from codeconvoy.workers.coding.rounds.stacked_drafts import stack_checkouts
 from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.attached_files import AttachedFiles
@@ -44,6 +45,7 @@ from codeconvoy.workers.coding.turns.launch import agent_limits, connect_agent, 
 from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.transcript import Transcript
 from codeconvoy.workers.coding.wording.first_message import Briefing, Network
+from codeconvoy.workers.gate.queued_base import QueuedBase
 from codeconvoy.workers.llm.prompt_store import EntryKind, RedisPrompts
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
@@ -105,6 +107,8 @@ class Tools:
     """What is known of each job's check, by the job's id."""
     tried_hooks: LRUCache[str, None] = field(default_factory=lambda: LRUCache(MAX_MEASURED))
     """The ids of the jobs whose hooks were tried on this worker."""
+    queued_base: QueuedBase | None = None
+    """Set in the copy for one stacked rework, whose `workspaces` and `checkouts` then show it."""
 
     @property
     def held(self) -> HeldProposals:
@@ -123,6 +127,11 @@ class AgentRuns:
         self.warnings: list[str] = []
         """The requests that the agent's sandbox has refused, and hooks that could not run."""
 
+    def stack_on(self, base: QueuedBase) -> None:
+        """Open all further runs on top of queued proposals."""
+        checkouts = stack_checkouts(self.tools.checkouts, base)
+        self.tools = replace(self.tools, workspaces=base, checkouts=checkouts, queued_base=base)
+
     def hooks(self, may_write: Callable[[str], bool]) -> AgentHooks:
         """Return the job's hooks, for a task that may edit the paths which `may_write` accepts."""
         task = self.task
@@ -140,6 +149,8 @@ class AgentRuns:
         newest = (await tools.workspaces.snapshot(task.workspace, (), task.after)).number
         wanted = newest if snapshot is None else snapshot
         begun = await tools.activities.begin(task, wanted)
+        if task.stacked_on:  # the number of an earlier start may have meant other files
+            begun = begun._replace(snapshot=wanted)
         tree = await tools.checkouts.snapshots.read(task.workspace, begun.snapshot)
         check_directory(tree, task.directory)
         # This reference must outlive the sandbox: it holds the lock that prevents eviction from the cache.

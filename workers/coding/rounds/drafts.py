@@ -23,14 +23,21 @@ from codeconvoy.schemas.proposals import (
 )
 from codeconvoy.schemas.tasks import AddedTests, Task
 from codeconvoy.schemas.votes import HeldProposal
+from codeconvoy.schemas.workspace.stacked_reworks import renumber
 from codeconvoy.workers.cancellation import run_to_end
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.collecting import Collected, mode_of
 from codeconvoy.workers.checkouts.side_work import find_side_work
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
-from codeconvoy.workers.coding.rounds.finished_turns import awaits_judgement, was_left_without_verdict
+from codeconvoy.workers.coding.rounds.finished_turns import (
+    awaits_judgement,
+    is_of_round,
+    was_left_without_verdict,
+)
+from codeconvoy.workers.coding.rounds.stacked_drafts import read_draft_base, unstack_draft, with_payload
 from codeconvoy.workers.coding.wording.messages import rebased_message
 from codeconvoy.workers.coding.wording.review_messages import tests_added_message
+from codeconvoy.workers.gate.queued_base import QueuedBase, find_queued_base
 from codeconvoy.workers.merge.moved_code.trees import may_follow_moves
 from codeconvoy.workers.merge.object_store import object_store
 from codeconvoy.workers.runtime.projection.task_records import latest_draft, task_ids
@@ -68,6 +75,8 @@ async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) 
     is_finished = draft is not None and bool(draft.edited_by or awaits_judgement(draft, task))
     if tools.program.starts_over and not (script or is_finished):
         return None
+    if draft is not None and not is_of_round(draft, task):
+        draft = await unstack_draft(tools.checkouts, tools.records, draft)
     carried = task.carried
     if carried and carried.change != NO_CHANGE and (not draft or draft.proposal.task_id in carried.continues):
         return msgspec.structs.replace(await _carried_draft(tools, task, carried, draft), script=script)
@@ -79,6 +88,19 @@ async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) 
     rebased = await tools.checkouts.rebase(draft, task.workspace, newest, may_follow_moves(task.terms))
     news = rebased_message(rebased.conflicts, rebased.changed)
     return msgspec.structs.replace(rebased.draft, objection=f"{news}\n\n{draft.objection}".strip())
+
+
+async def choose_base(
+    tools: Tools, task: Task, stored: StoredResult | None
+) -> tuple[QueuedBase | None, StoredResult | None]:
+    """Return the queued proposals on which a round builds, if any, and its draft as that round sees it."""
+    if stored and isinstance(draft := stored.proposal.payload, Proposed) and draft.stacked_on:
+        # Another worker has begun this round.
+        base = await read_draft_base(tools.checkouts, tools.records, task.workspace, draft)
+        return base, with_payload(stored, renumber(draft, [change.number for change in base.landed]))
+    if not task.stacked_on:
+        return None, stored
+    return await find_queued_base(tools.workspaces, tools.records, task.workspace, task.stacked_on), stored
 
 
 async def _carried_draft(

@@ -37,6 +37,7 @@ from codeconvoy.workers.coding.rounds.checkout_updates import CheckoutUpdates
 from codeconvoy.workers.coding.rounds.checkpoints import Checkpoints
 from codeconvoy.workers.coding.rounds.drafts import (
     CANCELLED_SECONDS,
+    choose_base,
     collect_unfinished,
     load_draft,
     storing_draft,
@@ -45,7 +46,7 @@ from codeconvoy.workers.coding.rounds.finished_turns import awaits_judgement, is
 from codeconvoy.workers.coding.rounds.judgement import (
     outside_of,
 )
-from codeconvoy.workers.coding.rounds.others_work import OthersWork, Reconciled
+from codeconvoy.workers.coding.rounds.others_work import OthersWork, Reconciled, change_title
 from codeconvoy.workers.coding.rounds.report_pictures import ReportPictures
 from codeconvoy.workers.coding.rounds.reporting import open_points
 from codeconvoy.workers.coding.rounds.round_opening import RoundOpening
@@ -62,7 +63,7 @@ from codeconvoy.workers.coding.wording.first_message import (
 )
 from codeconvoy.workers.coding.wording.hand_edits import EDITED_BY_HAND, edited_by_hand_message
 from codeconvoy.workers.coding.wording.message_form import open_points_message
-from codeconvoy.workers.coding.wording.messages import still_red_message
+from codeconvoy.workers.coding.wording.messages import stacked_message, still_red_message
 from codeconvoy.workers.coding.wording.script_message import AFTER_SCRIPT, unchanged_summary
 from codeconvoy.workers.coding.wording.undo_notice import UndoNotice
 from codeconvoy.workers.merge.markers import has_conflict, original_of
@@ -81,10 +82,12 @@ logger = logging.getLogger(__name__)
 
 async def edit(work: EditWork, runs: AgentRuns) -> Proposed:
     """Do one round of a task. A program that can't resolve conflicts, such as a formatter, starts over."""
-    tools = runs.tools
     task = runs.task
     ends = asyncio.get_running_loop().time() + task.deadline_seconds
-    draft = await load_draft(tools, task, work.tests)
+    base, draft = await choose_base(runs.tools, task, await load_draft(runs.tools, task, work.tests))
+    if base is not None:
+        runs.stack_on(base)
+    tools = runs.tools
     async with runs.open(draft) as run:
         check = await _check_for(runs, run, ends)
         hooks = runs.hooks(lambda path: not outside_of(task, work, [path]))
@@ -215,7 +218,9 @@ class EditRound:
             message = await self._opening.start(description)
         was_sent_back = draft is not None and bool(self.task.feedback) and not self.task.was_overtaken
         red_head = await self._updates.red_head_message(message)
-        message = paragraphs(message, red_head)
+        base = self.tools.queued_base
+        unchecked = [change_title(change) for change in base.landed] if base else []
+        message = paragraphs(message, stacked_message(unchecked), red_head)
         is_retry = draft is not None and not is_of_round(draft, self.task)
         has_new_work = is_retry and bool(red_head or self.checkout.to_confirm)
         if draft is not None and draft.edited_by:
@@ -228,7 +233,8 @@ class EditRound:
             outcome = await self._run_agent(description, message)
         if isinstance(outcome, Asked):  # the edits are unfinished, so they are stored only as a draft
             nothing = Edits((), "", self.run.usage)
-            return proposal_of(self.task, nothing, outcome, self.tools.agent_id, self.checkout.snapshot)
+            snapshot = base.head.changes if base else self.checkout.snapshot
+            return proposal_of(self.task, nothing, outcome, self.tools.agent_id, snapshot)
         # If this failed, the agent's finished work would be done and paid for again.
         self._proposed = await retry_while_unavailable(
             partial(self._proposer.propose, outcome),

@@ -63,7 +63,8 @@ class RoundProposer:
             confirms_merges=self._confirms_merges,
             rules=self._run.checkout.rules,
         )
-        return self._state.others.record(proposed, reconciled)
+        proposed = self._state.others.record(proposed, reconciled)
+        return self._tools.queued_base.mark(proposed) if self._tools.queued_base else proposed
 
     @property
     def _confirms_merges(self) -> bool:

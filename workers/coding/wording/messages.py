@@ -129,6 +129,28 @@ def lost_message(files: Sequence[LeftOut]) -> str:
     return ""
 
 
+def stacked_message(titles: Sequence[str]) -> str:
+    """Name the changes in a checkout that have not landed; empty if it has none."""
+    if not titles:
+        return ""
+    return f"These changes in your copy have yet to pass the check, before yours: {_quote_titles(titles)}"
+
+
+def unstacked_message(titles: Sequence[str]) -> str:
+    """Name the changes on which a draft was stacked, and which have not landed; empty if there are none."""
+    if not titles:
+        return ""
+    return (
+        f"Check that your work does not rely on these changes as you saw them: {_quote_titles(titles)}. "
+        "They have not landed in that form. Your copy now builds only on what has landed, which may include "
+        "corrected versions. Don't bring their old lines back, even if they are on your side of a conflict."
+    )
+
+
+def _quote_titles(titles: Sequence[str]) -> str:
+    return ", ".join(f"“{title}”" for title in titles)
+
+
 def rebased_message(conflicts: Collection[str], changed: Sequence[str]) -> str:
     """Name the files that differ in the workspace to which a draft has moved; empty if none does."""
     paths = list(dict.fromkeys((*conflicts, *changed)))

@@ -110,6 +110,16 @@ def test_a_turn_does_not_expire_at_the_gate():
     assert job.releases == 0
 
 
+def test_a_change_whose_check_may_hang_loses_its_turn_at_the_gate():
+    job = Crowd()
+    job.grant("a")
+    job.answer(job["a"].task, AnswerKind.SENT_BACK, check_output="stopped", is_overdue=True)
+    job.grant("a")
+    job.queues(job["a"].task)
+    job.wait(TURN_SECONDS)
+    assert job.releases == 1
+
+
 def test_a_holder_that_gets_no_agent_goes_back_into_line():
     job = Crowd(parallel=1)
     job.grant("a")
@@ -185,3 +195,13 @@ def test_a_waiting_goal_shows_the_file_and_the_goal_that_it_waits_for():
     log.add(record(job.claims[0], job["a"].task.task_id))
     wait = wait_of(job.state, job["a"], Observations(claims=log.workspace.claims))
     assert wait.reason == "waits for its turn on f, after “Add tax” of job other"
+
+
+def test_a_lost_base_costs_no_round_and_the_next_rework_is_not_stacked():
+    job = Crowd()
+    job.grant("a", stacked_on=(7,))
+    free = job["a"].extra_rounds.free
+    assert job["a"].task.stacked_on == (7,)
+    job.answer(job["a"].task, AnswerKind.SENT_BACK, has_lost_base=True, strategies=(Strategy.REWORK,))
+    job.grant("a")
+    assert (job["a"].task.stacked_on, job["a"].extra_rounds.free) == ((), free + 1)

@@ -5,9 +5,11 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.gate_records import GateSettings
+from codeconvoy.schemas.gate_records import CheckFailed, GateSettings, Stamp
 from codeconvoy.schemas.proposals import ClaimKind, Close, FilesClaimed, FilesReleased, Terms, Void
 from codeconvoy.schemas.workspace.claims import find_blocker
+from codeconvoy.schemas.workspace.stacked_reworks import MAX_STACKED, SLOW_CHECK_SECONDS
+from codeconvoy.schemas.workspace.state import GateState
 from tests.support.samples.workspaces import ProposalLog, edit, proposed, record
 
 TERMS = Terms(takes_turns=True, is_gated=True, strategies=(Strategy.THREE_WAY, Strategy.REWORK))
@@ -123,5 +125,47 @@ def test_other_proposals_pass_a_claim(kind, path, terms):
 def test_a_reservation_is_granted_once_the_older_proposals_have_left_the_gate():
     log = Crowd(has_gate=True)
     log.offer("older", "f")
+    log.offer("unrelated", "h")
     assert log.claim("wide", "f", kind=ClaimKind.RESERVE) == log.offer("newer", "g") == []
     assert log.write("older", Void(reason="stopped")) == ["wide"]
+
+
+def stacking_crowd(tasks="abc", seconds=SLOW_CHECK_SECONDS):
+    log = Crowd(has_gate=True)
+    log.workspace = replace(log.workspace, gate=GateState(usual_seconds=seconds))
+    for task in tasks:
+        log.claim(task, "f", also="g", may_stack=True)
+    return log
+
+
+def test_each_rework_begins_on_those_in_the_queue_up_to_a_limit():
+    tasks = [f"t{number}" for number in range(MAX_STACKED + 2)]
+    log = stacking_crowd(tasks)
+    assert [log.offer(task, "f") for task in tasks[:-1]] == [*([task] for task in tasks[1:-1]), []]
+    first, *others = (entry.proposal for entry in log.workspace.gate.queue)
+    stamp = Stamp(head=0, batch="batch", position=1, size=1)
+    assert log.offer("t0", "f", dequeues=first, stamp=stamp) == tasks[-1:]
+    assert log.workspace.claims[-1].stacked_on == tuple(others)
+
+
+def test_a_quick_check_is_waited_for():
+    assert stacking_crowd(seconds=1).offer("a", "f") == []
+
+
+@pytest.mark.parametrize(
+    ("path", "is_gated", "granted"),
+    [("f", True, []), ("g", True, ["b"]), ("g", False, []), ("h", False, ["b"])],
+)
+def test_nothing_is_stacked_on_a_rework_that_is_overtaken(path, is_gated, granted):
+    log = stacking_crowd()
+    log.offer("first", path, terms=replace(TERMS, is_gated=is_gated))
+    assert log.offer("a", "f") == granted
+
+
+def test_stacking_stops_after_a_failure():
+    log = stacking_crowd()
+    log.offer("a", "f")
+    log.write("a", CheckFailed(head=0, proposal=log.workspace.round("a").queued, output="red"))
+    log.write("a", FilesReleased())
+    log.claim("b", "f", round_=3)
+    assert log.offer("b", "f", round_=3) == []

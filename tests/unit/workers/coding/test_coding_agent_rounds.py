@@ -311,9 +311,9 @@ def test_an_agent_that_keeps_its_stash_is_sent_back_and_then_fails(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("session", "confirmed", "confirms"), [("s", 7, True), ("s", 8, False), ("", 0, False)]
+    ("session", "confirmed", "confirms"), [("s", 7, True), ("s", 8, True), ("", 0, False)]
 )
-def test_only_a_conversation_confirms_merges_and_not_for_ever(tmp_path, session, confirmed, confirms):
+def test_only_a_conversation_confirms_merges_however_many(tmp_path, session, confirmed, confirms):
     agent = Agent(tmp_path)
     agent.task = replace(agent.task, work=replace(agent.task.work, confirmations=(0,) * confirmed))
     editing = agent.begin(lambda root: (root / "b.py").write_text("x = 2\n"))

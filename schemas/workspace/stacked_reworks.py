@@ -1,0 +1,73 @@
+"""Decides when a rework may begin on top of queued proposals, so that no agent idles through a slow check.
+
+    B's rework joins the queue   C gets its turn at once, in a checkout with B's change
+    C's rework joins the queue   D gets its turn, with both. The gate may check all three in one run
+    B fails the check            C and D are sent back for free, and all present claims stop stacking
+
+A proposal that does not land wastes the turn of each rework on top of it. So nothing is stacked on one that
+another change has overtaken, or is about to.
+"""
+
+from collections.abc import Collection, Sequence
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.workspace.state import Claim, GateState
+
+SLOW_CHECK_SECONDS = 4.0
+"""A quicker check is waited for."""
+MAX_STACKED = 8
+"""The most proposals below a rework, and so the most turns that one failure can waste."""
+
+
+def choose_stack(rivals: Sequence[Claim], holders: Sequence[Claim], gate: GateState) -> tuple[int, ...]:
+    """Return the offsets of the proposals on which a rework can begin; empty if it waits for its rivals."""
+    queued = {entry.task_id: entry.proposal for entry in gate.queue}
+    if gate.usual_seconds < SLOW_CHECK_SECONDS or gate.red is not None:
+        return ()
+    if any(rival.task_id not in queued for rival in rivals):
+        return ()
+    top = max(rivals, key=lambda rival: queued[rival.task_id])
+    offsets = (*top.stacked_on, queued[top.task_id])
+    stack = [one for one in holders if queued.get(one.task_id) in offsets and not one.is_overtaken]
+    if not len(stack) == len(offsets) <= MAX_STACKED or any(rival not in stack for rival in rivals):
+        return ()
+    contested = {path for claim in stack for path in claim.paths}
+    ahead = (entry for entry in gate.queue if entry.proposal < offsets[-1] and entry.proposal not in offsets)
+    return offsets if all(contested.isdisjoint(entry.edited) for entry in ahead) else ()
+
+
+def note_landing(claim: Claim, proposal: int, edited: Collection[str]) -> Claim:
+    """Return a claim after another task's proposal, which was queued at this offset, has landed."""
+    if proposal in claim.stacked_on:
+        return replace(claim, stacked_on=tuple(offset for offset in claim.stacked_on if offset != proposal))
+    own = {*claim.paths, *(path for path in claim.edited if not path.endswith("/"))}
+    if claim.is_granted and not own.isdisjoint(edited):
+        return replace(claim, is_overtaken=True)
+    return claim
+
+
+def stop_after_failure(claims: tuple[Claim, ...], task_id: str, answer: Answer) -> tuple[Claim, ...]:
+    """Return the claims after an answer. If the check has refused one rework, it may refuse further ones."""
+    has_failed = answer.kind is AnswerKind.SENT_BACK and bool(answer.check_output)
+    if has_failed and any(claim.task_id == task_id for claim in claims):
+        return tuple(replace(claim, may_stack=False) for claim in claims)
+    return claims
+
+
+def renumber(proposed: Proposed, numbers: Sequence[int]) -> Proposed:
+    """Return a stacked proposal as an ordinary one, given the changes that those below it have become.
+
+    Its author took them for the changes directly after its snapshot. Others may have come in between.
+    """
+    actual = dict(enumerate(numbers, proposed.snapshot + 1))
+    notices = tuple(replace(one, change=actual.get(one.change, one.change)) for one in proposed.notices)
+    result = proposed.result
+    if isinstance(result, Worked):
+        overlaps = tuple(replace(one, change=actual.get(one.change, one.change)) for one in result.overlaps)
+        result = replace(result, overlaps=overlaps)
+    seen = max((number for assumed, number in actual.items() if assumed == number), default=proposed.snapshot)
+    return replace(proposed, snapshot=seen, notices=notices, result=result, stacked_on=())

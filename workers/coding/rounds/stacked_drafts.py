@@ -1,0 +1,98 @@
+"""Makes checkouts on top of queued proposals, and takes drafts off them again: see `gate.queued_base`."""
+
+import asyncio
+from dataclasses import replace
+
+import msgspec
+from typing_extensions import override
+
+from codeconvoy.schemas.proposals import Proposed, StoredResult
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.workspace.stacked_reworks import renumber
+from codeconvoy.workers.checkouts.checkouts import Checkouts, file_change, has_landed
+from codeconvoy.workers.coding.rounds.others_work import change_title
+from codeconvoy.workers.coding.wording.first_message import paragraphs
+from codeconvoy.workers.coding.wording.messages import rebased_message, unstacked_message
+from codeconvoy.workers.gate.queued_base import QueuedBase, find_landed, read_queued_base
+from codeconvoy.workers.runtime.projection.protocol import Records
+from codeconvoy.workers.snapshots.draft_rebase import edits_between, rebase_draft, with_known_files
+from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.snapshots.update import FileChange, with_edits
+
+
+class _StackedSnapshots(Snapshots):
+    """Adds queued proposals to the snapshots of another reader, whose cache never gets their numbers."""
+
+    def __init__(self, below: Checkouts, base: QueuedBase) -> None:
+        super().__init__(below.files)
+        self._below = below.snapshots
+        self._base = base
+
+    @override
+    async def read(self, workspace: str, number: int) -> SnapshotTree:
+        tree = await self._below.read(workspace, min(number, self._base.head.changes))
+        for change in self._base.landed[: number - tree.number]:
+            edits = [
+                FileChange(path, before, after, self._read_blob(tree, after.blob) if after else None)
+                for path, before, after in change.files
+            ]
+            tree = replace(await asyncio.to_thread(with_edits, tree, edits), number=change.number)
+        return tree
+
+    def _read_blob(self, tree: SnapshotTree, blob: str) -> bytes:
+        return self._base.blobs[blob] if blob in self._base.blobs else tree.contents.read(blob)
+
+
+def stack_checkouts(checkouts: Checkouts, base: QueuedBase) -> Checkouts:
+    return Checkouts(replace(checkouts.files, workspaces=base), _StackedSnapshots(checkouts, base))
+
+
+async def read_draft_base(
+    checkouts: Checkouts, records: Records, workspace: str, draft: Proposed
+) -> QueuedBase:
+    offsets = [below.proposal for below in draft.stacked_on]
+    return await read_queued_base(checkouts.files.workspaces, records, workspace, draft.snapshot, offsets)
+
+
+def with_payload(stored: StoredResult, draft: Proposed) -> StoredResult:
+    return msgspec.structs.replace(stored, proposal=msgspec.structs.replace(stored.proposal, payload=draft))
+
+
+async def unstack_draft(checkouts: Checkouts, records: Records, stored: StoredResult) -> StoredResult:
+    """Return a draft as edits of a real snapshot. Proposals that have not landed leave it, as in a drop."""
+    workspace = stored.proposal.workspace
+    draft = stored.proposal.payload
+    if not isinstance(draft, Proposed) or not draft.stacked_on:
+        return stored
+    workspaces = checkouts.files.workspaces
+    await workspaces.catch_up(workspace)
+    landed = await find_landed(workspaces, workspace, draft)
+    changes = await workspaces.changes(workspace, draft.snapshot)
+    top = draft.snapshot + len(draft.stacked_on)
+    plain = renumber(draft, list(landed.values()))
+    if plain.snapshot == top or has_landed(stored.proposal, changes):
+        seen = max(landed.values(), default=draft.snapshot)
+        return with_payload(stored, msgspec.structs.replace(plain, snapshot=seen))
+    base = await read_draft_base(checkouts, records, workspace, draft)
+    gone = [
+        change for below, change in zip(draft.stacked_on, base.landed, strict=True) if below not in landed
+    ]
+    if isinstance(result := plain.result, Worked) and gone:
+        overlaps = tuple(overlap for overlap in result.overlaps if overlap.change <= plain.snapshot)
+        plain = msgspec.structs.replace(plain, result=msgspec.structs.replace(result, overlaps=overlaps))
+    old = await _StackedSnapshots(checkouts, base).read(workspace, top)
+    new = await checkouts.snapshots.read(workspace, draft.snapshot + len(changes))
+    edits = [file_change(edit, old) for edit in draft.edits]
+    rebased = await asyncio.to_thread(rebase_draft, with_payload(stored, plain), edits, old, new, workspace)
+    moved = rebased.draft
+    if gone:  # the agent may still write their lines from memory
+        paths = {file.path for change in gone for file in change.files}
+        held = await checkouts.read_start(stored.proposal)
+        arrived = await asyncio.to_thread(edits_between, held, old)
+        held = with_edits(held, (edit for edit in arrived if edit.path in paths))
+        moved = await asyncio.to_thread(with_known_files, moved, held, new)
+    news = (
+        unstacked_message(list(map(change_title, gone))),
+        rebased_message(rebased.conflicts, rebased.changed),
+    )
+    return msgspec.structs.replace(moved, objection=paragraphs(*news, stored.objection))

@@ -83,7 +83,9 @@ def _repeat_moves(base: _Version, mover: Files, editor: _Version, flaws: dict[st
             base[target], editor[target] = _paste(base[target], mover[target], editor[target], arriving)
         else:
             base[target] = _splice(mover[target], [(each.block.new, each.base) for each in arriving])
-            editor[target] = _splice(mover[target], [(each.block.new, each.edited) for each in arriving])
+            deleted = _with_margins(mover[target], [each.block.new for each in arriving if not each.edited])
+            edits = [(each.block.new if each.edited else next(deleted), each.edited) for each in arriving]
+            editor[target] = _splice(mover[target], edits)
     for source, versions in uncut.items():
         # Most processes never meet moved code, and so need no parser.
         from codeconvoy.workers.merge.moved_code.imports import follow_imports

@@ -47,7 +47,8 @@ def follow_imports(
             format_of(path), base[path]
         )
         if missing:
-            missing -= _find_bound(language, editor[path]) | _find_bound(language, mover[path])
+            bound = _find_bound(language, editor[path]) | _find_bound(language, mover[path])
+            missing = set() if "*" in bound else missing - bound
         if path != source:
             held = read_imports(_decode(editor[path]))
             outdated = {one for one in before - after if one.relocate(source, path) in held}

@@ -9,13 +9,14 @@ from collections.abc import Iterable, Iterator, Mapping, Set
 from typing import NamedTuple
 
 from codeconvoy.workers.merge.moved_code.blocks import (
+    MAX_GAP,
     Anchors,
     find_anchors,
     grow_blocks,
     index_added_lines,
     index_lines,
 )
-from codeconvoy.workers.merge.moved_code.lines import Lines, diff_lines
+from codeconvoy.workers.merge.moved_code.lines import Lines, diff_lines, has_word, is_blank
 
 Files = Mapping[str, Lines]
 """One version of the text files, by path."""
@@ -69,10 +70,42 @@ def _trace_source(
         if (found := find_anchors(unique, index))
     }
     places = Counter(number for found in anchors.values() for number, _ in found)
+    blocks = []
     for target, found in anchors.items():
         own = {number for number, _ in found if places[number] == 1}
-        for block in grow_blocks(old, mover[target], found, staying | (places.keys() - own)):
-            yield MovedBlock(source, block.old, target, block.new)
+        grown = grow_blocks(old, mover[target], found, staying | (places.keys() - own))
+        blocks += [MovedBlock(source, block.old, target, block.new) for block in grown]
+    old_left = removed - places.keys() - {number for block in blocks for number in block.old}
+    new_left = {target: set(added[target].values()) for target in anchors}
+    for block in blocks:
+        new_left[block.target].difference_update(block.new)
+    for block in blocks:
+        yield _with_rewritten_ends(block, old, old_left, mover[block.target], new_left[block.target])
+
+
+def _with_rewritten_ends(
+    block: MovedBlock, old: Lines, old_left: Set[int], new: Lines, new_left: Set[int]
+) -> MovedBlock:
+    """Add the rest of a block's first and last paragraph, such as a rewritten signature."""
+    start = _find_border(old, old_left, block.old[0], -1)
+    new_start = _find_border(new, new_left, block.new[0], -1)
+    if start is not None and new_start is not None:
+        block = block._replace(old=range(start, block.old.stop), new=range(new_start, block.new.stop))
+    end = _find_border(old, old_left, block.old[-1], 1)
+    new_end = _find_border(new, new_left, block.new[-1], 1)
+    if end is not None and new_end is not None:
+        block = block._replace(old=range(block.old.start, end + 1), new=range(block.new.start, new_end + 1))
+    return block
+
+
+def _find_border(lines: Lines, left_over: Set[int], start: int, step: int) -> int | None:
+    """Return the outermost line of a paragraph, if only a few lines that no block has lead there."""
+    for number in range(start + step, start + step * MAX_GAP, step):
+        if is_blank(lines, number):
+            return number - step
+        if number not in left_over and has_word(lines[number]):
+            break
+    return None
 
 
 def _without_copies(old: Lines, new: Lines, anchors: Anchors, staying: Set[int]) -> Anchors:

@@ -98,6 +98,14 @@ def test_edits_of_one_line_conflict_in_that_line_at_the_new_place():
     assert files == {"shop.py": SPLIT["shop.py"]}
 
 
+@pytest.mark.parametrize(
+    ("line", "moved", "changed"),
+    [("class Cart:", "class Basket(dict):", "class Trolley:"), ("return self.count + 4", "pass", "return 0")],
+)
+def test_a_rewritten_first_or_last_line_conflicts_at_the_new_place(line, moved, changed):
+    assert list(reasons(SHOP, edited(SPLIT, line, moved), edited(SHOP, line, changed))) == ["cart.py"]
+
+
 def test_the_other_rules_apply_at_the_new_place():
     mover = edited(SPLIT, "wrapping", "packing")
     assert merged(SHOP, mover, edited(SHOP, "10", "5")) == edited(mover, "10", "5")

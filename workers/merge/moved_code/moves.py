@@ -89,11 +89,11 @@ def _with_rewritten_ends(
     """Add the rest of a block's first and last paragraph, such as a rewritten signature."""
     start = _find_border(old, old_left, block.old[0], -1)
     new_start = _find_border(new, new_left, block.new[0], -1)
-    if start is not None and new_start is not None:
+    if start is not None and new_start is not None and start not in block.old:
         block = block._replace(old=range(start, block.old.stop), new=range(new_start, block.new.stop))
     end = _find_border(old, old_left, block.old[-1], 1)
     new_end = _find_border(new, new_left, block.new[-1], 1)
-    if end is not None and new_end is not None:
+    if end is not None and new_end is not None and end not in block.old:
         block = block._replace(old=range(block.old.start, end + 1), new=range(block.new.start, new_end + 1))
     return block
 

@@ -94,6 +94,12 @@ def count_lines(files):
     return Counter(line.strip() for lines in filled_lines(files).values() for line in lines)
 
 
+@pytest.mark.parametrize("seed", [22, 25, 162, 270, 388, 523, 701, 1283, 1286, 1552, 1649, 4482])
+def test_edits_at_the_borders_of_blocks_that_once_went_astray(seed):
+    *versions, expected = make_case(Random(seed))
+    assert filled_lines(merge_projects(*versions)[0]) == filled_lines(expected)
+
+
 @pytest.mark.parametrize("seed", rotated(seeds(100), 1))
 def test_a_clean_merge_is_the_right_one(seed):
     random = Random(seed)

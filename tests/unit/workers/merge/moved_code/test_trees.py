@@ -106,6 +106,11 @@ def test_a_rewritten_first_or_last_line_conflicts_at_the_new_place(line, moved, 
     assert list(reasons(SHOP, edited(SPLIT, line, moved), edited(SHOP, line, changed))) == ["cart.py"]
 
 
+def test_an_edit_across_the_border_of_a_block_is_not_torn_apart():
+    editor = edited(SHOP, "\n\ndef tax(amount):\n", "")
+    assert reasons(SHOP, SPLIT, editor).keys() == {"shop.py"}
+
+
 def test_the_other_rules_apply_at_the_new_place():
     mover = edited(SPLIT, "wrapping", "packing")
     assert merged(SHOP, mover, edited(SHOP, "10", "5")) == edited(mover, "10", "5")

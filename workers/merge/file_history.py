@@ -30,6 +30,8 @@ class FileVersion(NamedTuple):
     entry: Entry | None
     """The file's entry; None if it does not exist."""
     change: int = _NO_CHANGE
+    moved_from: str = ""
+    """The file in which the change was made, if its lines have moved here since."""
 
 
 History = tuple[FileVersion, ...]

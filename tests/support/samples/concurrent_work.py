@@ -4,6 +4,7 @@ from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import Notice
 from codeconvoy.schemas.workspace.landing import Changed
+from codeconvoy.workers.merge.concurrent.authorship import follow_authors
 from codeconvoy.workers.merge.concurrent.fate import trace_changes
 from codeconvoy.workers.merge.concurrent.restoration import restore
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork
@@ -24,6 +25,7 @@ class Meeting:
             self._contents,
             notices=notices if has_notice else set(),
         )
+        work = follow_authors(work)
         self.traces = trace_changes(work)
         restoration = restore(work, self.traces, is_checked=is_checked)
         contents = self._contents | restoration.contents

@@ -76,7 +76,8 @@ def _heading(change: OtherChange) -> str:
         lists.append(label + first_names(others, MAX_FILES_OF_CHANGE))
     if change.deleted:
         lists.append(f"deleted: {first_names(change.deleted, MAX_FILES_OF_CHANGE)}")
-    if (unnamed := change.files - len(added) - len(others) - len(change.deleted) - len(change.diffs)) > 0:
-        lists.append(f"{unnamed} of its {change.files} files not listed" if change.files > 1 else "1 file")
+    unnamed = change.files - len(added) - len(others) - len(change.deleted) - len(change.diffs)
+    if 0 < unnamed < change.files:
+        lists.append(f"{unnamed} of its {change.files} files not listed")
     files = f" ({'; '.join(lists)})" if lists else ""
     return f"- {change.title}{files}"

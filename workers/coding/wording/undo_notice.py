@@ -94,6 +94,8 @@ def undone_changes(
 def _moves(path: str, before: FileVersion, after: FileVersion) -> Iterator[str]:
     if path not in (before.path, after.path):
         yield f"its code comes from {after.path}, where this change was made"
+    if after.moved_from:
+        yield f"made in {after.moved_from}, before others moved that code here"
     if before.entry is None or after.entry is None:
         yield "created" if before.entry is None else "deleted"
     elif before.entry.mode is not after.entry.mode:

@@ -11,6 +11,8 @@ Suppose that a change adds `fee += self.tax` to a method in shop.py. `fate.trace
     renames `tax` everywhere, also in that line     adapted          `renames`, `evidence`
     moves or copies the class without that line     gone             `places`, `words`
 
+That also holds if a third agent has moved the class meanwhile: see `authorship`.
+
 Only work that is gone has consequences:
 
 - If the agent had a notice of the change, or has evidently edited its lines, the edits land. The job's

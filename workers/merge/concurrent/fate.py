@@ -198,13 +198,16 @@ class _Tracer:
                     new_lines = {new[line].strip() for line in hunk.new}
                     removed |= old_lines - new_lines
                     added |= new_lines - old_lines
-            former_names = {new: old for old, new in self._their_renames.items()}
-            self._carried[number] = {
-                line
-                for line in removed & added
-                if not self._older.isdisjoint((line, rename(line, former_names)))
-            }
+            # After `follow_authors`, the mover adds lines as they were before the earlier changes.
+            self._carried[number] = (removed | self._replaced) & added & self._older
         return self._carried[number]
+
+    @cached_property
+    def _replaced(self) -> set[bytes]:
+        """Return the older lines that no changed file has any more."""
+        newest = (strip_lines(self._work.read(history[-1].entry)) for history in self._work.list_histories())
+        oldest = (strip_lines(self._work.read(history[0].entry)) for history in self._work.list_histories())
+        return set[bytes]().union(*oldest).difference(*newest)
 
     @cached_property
     def _changes(self) -> Mapping[int, Sequence[TextChange]]:

@@ -67,9 +67,7 @@ class Places:
         change = self._rename(change)
         older = find_distinctive_lines(change.before)
         paths = (path for path, lines in self._arrivals.items() if path not in targets and lines & older)
-        return [
-            path for path in paths if self._reverts(path, change) or self._has_outdated_copy(path, change)
-        ]
+        return [path for path in paths if self._has_outdated_copy(path, change)]
 
     def _has_outdated_copy(self, path: str, change: TextChange) -> bool:
         _, before, after = self._rename(self._edits[path])
@@ -104,17 +102,6 @@ class Places:
     def _is_left_out(self, path: str, new: Sequence[bytes], hunk: Block) -> bool:
         added = {new[line].strip() for line in hunk.new} & self._current.lines.keys()
         return not set(filter(has_word, added)) <= self._arrivals[path]
-
-    def _reverts(self, path: str, change: TextChange) -> bool:
-        """Return whether an edit puts a deleted line back into code that others have since moved."""
-        mine = self._balances[path]
-        if path not in self._work.histories or not (
-            returned := mine.added.keys() - self._current.lines.keys()
-        ):
-            return False
-        theirs = Balance([change])
-        is_back = any(pair.second in returned for pair in +mine.pairs & -theirs.pairs)
-        return is_back and bool(-mine.pairs & +theirs.pairs)
 
     def _gets_back(self, path: str, lines: Set[bytes]) -> bool:
         """Return whether a file has had some of these lines before. It is then restored from a copy."""

@@ -19,6 +19,10 @@ class TextChange(NamedTuple):
     after: bytes
 
 
+def make_notice(version: FileVersion) -> Notice:
+    return Notice(path=version.moved_from or version.path, change=version.change)
+
+
 @dataclass(frozen=True, slots=True)
 class ConcurrentWork:
     """Some edits, and the changes that have landed while those were being made."""
@@ -35,7 +39,7 @@ class ConcurrentWork:
     notices: Set[Notice] = frozenset()
 
     def has_notice(self, version: FileVersion) -> bool:
-        return Notice(path=version.path, change=version.change) in self.notices
+        return make_notice(version) in self.notices
 
     def is_protected(self, version: FileVersion) -> bool:
         return version.change not in self.exempt and not self.has_notice(version)

@@ -15,9 +15,10 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.merge.concurrent.authorship import follow_authors
 from codeconvoy.workers.merge.concurrent.fate import Fate, trace_changes
 from codeconvoy.workers.merge.concurrent.restoration import Undoing, list_undoings
-from codeconvoy.workers.merge.concurrent.work import ConcurrentWork
+from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, make_notice
 from codeconvoy.workers.merge.file_history import HistoryStep, trace_files
 from codeconvoy.workers.runtime.projection.protocol import Change, Records, SeenFile
 from codeconvoy.workers.runtime.projection.task_records import task_ids
@@ -58,7 +59,7 @@ async def read_concurrent_work(
     rules = (await files.snapshot(workspace, names_above(histories))).files.values()
     with Attributes({file.path: file.content for file in rules if file.content is not None}) as attributes:
         unions = frozenset(filter(attributes.is_union, histories))
-    return ConcurrentWork(by_path, histories, contents, unions)
+    return await asyncio.to_thread(follow_authors, ConcurrentWork(by_path, histories, contents, unions))
 
 
 def _related_paths(steps: Sequence[HistoryStep], paths: set[str]) -> set[str]:
@@ -93,14 +94,12 @@ async def _read_contents(
 def list_notices(work: ConcurrentWork, last: int) -> set[Notice]:
     """Return a notice for each change up to the `last` one, for an agent that was shown all of them."""
     versions = (version for history in work.histories.values() for version in history[1:])
-    return {Notice(path=path, change=change) for path, _, change in versions if change <= last}
+    return {make_notice(version) for version in versions if version.change <= last}
 
 
 def notices_of(undoings: Iterable[Undoing]) -> set[Notice]:
     """Return each change that a file lacks, with the path that the file had in it."""
-    return {
-        Notice(path=after.path, change=after.change) for undoing in undoings for _, after in undoing.changes
-    }
+    return {make_notice(after) for undoing in undoings for _, after in undoing.changes}
 
 
 def overlaps_of(undoings: Iterable[Undoing], changes: Sequence[Change], *, is_undone: bool) -> list[Overlap]:

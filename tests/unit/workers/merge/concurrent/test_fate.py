@@ -178,14 +178,17 @@ def test_equal_imports_are_no_copy():
 def test_moved_lines_are_not_the_work_of_the_mover(kind):
     renamed = do("rename", PROJECT)
     moved = do("move", renamed)
-    assert fates(Meeting(PROJECT, renamed, moved, do(kind, moved))) == {Fate.ADAPTED}
+    assert Fate.GONE not in fates(Meeting(PROJECT, renamed, moved, do(kind, moved)))
     assert Meeting(PROJECT, renamed, moved, {CART: "from fees import surcharge\n"}).questions
 
 
 @pytest.mark.parametrize("kind", ["add", "delete"])
-def test_work_that_a_third_agent_has_moved_stays_protected(kind):
+def test_work_that_a_third_agent_has_moved_stays_its_author_s(kind):
     edited = do(kind, PROJECT)
-    assert Meeting(PROJECT, edited, do("move", edited), {CART: do("move", PROJECT)[CART]}).questions
+    moved = do("move", edited)
+    meeting = Meeting(PROJECT, edited, moved, {CART: do("move", PROJECT)[CART]})
+    assert meeting.files == moved
+    assert [trace.version.change for trace in meeting.traces if trace.fate is Fate.GONE] == [1]
 
 
 def test_a_folder_from_a_copy_does_not_move_code_back():

@@ -293,7 +293,6 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "workers.merge.names": ("workers.merge.duplicate_names",),
     "workers.merge.restoration": ("workers.merge.concurrent.restoration",),
     "workers.merge.structural.rules": ("workers.merge.structural.edit_rules",),
-    "workers.merge.structural.shared_definitions": ("workers.merge.structural.nodes",),
     "workers.projection": ("workers.runtime.projection",),
     "workers.repo_map": ("workers.agents.model.repo_map",),
     "workers.resolution": ("workers.merge",),

@@ -55,7 +55,7 @@ class Move:
     to_confirm: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """See `MergedFile.to_confirm`; by path."""
     refusals: dict[str, str] = field(default_factory=dict)
-    """The conflicts that git has merged into a broken file. Their markers don't show the reason."""
+    """The conflicts that git has merged into a broken file. No marker shows the reason."""
     followed: Mapping[str, str] = field(default_factory=dict)
     """The new path of each new file that has followed a renamed folder."""
     moved_code: tuple[str, ...] = ()
@@ -136,7 +136,14 @@ def plan_move(
         if file.to_confirm:
             move.to_confirm[file.path] = file.to_confirm
     for clash in tree.clashes:
-        _resolve(clash, move, wanted, mine)
+        content = merge_text(clash.sides) if clash.sides and clash.path in tree.flaws else None
+        if content is None:
+            _resolve(clash, move, wanted, mine)
+            continue
+        # No lines conflict, so markers would hand every edit of the moved code back to the program.
+        wanted[clash.path] = Entry(blob=blob_id(content), mode=clash.mode)
+        new.contents.add(wanted[clash.path].blob, content)
+        move.conflicts[clash.path] = clash.reason
     _separate(move, wanted, mine)
     for path in paths | wanted.keys():
         if wanted.get(path) != on_disk.get(path) or path in moves.targets:

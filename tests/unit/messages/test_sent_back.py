@@ -322,7 +322,7 @@ def test_the_new_files_of_others_are_named_first(drafted, known):
 def test_a_list_of_only_some_files_counts_the_others(drafted):
     drafted.agent.world.edit({"a.py": b"", "b.py": b""}, summary="Add two")
     drafted.agent.world.edit({"a.py": b"1", "b.py": b"1", "src/core.py": b""}, summary="Change three")
-    assert "(2 of its 3 files not listed)\n  src/core.py\n" in drafted.resume()[0]
+    assert "(it changes 3 files in all)\n  src/core.py\n" in drafted.resume()[0]
 
 
 def test_not_installed_at_the_gate(drafted, message):
@@ -478,3 +478,20 @@ def test_changes_below_a_stacked_rework(message):
     titles = ["Add a timeout to prompt", "Limit the attempts of prompt"]
     message("sent_back/stacked", stacked_message(titles))
     message("sent_back/unstacked", unstacked_message(titles))
+
+
+def test_an_import_that_has_not_followed_is_named_without_markers(tmp_path, message):
+    helper = b"def clean(text):\n    return text.strip()\n\n\n"
+    prompt = b"def prompt(text):\n    print(text)\n    value = input()\n    return value\n"
+    edited = prompt.replace(b"input()", b"clean(input())")
+    author = Author(tmp_path)
+    agent = author.agent
+    agent.world.edit({PATH: helper + prompt})
+    editing = agent.begin(lambda root: (root / PATH).write_bytes(helper + edited))
+    asyncio.run(editing.complete(None))
+    agent.former = asyncio.run(editing.collect_draft())
+    agent.world.edit({PATH: helper.rstrip() + b"\n", "src/prompts.py": prompt}, summary="Move prompt()")
+    agent.task = replace(agent.task, round=2, terms=Terms(is_gated=True, strategies=(Strategy.STRUCTURAL,)))
+    text, root = author.resume(feedback=("It conflicts.",), was_overtaken=True)
+    message(text)
+    assert (root / "src/prompts.py").read_bytes() == edited

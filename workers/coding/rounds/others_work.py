@@ -21,6 +21,7 @@ from codeconvoy.workers.coding.wording.messages import (
     conflict_message,
     markers_note,
     refusal_message,
+    unfinished_merge_message,
 )
 from codeconvoy.workers.coding.wording.other_changes import OtherChanges
 from codeconvoy.workers.coding.wording.undo_notice import (
@@ -29,6 +30,7 @@ from codeconvoy.workers.coding.wording.undo_notice import (
     write_notice,
 )
 from codeconvoy.workers.git.commit_text import title_of
+from codeconvoy.workers.merge.concurrent.across_files import locate_change
 from codeconvoy.workers.merge.concurrent.fate import Fate, Trace, trace_changes
 from codeconvoy.workers.merge.concurrent.restoration import MARKED, Undoing, list_undoings, restore
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork
@@ -120,7 +122,7 @@ class OthersWork:
         edits = self._with_files(self._own_side(collected, paths), unmerged)
         changes, work = await self._read(edits)
         traces = await asyncio.to_thread(trace_changes, work)
-        undoings = _find_conflicting(traces, {*paths, *to_confirm})
+        undoings = _find_conflicting(work, traces, {*paths, *to_confirm})
         self._notices |= notices_of(undoings)
         marked = [
             path for path in paths if path in collected and has_conflict(collected[path].content or b"")
@@ -133,7 +135,9 @@ class OthersWork:
             for path, reason in paths.items()
             if path not in marked and any(f"{name}/".startswith(f"{path}/") for name in originals)
         }
-        back = [path for path in paths if path not in marked and path not in aside]
+        unmarked = [path for path in paths if path not in marked and path not in aside]
+        flawed = {path: reason for path, reason in self._checkout.refusals.items() if path in unmarked}
+        back = [path for path in unmarked if path not in flawed]
         undoings = [one._replace(question=MARKED) if one.path in marked else one for one in undoings]
         shown = undone_changes(undoings, self._titles(changes), work.contents, _contents(edits))
         refusals = {path: reason for path, reason in self._checkout.refusals.items() if path in marked}
@@ -141,6 +145,7 @@ class OthersWork:
             conflict_message(marked, aside, back),
             markers_note({path: conflicts_by_line(labelled[path].content or b"") for path in marked}),
             refusal_message(refusals),
+            unfinished_merge_message(flawed),
             confirm_message(to_confirm, has_conflicts=bool(marked)),
         )
         return "\n\n".join(filter(None, requests)), shown
@@ -288,19 +293,15 @@ class OthersWork:
         return FileChange(path, entry, entry, self._checkout.content_of(path))
 
 
-def _find_conflicting(traces: Sequence[Trace], paths: Collection[str]) -> list[Undoing]:
+def _find_conflicting(work: ConcurrentWork, traces: Sequence[Trace], paths: Collection[str]) -> list[Undoing]:
     """Return the changes that the agent's side would rewrite in some files, also in moved code."""
     undoings = []
-    for path in sorted(paths):
-        rewritten = (
-            trace
-            for trace in traces
-            if trace.fate in (Fate.ADAPTED, Fate.GONE)
-            if any(
-                f"{name}/".startswith(f"{path}/") for name in (trace.path, trace.edited.path, *trace.targets)
-            )
-        )
-        undoings += [undoing._replace(path=path) for undoing in list_undoings(rewritten)]
+    for trace in traces:
+        if trace.fate in (Fate.ADAPTED, Fate.GONE):
+            names = (locate_change(work, trace), trace.path, trace.edited.path, *trace.targets)
+            places = (path for name in names for path in paths if f"{name}/".startswith(f"{path}/"))
+            if path := next(places, None):
+                undoings += [undoing._replace(path=path) for undoing in list_undoings([trace])]
     return undoings
 
 

@@ -1,7 +1,7 @@
 """The later messages to a coding agent: changes of others, and what keeps its edits from landing."""
 
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from textwrap import indent
 
 from codeconvoy.schemas.excerpts import first_names, last_lines
@@ -133,7 +133,9 @@ def stacked_message(titles: Sequence[str]) -> str:
     """Name the changes in a checkout that have not landed; empty if it has none."""
     if not titles:
         return ""
-    return f"These changes in your copy have yet to pass the check, before yours: {_quote_titles(titles)}"
+    return (
+        f"Build on these changes in your copy, although their check is still running: {_quote_titles(titles)}"
+    )
 
 
 def unstacked_message(titles: Sequence[str]) -> str:
@@ -151,9 +153,9 @@ def _quote_titles(titles: Sequence[str]) -> str:
     return ", ".join(f"“{title}”" for title in titles)
 
 
-def rebased_message(conflicts: Collection[str], changed: Sequence[str]) -> str:
+def rebased_message(conflicts: Mapping[str, str], changed: Sequence[str]) -> str:
     """Name the files that differ in the workspace to which a draft has moved; empty if none does."""
-    paths = list(dict.fromkeys((*conflicts, *changed)))
+    paths = [*with_reasons(conflicts), *(path for path in changed if path not in conflicts)]
     if paths:
         return f"Read these files again, since they have changed on the branch: {listed(paths)}"
     return ""
@@ -215,6 +217,14 @@ def refusal_message(refusals: Mapping[str, str]) -> str:
     return ""
 
 
+def unfinished_merge_message(flaws: Mapping[str, str]) -> str:
+    """Ask for what has not followed moved code, by path; empty if there is nothing."""
+    if not flaws:
+        return ""
+    request = "Correct these files. Your edits and those of others are merged at the new place of moved code."
+    return f"{request}\n{listed(with_reasons(flaws))}"
+
+
 def confirm_message(merged: Mapping[str, Sequence[str]], *, has_conflicts: bool = False) -> str:
     """Ask the agent to read the definitions that rules have merged, by path; empty if there are none."""
     places = listed(
@@ -235,7 +245,7 @@ def changes_message(changes: OtherChanges) -> str:
     """List what others have landed since the agent's last turn; empty if that is nothing."""
     if changes:
         return _list_below(
-            "These changes of others have landed in the meantime, and are in your copy.", changes
+            "Others have made these changes in the meantime, and they are in your copy.", changes
         )
     return ""
 

@@ -78,6 +78,6 @@ def _heading(change: OtherChange) -> str:
         lists.append(f"deleted: {first_names(change.deleted, MAX_FILES_OF_CHANGE)}")
     unnamed = change.files - len(added) - len(others) - len(change.deleted) - len(change.diffs)
     if 0 < unnamed < change.files:
-        lists.append(f"{unnamed} of its {change.files} files not listed")
+        lists.append(f"it changes {change.files} files in all")
     files = f" ({'; '.join(lists)})" if lists else ""
     return f"- {change.title}{files}"

@@ -67,7 +67,9 @@ def _join_lines(given: Sides, versions: Iterable[Lines | None]) -> Sides:
     return Sides(*texts)
 
 
-def _repeat_moves(base: _Version, mover: Files, editor: _Version, flaws: dict[str, str]) -> list[MovedBlock]:
+def _repeat_moves(
+    base: _Version, mover: _Version, editor: _Version, flaws: dict[str, str]
+) -> list[MovedBlock]:
     """Make the mover's moves out of edited files in `base` and `editor`, and return them. Add to `flaws`."""
     transfers = list(_plan_transfers(base, mover, editor, flaws))
     blocks = [transfer.block for transfer in transfers]
@@ -88,9 +90,10 @@ def _repeat_moves(base: _Version, mover: Files, editor: _Version, flaws: dict[st
             editor[target] = _splice(mover[target], edits)
     for source, versions in uncut.items():
         # Most processes never meet moved code, and so need no parser.
-        from codeconvoy.workers.merge.moved_code.imports import follow_imports
+        from codeconvoy.workers.merge.moved_code.imports import follow_imports, follow_renames
 
         targets = {block.target for block in blocks if block.source == source} - {source}
+        follow_renames(source, {source, *targets}, (base, mover, editor), versions)
         flaws |= follow_imports(source, targets, base, mover, editor, versions)
     return blocks
 

@@ -1,9 +1,13 @@
 """Lets the imports of an edit follow it to another file, and finds the names that are still missing there."""
 
 import ast
-from collections.abc import Collection, Set
+import re
+from collections.abc import Collection, Sequence, Set
 
 from codeconvoy.workers.merge.code_names import read_uses
+from codeconvoy.workers.merge.concurrent.balance import strip_lines
+from codeconvoy.workers.merge.concurrent.renames import find_renamed_names, rename
+from codeconvoy.workers.merge.concurrent.work import TextChange
 from codeconvoy.workers.merge.duplicate_names import format_of
 from codeconvoy.workers.merge.file_history import split_lines
 from codeconvoy.workers.merge.grammars import GRAMMARS
@@ -12,6 +16,38 @@ from codeconvoy.workers.merge.moved_code.import_lines import Import, add_import,
 from codeconvoy.workers.merge.moved_code.lines import Lines
 from codeconvoy.workers.merge.moved_code.moves import Files
 from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
+
+_MODULE = re.compile(rb"(\bfrom \S+|\brequire\(.*)")
+"""Matches the module of an import, which may be named after the renamed definition."""
+
+
+def follow_renames(
+    source: str, paths: Collection[str], sides: Sequence[dict[str, Lines]], uncut: tuple[Lines, Lines]
+) -> None:
+    """Give the mover's new imports and exports the names that the editor has changed in `source`."""
+    language = format_of(source)
+    if language not in GRAMMARS:
+        return
+    change = TextChange(source, *map(b"".join, uncut))
+    before, after = (outermost_names(language, text) for text in (change.before, change.after))
+    if before <= after:
+        return
+    older = set(strip_lines(change.before))
+    renames = {
+        old: new
+        for old, new in find_renamed_names([change], older, is_own=True).items()
+        if _decode([old]) in before - after and _decode([new]) in after - before
+    }
+    known = older.union(strip_lines(change.after))
+
+    def adapt(line: bytes) -> bytes:
+        parts = _MODULE.split(line)
+        parts[::2] = (rename(part, renames) for part in parts[::2])
+        return b"".join(parts)
+
+    for side in sides:
+        for path in side.keys() & paths:
+            side[path] = [line if line.strip() in known else adapt(line) for line in side[path]]
 
 
 def follow_imports(

@@ -2,9 +2,10 @@
 
 import re
 from collections import Counter
+from collections.abc import Mapping
 
 from codeconvoy.workers.merge.moved_code.blocks import find_anchors, index_lines
-from codeconvoy.workers.merge.moved_code.lines import Lines, indentation
+from codeconvoy.workers.merge.moved_code.lines import Lines, diff_lines, indentation
 
 _DECLARATION = re.compile(rb"([ \t]*)((?:export(?: default)?|pub(?:\(\w+\))?) )?([\w$ ]*)")
 """Matches a line's indentation, its visibility, and its first words, such as `function total`."""
@@ -20,6 +21,7 @@ def restyle(old: Lines, edited: Lines, moved: Lines) -> tuple[Lines, Lines] | No
         return None
     public = _find_public(old)
     exported = {start: new for start, new in _find_public(moved).items() if start not in public}
+    exported |= _export_renamed(old, edited, exported)
 
     def adapt(line: bytes) -> bytes:
         if line.startswith(removed) and not line.isspace():
@@ -33,6 +35,22 @@ def restyle(old: Lines, edited: Lines, moved: Lines) -> tuple[Lines, Lines] | No
 
 def line_ending(line: bytes) -> bytes:
     return b"\r\n" if line.endswith(b"\r\n") else b"\n"
+
+
+def _export_renamed(old: Lines, edited: Lines, exported: Mapping[bytes, bytes]) -> dict[bytes, bytes]:
+    """Return further entries for `exported`, for declarations whose first words the editor has changed."""
+    further = {}
+    for hunk in diff_lines(old, edited):
+        starts = [start for at in hunk.new if (start := _DECLARATION.match(edited[at])) and start[3]]
+        for before in filter(None, (_DECLARATION.match(old[at]) for at in hunk.old)):
+            if before[0] not in exported or any(start[3] == before[3] for start in starts):
+                continue
+            successors = [start for start in starts if start[1] == before[1] and not start[2]]
+            if len(successors) == 1:
+                further[successors[0][0]] = exported[before[0]].removesuffix(before[3]) + successors[0][3]
+            elif successors:  # a conflict is better than a lost `export`
+                further[before[0]] = before[0]
+    return further
 
 
 def _find_public(lines: Lines) -> dict[bytes, bytes]:

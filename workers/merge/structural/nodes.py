@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
 from tree_sitter import Node
@@ -28,6 +28,7 @@ from codeconvoy.workers.merge.structural.layout import ListWriter
 from codeconvoy.workers.merge.structural.matching import match
 from codeconvoy.workers.merge.structural.prose import merge_docstring, merge_prose, prose_rules
 from codeconvoy.workers.merge.structural.sequences import combine
+from codeconvoy.workers.merge.structural.shared_definitions import shared_definitions
 from codeconvoy.workers.merge.structural.syntax import (
     ATTRIBUTE,
     detach_moved_comments,
@@ -37,8 +38,6 @@ from codeconvoy.workers.merge.structural.syntax import (
     split,
 )
 from codeconvoy.workers.merge.text_merge import merge_text
-
-_MAX_TITLE = 60
 
 MAX_DEPTH = 100
 MAX_NODES = 2_000
@@ -92,7 +91,7 @@ class TreeMerge:
                 split(self._syntax, source, root).items
                 for source, root in zip(self._sources, roots, strict=True)
             ]
-            self.shared = shared_definitions(self._syntax, versions)
+            self.shared = shared_definitions(self._syntax, versions, merged)
         return merged
 
     def _merge_slot(self, slot: Slot, depth: int) -> Item:
@@ -258,36 +257,3 @@ def _merge_lines(texts: Sequence[bytes]) -> bytes:
     if any(re.search(rb"\w", line) for line in repeated | revived):
         return b""
     return merged
-
-
-def shared_definitions(syntax: Syntax, versions: Sequence[Sequence[Item]]) -> tuple[str, ...]:
-    """Name the definitions that both sides have changed, given the top-level items of base, ours and theirs.
-
-    Items with one name count as one definition, so a new overload is a change of its function.
-    """
-    base, *sides = versions
-    ours, theirs = (dict(_changed(base, side)) for side in sides)
-    return tuple(_title(item) for key, item in ours.items() if key in theirs and _is_code(syntax, item))
-
-
-def _changed(base: Sequence[Item], side: Sequence[Item]) -> Iterator[tuple[bytes | int, Item]]:
-    """Yield the edited and the new items, each with its name or else its index in the base."""
-    matching = match(base, side)
-    for index, item in matching.kept.items():
-        if item.compact != base[index].compact:
-            yield base[index].name or index, item
-    yield from ((item.name, item) for item in matching.added if item.name)
-
-
-def _is_code(syntax: Syntax, item: Item) -> bool:
-    """Return whether an item is a definition, or contains a function, as `const f = () => {}` does."""
-    pending: list[Node] = [item.node] if item.node else []
-    while pending and item.kind is not ItemKind.DEFINITION:
-        if (node := pending.pop()).type in syntax.functions:
-            return True
-        pending += node.named_children
-    return item.kind is ItemKind.DEFINITION
-
-
-def _title(item: Item) -> str:
-    return (item.name or item.text.partition(b"\n")[0]).decode(errors="replace").strip()[:_MAX_TITLE]

@@ -1,5 +1,7 @@
 """The rule `moves` among the other rules: imports, conflicts, copies and limits."""
 
+import re
+
 import pytest
 
 from codeconvoy.workers.merge.moved_code import following, trees
@@ -74,6 +76,14 @@ def test_a_changed_import_follows(edit):
 )
 def test_the_place_of_a_new_import(before, after):
     assert add_import(before, Import("import ", "os", "")) == after
+
+
+@pytest.mark.parametrize(("base", "split", "name"), [(SHOP, SPLIT, "Cart"), (SCRIPT, SCRIPTS, "total")])
+def test_the_mover_s_imports_get_the_new_name_of_a_definition(base, split, name):
+    def rename(files):
+        return {path: re.sub(rf"(?<!/)\b{name}\b", "renamed", text) for path, text in files.items()}
+
+    assert merged(base, split, rename(base)) == rename(split)
 
 
 def test_a_name_of_the_old_file_is_reported():

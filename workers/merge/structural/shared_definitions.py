@@ -1,0 +1,80 @@
+"""Finds the definitions that both sides have changed, whose merge the later author has to confirm."""
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from itertools import zip_longest
+
+from tree_sitter import Node
+
+from codeconvoy.workers.merge.structural.items import (
+    Item,
+    ItemKind,
+)
+from codeconvoy.workers.merge.structural.languages import Syntax
+from codeconvoy.workers.merge.structural.matching import match
+
+_MAX_TITLE = 60
+
+_TOKEN = re.compile(rb"\w+|[^\s,]")
+_MAX_TITLE = 60
+
+
+def shared_definitions(
+    syntax: Syntax, versions: Sequence[Sequence[Item]], merged: bytes = b""
+) -> tuple[str, ...]:
+    """Name the definitions that both sides have changed, given the top-level items of base, ours and theirs.
+
+    Items with one name count as one definition, so a new overload is a change of its function. A rename
+    is none, unless the `merged` file has new uses of the old name: it adds nothing that could be overlooked.
+    """
+    base, *sides = versions
+    ours, theirs = (dict(_changed(base, side, merged)) for side in sides)
+    return tuple(_title(item) for key, item in ours.items() if key in theirs and _is_code(syntax, item))
+
+
+def _changed(base: Sequence[Item], side: Sequence[Item], merged: bytes) -> Iterator[tuple[bytes | int, Item]]:
+    """Yield the edited and the new items, each with its name or else its index in the base."""
+    matching = match(base, side)
+    before, after = (_count_tokens(b"\n".join(item.content for item in items)) for items in (base, side))
+    result = _count_tokens(merged)
+
+    def is_renamed(old: bytes, new: bytes) -> bool:
+        are_names = all(word.decode(errors="replace").isidentifier() for word in (old, new))
+        return are_names and before[old] - after[old] > 1 and result[old] <= after[old] < before[old] / 2
+
+    for index, item in matching.kept.items():
+        if item.compact == base[index].compact:
+            continue
+        pairs = zip_longest(_list_tokens(base[index].node), _list_tokens(item.node), fillvalue=b"")
+        replaced = [(old, new) for old, new in pairs if old != new]
+        if not (replaced and all(is_renamed(old, new) for old, new in replaced)):
+            yield base[index].name or index, item
+    yield from ((item.name, item) for item in matching.added if item.name)
+
+
+def _list_tokens(node: Node | None) -> list[bytes]:
+    """Return the words and signs of a node, without its comments and the commas that formatters add."""
+    if node is None or "comment" in node.type:
+        return []
+    if "string" in node.type or not node.children:
+        return _TOKEN.findall(node.text or b"")
+    return [token for child in node.children for token in _list_tokens(child)]
+
+
+def _count_tokens(text: bytes) -> Counter[bytes]:
+    return Counter(_TOKEN.findall(text))
+
+
+def _is_code(syntax: Syntax, item: Item) -> bool:
+    """Return whether an item is a definition, or contains a function, as `const f = () => {}` does."""
+    pending: list[Node] = [item.node] if item.node else []
+    while pending and item.kind is not ItemKind.DEFINITION:
+        if (node := pending.pop()).type in syntax.functions:
+            return True
+        pending += node.named_children
+    return item.kind is ItemKind.DEFINITION
+
+
+def _title(item: Item) -> str:
+    return (item.name or item.text.partition(b"\n")[0]).decode(errors="replace").strip()[:_MAX_TITLE]

@@ -56,6 +56,8 @@ class Move:
     """See `MergedFile.to_confirm`; by path."""
     refusals: dict[str, str] = field(default_factory=dict)
     """The conflicts that git has merged into a broken file. No marker shows the reason."""
+    unmarked: dict[str, str] = field(default_factory=dict)
+    """Those of `refusals` that have no markers, since they only lack something such as an import."""
     followed: Mapping[str, str] = field(default_factory=dict)
     """The new path of each new file that has followed a renamed folder."""
     moved_code: tuple[str, ...] = ()
@@ -144,6 +146,7 @@ def plan_move(
         wanted[clash.path] = Entry(blob=blob_id(content), mode=clash.mode)
         new.contents.add(wanted[clash.path].blob, content)
         move.conflicts[clash.path] = clash.reason
+        move.unmarked[clash.path] = clash.reason
     _separate(move, wanted, mine)
     for path in paths | wanted.keys():
         if wanted.get(path) != on_disk.get(path) or path in moves.targets:

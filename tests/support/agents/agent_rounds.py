@@ -22,6 +22,7 @@ from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
 from codeconvoy.workers.coding.rounds.editing import EditRound
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.turn import Ended
+from codeconvoy.workers.merge.moved_code.trees import may_follow_moves
 from codeconvoy.workers.presets.presets import presets
 from tests.support.agents import contexts
 from tests.support.fakes.host_git import HostGit
@@ -122,7 +123,13 @@ class Agent:
         else:
             checkout, conflicts = asyncio.run(
                 checkouts.reopen(
-                    directory, self.former, newest, None, HostGit(directory), self.task.is_confirmation
+                    directory,
+                    self.former,
+                    newest,
+                    None,
+                    HostGit(directory),
+                    self.task.is_confirmation,
+                    follows_moves=may_follow_moves(self.task.terms),
                 )
             )
         program: Any = SimpleNamespace(preset=presets()["claude-code"], starts_over=False, can_resume=True)

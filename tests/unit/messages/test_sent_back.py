@@ -487,11 +487,9 @@ def test_an_import_that_has_not_followed_is_named_without_markers(tmp_path, mess
     author = Author(tmp_path)
     agent = author.agent
     agent.world.edit({PATH: helper + prompt})
-    editing = agent.begin(lambda root: (root / PATH).write_bytes(helper + edited))
-    asyncio.run(editing.complete(None))
-    agent.former = asyncio.run(editing.collect_draft())
+    agent.interrupt_round(lambda root: (root / PATH).write_bytes(helper + edited))
     agent.world.edit({PATH: helper.rstrip() + b"\n", "src/prompts.py": prompt}, summary="Move prompt()")
-    agent.task = replace(agent.task, round=2, terms=Terms(is_gated=True, strategies=(Strategy.STRUCTURAL,)))
+    agent.task = replace(agent.task, round=1, terms=Terms(is_gated=True, strategies=(Strategy.STRUCTURAL,)))
     text, root = author.resume(feedback=("It conflicts.",), was_overtaken=True)
-    message(text)
+    message("sent_back/missing_import", text)
     assert (root / "src/prompts.py").read_bytes() == edited

@@ -35,7 +35,7 @@ from codeconvoy.workers.coding.rounds.finished_turns import (
     was_left_without_verdict,
 )
 from codeconvoy.workers.coding.rounds.stacked_drafts import read_draft_base, unstack_draft, with_payload
-from codeconvoy.workers.coding.wording.messages import rebased_message
+from codeconvoy.workers.coding.wording.messages import rebased_message, unfinished_merge_message
 from codeconvoy.workers.coding.wording.review_messages import tests_added_message
 from codeconvoy.workers.gate.queued_base import QueuedBase, find_queued_base
 from codeconvoy.workers.merge.moved_code.trees import may_follow_moves
@@ -114,7 +114,12 @@ async def _carried_draft(
     record = tools.writer.record(task, proposed)
     # It stands for the round in which git has tried to carry the change.
     record = msgspec.structs.replace(record, round=task.round - 1)
-    draft = StoredResult(proposal=record, is_draft=True, session=former.session if former else None)
+    draft = StoredResult(
+        proposal=record,
+        is_draft=True,
+        session=former.session if former else None,
+        objection=unfinished_merge_message(merged.unmarked),
+    )
     return await asyncio.to_thread(with_known_files, draft, merged.old, merged.new)
 
 

@@ -1,7 +1,7 @@
 """Merges a kept change into the newest snapshot of a workspace, without its author."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from msgspec.structs import replace
@@ -33,6 +33,8 @@ class MergedChange:
     old: SnapshotTree
     """The snapshot on which the change had landed."""
     new: SnapshotTree
+    unmarked: Mapping[str, str]
+    """See `Move.unmarked`."""
 
 
 async def merge_change(
@@ -80,7 +82,7 @@ async def merge_change(
         rules=(MergeRule.MOVES.value,) if move.moved_code else (),
         weakened=tuple(finding for one in (change, *revisions) for finding in one.weakened),
     )
-    return MergedChange(proposed, sorted(move.conflicts), old, new)
+    return MergedChange(proposed, sorted(move.conflicts), old, new, move.unmarked)
 
 
 async def carry_change(

@@ -493,3 +493,12 @@ def test_an_import_that_has_not_followed_is_named_without_markers(tmp_path, mess
     text, root = author.resume(feedback=("It conflicts.",), was_overtaken=True)
     message("sent_back/missing_import", text)
     assert (root / "src/prompts.py").read_bytes() == edited
+
+
+def test_a_running_agent_learns_that_its_edit_has_followed_moved_code(author):
+    agent = author.agent
+    agent.task = replace(agent.task, terms=Terms(is_gated=True, strategies=(Strategy.STRUCTURAL,)))
+    editing = agent.begin(author.edit)
+    author.edit(editing.checkout.path)
+    agent.world.edit({PATH: b"from .prompts import prompt\n", "src/prompts.py": termui()})
+    assert f"Code has moved between src/prompts.py, {PATH}, and all edits" in follow(editing)

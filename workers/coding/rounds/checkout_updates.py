@@ -95,6 +95,7 @@ class CheckoutUpdates:
         self._arrived += arrived
         return paragraphs(
             await self._describe(changed_since(known, arrived), collected),
+            messages.moved_code_message(moved.moved_code),
             messages.followed_message(moved.followed) if moved.followed else "",
         )
 

@@ -122,8 +122,6 @@ class OthersWork:
         edits = self._with_files(self._own_side(collected, paths), unmerged)
         changes, work = await self._read(edits)
         traces = await asyncio.to_thread(trace_changes, work)
-        undoings = _find_conflicting(work, traces, {*paths, *to_confirm})
-        self._notices |= notices_of(undoings)
         marked = [
             path for path in paths if path in collected and has_conflict(collected[path].content or b"")
         ]
@@ -138,6 +136,8 @@ class OthersWork:
         unmarked = [path for path in paths if path not in marked and path not in aside]
         flawed = {path: reason for path, reason in self._checkout.refusals.items() if path in unmarked}
         back = [path for path in unmarked if path not in flawed]
+        undoings = _find_conflicting(work, traces, {*paths, *to_confirm} - flawed.keys())
+        self._notices |= notices_of(undoings)
         undoings = [one._replace(question=MARKED) if one.path in marked else one for one in undoings]
         shown = undone_changes(undoings, self._titles(changes), work.contents, _contents(edits))
         refusals = {path: reason for path, reason in self._checkout.refusals.items() if path in marked}

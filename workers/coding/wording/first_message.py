@@ -80,8 +80,8 @@ def standing_rules(may_ask: bool, *, with_file: bool) -> str:
     """Return the rules for an agent that edits. They apply to the whole conversation."""
     introduction = (
         "You work unattended, in your own copy of the project's repository. Other agents may work on the "
-        "project at the same time. When you end your turn, your edits are merged with theirs for you, so "
-        "there is nothing to pull or push."
+        "project at the same time, and their changes may appear in your files at any moment. Your edits are "
+        "merged with theirs for you, so there is nothing to pull or push."
     )
     return f"{introduction}\n{_bullets(RULES)}\n\n{describe_form(may_ask, with_file=with_file)}"
 

@@ -221,8 +221,7 @@ def unfinished_merge_message(flaws: Mapping[str, str]) -> str:
     """Ask for what has not followed moved code, by path; empty if there is nothing."""
     if not flaws:
         return ""
-    request = "Correct these files. Your edits and those of others are merged at the new place of moved code."
-    return f"{request}\n{listed(with_reasons(flaws))}"
+    return f"Correct {listed(with_reasons(flaws))}. Apart from that, both sides are merged there."
 
 
 def confirm_message(merged: Mapping[str, Sequence[str]], *, has_conflicts: bool = False) -> str:
@@ -263,6 +262,10 @@ def _list_below(heading: str, changes: OtherChanges) -> str:
     if any(change.paths for change in changes.values()):
         heading += " Read the files in parentheses again before you rely on them."
     return f"{heading}\n{list_changes(changes)}"
+
+
+def moved_code_message(paths: Sequence[str]) -> str:
+    return f"Code has moved between {listed(paths)}, and all edits have followed it." if paths[1:] else ""
 
 
 def followed_message(targets: Mapping[str, str]) -> str:

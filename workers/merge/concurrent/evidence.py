@@ -4,7 +4,7 @@ A similar line is no proof: `pytest-cov` may replace `pytest` because two agents
 So nothing that the change has removed may be back, and each of its lines that the agent has touched is
 
 - moved: it is still beside one of its neighbours;
-- inherited: the change has only moved it here, so it is not the change's work;
+- inherited: the change has only moved it here, or it is an import for such lines;
 - joined: the change has edited it, and the agent's line contains that edit; or
 - regenerated: only a number or a digest differs, in a file that a program writes.
 """
@@ -35,6 +35,7 @@ _TOKEN = re.compile(rb"[\w\x80-\xff]+|\S")
 _DIGEST = re.compile(rb"\b(?=[0-9a-f]*\d)[0-9a-f]{7,}\b|\b(?=[A-Za-z+/]*\d)[A-Za-z0-9+/]{32,}=*")
 _VALUE = re.compile(_DIGEST.pattern + rb"|\b\d[\dTZ]*\b")
 _GENERATED = re.compile(rb"@generated|auto-?generated|generated (?:by|from|file)|do not edit", re.IGNORECASE)
+_IMPORT = re.compile(rb"(?:import|from|use|using|#include|\} from) |(?:type )?\w+,$")
 _HEADER_BYTES = 500
 _MIN_DELETED_LINES = 3
 """If a change deletes fewer lines, an agent's new lines there may be its rewrite of those."""
@@ -172,7 +173,13 @@ class Evidence:
         return bool(intact) or (line in self._novel and not indentation(text))
 
     def _is_inherited(self, line: int) -> bool:
-        return self._lines[line].strip() in self.carried and self._builds_on_change
+        text = self._lines[line].strip()
+        serves_move = _IMPORT.match(text) is not None and self._is_mostly_carried
+        return (text in self.carried or serves_move) and self._builds_on_change
+
+    @cached_property
+    def _is_mostly_carried(self) -> bool:
+        return 2 * len(self._theirs.added.keys() & self.carried) > len(self._theirs.added)
 
     @cached_property
     def _builds_on_change(self) -> bool:

@@ -191,6 +191,12 @@ def test_work_that_a_third_agent_has_moved_stays_its_author_s(kind):
     assert [trace.version.change for trace in meeting.traces if trace.fate is Fate.GONE] == [1]
 
 
+def test_the_imports_of_moved_code_may_change_with_it():
+    moved = do("move", PROJECT)
+    moved[CART] = f"from shop import tax\n{moved[CART]}"
+    assert fates(Meeting(PROJECT, moved, {CART: moved[CART].partition("\n")[2]})) == {Fate.ADAPTED}
+
+
 def test_a_folder_from_a_copy_does_not_move_code_back():
     moved = do("move", PROJECT)
     assert Meeting(PROJECT, moved, PROJECT | {CART: None}).files == moved

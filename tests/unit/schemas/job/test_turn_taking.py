@@ -5,13 +5,15 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.views.tasks.waiting import Observations, wait_of
 from codeconvoy.schemas.answers import AnswerKind
-from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.job.scheduling.turn_taking import REPEAT_SECONDS, TURN_SECONDS
 from codeconvoy.schemas.job_decoding import as_spec
-from codeconvoy.schemas.job_facts import Heartbeat
-from codeconvoy.schemas.job_spec import JOB_SECONDS
+from codeconvoy.schemas.job_facts import FleetPaused, Heartbeat, MergeBegun
+from codeconvoy.schemas.job_spec import JOB_SECONDS, AcceptSpec
 from codeconvoy.schemas.options.copying import with_options
-from codeconvoy.schemas.proposals import ClaimKind, FilesClaimed, FilesReleased
+from codeconvoy.schemas.proposals import ClaimKind, FilesClaimed, FilesReleased, MergeTry
+from codeconvoy.schemas.results import Imported
+from codeconvoy.schemas.tasks import ImportWork
 from tests.support.samples.submitted import old_log
 from tests.support.samples.workspaces import ProposalLog, record
 from tests.support.worlds.steered_job import SteeredJob, goal
@@ -25,6 +27,9 @@ class Crowd(SteeredJob):
         super().__init__(goal("a"), goal("b"), goal("c"), **limits | fields)
         self.grants_turns = False
         self.overtake("a")
+
+    def imports(self):
+        self.answer(self.one(ImportWork)[0], result=Imported(commit="c0ffee", files=(), has_gate=True))
 
     def overtake(self, name):
         self.changes += 1
@@ -205,3 +210,32 @@ def test_a_lost_base_costs_no_round_and_the_next_rework_is_not_stacked():
     job.answer(job["a"].task, AnswerKind.SENT_BACK, has_lost_base=True, strategies=(Strategy.REWORK,))
     job.grant("a")
     assert (job["a"].task.stacked_on, job["a"].extra_rounds.free) == ((), free + 1)
+    assert [claim.may_stack for claim in job.claims] == [True, False]
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [{"gate": False}, {"consistency": Consistency.STRONG}, {"accept": AcceptSpec(reviewers=("critic",))}],
+)
+def test_work_that_needs_a_real_snapshot_is_not_stacked(fields):
+    assert not Crowd(**fields).claims[0].may_stack
+
+
+def test_a_pause_of_the_fleet_ends_no_turn():
+    job = Crowd()
+    job.grant("a")
+    job.say(FleetPaused(since=job.now, until=job.now + 1000 * TURN_SECONDS))
+    job.wait(TURN_SECONDS + 1)
+    assert job["a"].holds_turn
+
+
+def test_a_deferred_merge_is_dispatched_once_its_files_are_free():
+    job = Crowd()
+    merge = MergeTry(strategy=Strategy.THREE_WAY, number=1)
+    task_id = job["b"].task.task_id
+    job.say(
+        MergeBegun(task_id=task_id, round=1, proposal=5, after=0, merge=merge, files=("f",), is_deferred=True)
+    )
+    assert (job.claims[-1].kind, job["b"].waits_for_turn) == (ClaimKind.MERGE, True)
+    job.grant("b", change=9)
+    assert (job.queue[-1].role, job.queue[-1].after, job["b"].waits_for_turn) == ("merge", 9, False)

@@ -88,6 +88,7 @@ def test_a_holder_keeps_its_place_for_its_next_round_and_late_records_change_not
     assert log.claim("a", "f", round_=3) == ["a"]
     assert log.claim("a", "f", round_=3) == log.claim("a", "f") == log.write("a", FilesReleased()) == []
     assert log.claim("b", "f", is_repeat=True) == ["a"]
+    assert [claim.task_id for claim in log.verdicts[-1].claims] == ["a", "b"]
     log.offer("a", "f", round_=3)
     log.write("b", Close(number=1))
     assert log.claim("a", "f", round_=3) == log.claim("a", "f") == log.claim("b", "f") == []

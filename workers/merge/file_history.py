@@ -6,11 +6,11 @@ from io import BytesIO
 from itertools import pairwise
 from typing import NamedTuple
 
-import pygit2
 from pygit2.enums import DiffOption
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.workspace.landing import Changed
+from codeconvoy.workers.merge.line_diff import hunks
 from codeconvoy.workers.merge.object_store import Tree, object_store
 
 _NO_CHANGE = -1
@@ -187,10 +187,5 @@ def split_lines(text: bytes) -> list[bytes]:
 def _hunks(before: bytes, after: bytes) -> Iterator[_Hunk]:
     old = split_lines(before)
     new = split_lines(after)
-    flags = DiffOption.FORCE_TEXT | DiffOption.INDENT_HEURISTIC
-    patch = pygit2.Patch.create_from(b"".join(old), b"".join(new), flag=flags, context_lines=0)
-    for hunk in patch.hunks:
-        # For a side without lines, git names the line before the hunk.
-        start = hunk.old_start - 1 if hunk.old_lines else hunk.old_start
-        added = hunk.new_start - 1 if hunk.new_lines else hunk.new_start
-        yield _Hunk(start, old[start : start + hunk.old_lines], new[added : added + hunk.new_lines])
+    for removed, added in hunks(b"".join(old), b"".join(new), flags=DiffOption.INDENT_HEURISTIC):
+        yield _Hunk(removed.start, old[removed.start : removed.stop], new[added.start : added.stop])

@@ -5,13 +5,10 @@ git loses nothing, agents do: they answer with their own text, with one half, or
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from typing import NamedTuple
-
-import pygit2
-from pygit2.enums import DiffOption
+from collections.abc import Sequence
 
 from codeconvoy.workers.merge.duplicate_names import names_in
+from codeconvoy.workers.merge.line_diff import hunks as hunks
 from codeconvoy.workers.merge.regions import BINARY_PROBE
 from codeconvoy.workers.source_code.charset import as_utf_8, is_binary
 
@@ -25,15 +22,6 @@ _MARKUP = (".md", ".markdown", ".mdx")
 
 Words = tuple[str, ...]
 """The words of a line. Indentation and punctuation may change when texts are joined."""
-
-
-class Hunk(NamedTuple):
-    """Lines that an edit replaces."""
-
-    old: tuple[int, ...]
-    """Numbers of the former lines, from 0."""
-    new: tuple[int, ...]
-    """Numbers of the lines in their place."""
 
 
 def find_loss(
@@ -71,7 +59,7 @@ def find_loss(
         lost = [number for number in added if not after.holds(now, number, before, beside)]
         removed = [number for number in hunk.old if now.lacks(before, number)]
         all_lost = len(lost) == len(added)
-        nothing_held = nothing_held and len(lost) == len(added)
+        nothing_held = nothing_held and all_lost
         line = _shown(now.rows[lost[0]]) if lost else ""
         first = first or line
         if removed:  # a line that was changed may be changed again, but not back to what it was
@@ -151,19 +139,6 @@ def without_comments(path: str, text: str) -> str:
     return "".join(code_parts)
 
 
-def hunks(before: bytes, after: bytes, nearby: int = 0) -> Iterator[Hunk]:
-    """Yield the edits of a text. Those with up to `nearby` lines between them are joined."""
-    patch = pygit2.Patch.create_from(
-        before, after, flag=DiffOption.FORCE_TEXT, context_lines=0, interhunk_lines=nearby
-    )
-    for hunk in patch.hunks:
-        yield Hunk(_numbers(hunk.old_start, hunk.old_lines), _numbers(hunk.new_start, hunk.new_lines))
-
-
-def _numbers(start: int, count: int) -> tuple[int, ...]:
-    return tuple(range(start - 1, start - 1 + count))
-
-
 def is_repeated(first: tuple[bytes | None, bytes | None], again: tuple[bytes | None, bytes | None]) -> bool:
     """Return whether an edit only inserts what an earlier one has inserted. Each is given as before and
     after."""
@@ -177,6 +152,6 @@ def _insertions(base: bytes | None, side: bytes | None) -> tuple[Sequence[bytes]
     if side is None or b"\0" in side[:BINARY_PROBE]:
         return (), False
     rows = side.splitlines(keepends=True)
-    edits = list(hunks(base or b"", side))
+    edits = hunks(base or b"", side)
     added = [hunk.new for hunk in edits if not hunk.old]
     return [b"".join(rows[new[0] : new[-1] + 1]) for new in added], len(added) == len(edits)

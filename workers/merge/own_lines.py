@@ -4,8 +4,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
-import pygit2
-
+from codeconvoy.workers.merge.line_diff import hunks
 from codeconvoy.workers.merge.regions import BINARY_PROBE
 
 
@@ -41,6 +40,6 @@ def _significant(path: str, text: bytes) -> bytes:
 
 
 def _changed_lines(revision: Revision) -> tuple[Sequence[bytes], Sequence[bytes]]:
-    patch = pygit2.Patch.create_from(*revision, flag=pygit2.enums.DiffOption.FORCE_TEXT, context_lines=0)
-    lines = [(line.origin, line.raw_content[:-1]) for hunk in patch.hunks for line in hunk.lines]
-    return [text for sign, text in lines if sign == "-"], [text for sign, text in lines if sign == "+"]
+    old, new = (text.splitlines() for text in revision)
+    edits = hunks(*revision)
+    return [old[n] for edit in edits for n in edit.old], [new[n] for edit in edits for n in edit.new]

@@ -1,12 +1,10 @@
 """Divides a file that a person has resolved among the changes that had edited it, so each can be undone."""
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping
 from io import BytesIO
 from typing import NamedTuple
 
-import pygit2
-from pygit2.enums import DiffOption
-
+from codeconvoy.workers.merge.line_diff import Block, hunks
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
 
@@ -16,15 +14,6 @@ class TextEdit(NamedTuple):
 
     before: bytes
     after: bytes
-
-
-class _Hunk(NamedTuple):
-    start: int
-    end: int
-    lines: Sequence[bytes]
-
-    def touches(self, others: Iterable["_Hunk"]) -> bool:
-        return any(self.start <= other.end and other.start <= self.end for other in others)
 
 
 def is_plain_merge(resolved: TextEdit, edits: Iterable[TextEdit]) -> bool:
@@ -45,20 +34,14 @@ def share_of(numbers: Collection[int], resolved: TextEdit, edits: Mapping[int, T
     touched = {}
     for number, edit in edits.items():
         forced = merge_text(Sides(edit.before, resolved.before, edit.after), "theirs")
-        touched[number] = _hunks(resolved.before, resolved.after if forced is None else forced)
-    lines = BytesIO(resolved.before).readlines()
-    for hunk in reversed(_hunks(*resolved)):
-        owners = [number for number in edits if hunk.touches(touched[number])] or list(edits)
+        touched[number] = hunks(resolved.before, resolved.after if forced is None else forced)
+    lines, resolved_lines = (BytesIO(text).readlines() for text in resolved)
+    for old, new in reversed(hunks(*resolved)):
+        owners = [number for number in edits if _touches(old, touched[number])] or list(edits)
         if owners[0] in numbers:
-            lines[hunk.start : hunk.end] = hunk.lines
+            lines[old.start : old.stop] = resolved_lines[new.start : new.stop]
     return b"".join(lines)
 
 
-def _hunks(before: bytes, after: bytes) -> list[_Hunk]:
-    lines = BytesIO(after).readlines()
-    hunks = []
-    for hunk in pygit2.Patch.create_from(before, after, flag=DiffOption.FORCE_TEXT, context_lines=0).hunks:
-        start = hunk.old_start - 1 if hunk.old_lines else hunk.old_start
-        first = hunk.new_start - 1
-        hunks.append(_Hunk(start, start + hunk.old_lines, lines[first : first + hunk.new_lines]))
-    return hunks
+def _touches(lines: range, edits: Iterable[Block]) -> bool:
+    return any(lines.start <= edit.old.stop and edit.old.start <= lines.stop for edit in edits)

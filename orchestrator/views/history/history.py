@@ -7,9 +7,6 @@ from datetime import UTC, datetime
 from io import BytesIO
 from itertools import pairwise, takewhile
 
-import pygit2
-from pygit2.enums import DiffOption
-
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.views.needs_person.decisions import arbitrations_of, votes_on
@@ -24,6 +21,7 @@ from codeconvoy.schemas.results import Overlap, Worked
 from codeconvoy.schemas.topics import file_key
 from codeconvoy.schemas.votes import Ballot
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.merge.line_diff import hunks
 from codeconvoy.workers.result.identity import repository_name
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces
@@ -273,11 +271,8 @@ def writers_of(contents: Sequence[bytes]) -> list[int]:
     """Return for each line of the last version the index of the version that added it."""
     writers = [0] * len(BytesIO(contents[0]).readlines())
     for index, (old, new) in enumerate(pairwise(contents), 1):
-        patch = pygit2.Patch.create_from(old, new, flag=DiffOption.FORCE_TEXT, context_lines=0)
-        for hunk in reversed(patch.hunks):
-            # Of a hunk that only adds lines, `old_start` is the line before them.
-            first = hunk.old_start - 1 if hunk.old_lines else hunk.old_start
-            writers[first : first + hunk.old_lines] = [index] * hunk.new_lines
+        for removed, added in reversed(hunks(old, new)):
+            writers[removed.start : removed.stop] = [index] * len(added)
     return writers
 
 

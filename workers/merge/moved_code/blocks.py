@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Set
 from itertools import pairwise
 
 from codeconvoy.workers.merge.file_history import split_lines
-from codeconvoy.workers.merge.moved_code.lines import Block as Block
+from codeconvoy.workers.merge.line_diff import Block
 from codeconvoy.workers.merge.moved_code.lines import (
     Lines,
     diff_lines,

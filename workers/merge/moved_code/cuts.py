@@ -4,10 +4,10 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterator, Sequence, Set
 
+from codeconvoy.workers.merge.line_diff import Block
 from codeconvoy.workers.merge.moved_code.blocks import find_anchors
 from codeconvoy.workers.merge.moved_code.lines import (
     WORD,
-    Block,
     Lines,
     diff_lines,
     has_word,

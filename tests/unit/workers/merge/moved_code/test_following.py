@@ -4,7 +4,8 @@ from textwrap import indent
 
 import pytest
 
-from codeconvoy.workers.merge.moved_code.blocks import Block, find_blocks
+from codeconvoy.workers.merge.line_diff import Block
+from codeconvoy.workers.merge.moved_code.blocks import find_blocks
 from codeconvoy.workers.merge.moved_code.following import follow_moves
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import mark_text

@@ -17,8 +17,8 @@ from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.own_commits import CommitGraph
 from codeconvoy.workers.checkouts.sandboxed_git import UnreadableCheckout
-from codeconvoy.workers.git.trees import GIT_MODES
-from codeconvoy.workers.merge.object_store import ObjectStore, object_store
+from codeconvoy.workers.git.trees import EMPTY_TREE
+from codeconvoy.workers.merge.object_store import GIT_MODES, ObjectStore, object_store
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
 from codeconvoy.workers.snapshots.update import FileChange
@@ -27,7 +27,6 @@ _MAX_BYTES = 100_000_000
 """The limit on the contents of all stashes and branches together."""
 _MIN_CHANGE_BYTES = 1_000
 """Each changed path counts as at least this much, which limits their number."""
-_EMPTY_TREE = "4b825dc642cb6eb9a060e54bf8d69288fbee4904"
 _SHOW_CHANGES = r"""
 read -r old new
 git diff-tree -r -z --ignore-submodules=none "$old" "$new" --
@@ -77,14 +76,14 @@ def _ranges(graph: CommitGraph) -> Iterator[_Range]:
         place = f"stash@{{{number}}}"
         parents = graph.commits[stash].parents if stash in graph.commits else ()
         yield from (_Range(place, head, stash) for head in parents[:1])
-        yield from (_Range(place, _EMPTY_TREE, untracked) for untracked in parents[2:])
+        yield from (_Range(place, EMPTY_TREE, untracked) for untracked in parents[2:])
     unmerged = graph.commits.keys() - graph.ancestry(graph.head, {})
     for name, tip in graph.branches.items():
         fork = tip
         walked = set[str]()
         while fork in unmerged and fork not in walked:
             walked.add(fork)
-            fork = next(iter(graph.commits[fork].parents), _EMPTY_TREE)
+            fork = next(iter(graph.commits[fork].parents), EMPTY_TREE)
         if fork != tip:
             yield _Range(f"branch {name}", fork, tip)
 

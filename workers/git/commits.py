@@ -26,7 +26,8 @@ from codeconvoy.workers.git.incoming import Differences
 from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.references import defuse
 from codeconvoy.workers.git.signing import recommit
-from codeconvoy.workers.git.trees import GIT_MODES, entry_at
+from codeconvoy.workers.git.trees import entry_at
+from codeconvoy.workers.merge.object_store import GIT_MODES
 from codeconvoy.workers.runtime.projection.protocol import Change
 
 _REF = "refs/heads/result"

@@ -18,10 +18,9 @@ from codeconvoy.workers.git.attributes import FILE_NAME, Attributes
 from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trees import Files, files_of, is_utf8
+from codeconvoy.workers.merge.regions import BINARY_PROBE
 from codeconvoy.workers.source_code.charset import is_binary
 
-_BINARY_BYTES = 8000
-"""How far git looks for a NUL byte (`buffer_is_binary` in xdiff-interface.c)."""
 _LFS = b"version https://git-lfs.github.com/spec/"
 _LFS_BYTES = 1024
 MAX_SKIPPED = 100
@@ -219,7 +218,7 @@ def _check_filter(path: str, attributes: Attributes) -> None:
 
 def _checked(content: bytes) -> bytes:
     _check_size(len(content))
-    if is_binary(content, _BINARY_BYTES):
+    if is_binary(content, BINARY_PROBE):
         raise Unfit("is binary")
     if len(content) <= _LFS_BYTES and content.startswith(_LFS):
         raise Unfit("is a Git LFS pointer")

@@ -9,6 +9,7 @@ import pygit2
 from pygit2.enums import DiffOption, FileMode
 
 from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.workers.merge.object_store import ENTRY_MODES
 
 Files = Mapping[str, Entry]
 """Entries by path: of a commit, or of a workspace after a change."""
@@ -16,13 +17,6 @@ Files = Mapping[str, Entry]
 MAX_TREE_FILES = 200_000
 """The most files of a checkout."""
 EMPTY_TREE = "4b825dc642cb6eb9a060e54bf8d69288fbee4904"
-GIT_MODES = {
-    Mode.FILE: FileMode.BLOB,
-    Mode.EXECUTABLE: FileMode.BLOB_EXECUTABLE,
-    Mode.SYMLINK: FileMode.LINK,
-    Mode.SUBMODULE: FileMode.COMMIT,
-}
-_MODES = {number: mode for mode, number in GIT_MODES.items()}
 
 
 def files_of(repo: pygit2.Repository, commit: str) -> dict[str, Entry]:
@@ -107,7 +101,7 @@ def _side(file: pygit2.DiffFile) -> Entry | None:
 
 
 def _entry(oid: pygit2.Oid, mode: int) -> Entry:
-    return Entry(blob=str(oid), mode=_MODES.get(FileMode(mode), Mode.FILE))
+    return Entry(blob=str(oid), mode=ENTRY_MODES.get(FileMode(mode), Mode.FILE))
 
 
 def is_utf8(path: str) -> bool:

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from codeconvoy.workers.merge.duplicate_names import names_in
 from codeconvoy.workers.merge.line_diff import hunks as hunks
-from codeconvoy.workers.merge.regions import BINARY_PROBE
+from codeconvoy.workers.merge.regions import BINARY_PROBE, is_binary_to_git
 from codeconvoy.workers.source_code.charset import as_utf_8, is_binary
 
 MAX_LEXED_BYTES = 256 * 1024
@@ -149,7 +149,7 @@ def is_repeated(first: tuple[bytes | None, bytes | None], again: tuple[bytes | N
 
 def _insertions(base: bytes | None, side: bytes | None) -> tuple[Sequence[bytes], bool]:
     """Return the texts that an edit inserts, and whether that is all that it does."""
-    if side is None or b"\0" in side[:BINARY_PROBE]:
+    if side is None or is_binary_to_git(side):
         return (), False
     rows = side.splitlines(keepends=True)
     edits = hunks(base or b"", side)

@@ -16,7 +16,7 @@ from pygit2.enums import DiffOption, FileMode, MergeFlag, ObjectType
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 
-_GIT_MODES = {
+GIT_MODES = {
     Mode.FILE: FileMode.BLOB,
     Mode.EXECUTABLE: FileMode.BLOB_EXECUTABLE,
     Mode.SYMLINK: FileMode.LINK,
@@ -24,7 +24,7 @@ _GIT_MODES = {
 }
 CONTEXT_LINES = 3
 """The unchanged lines around each change of a patch, as in git."""
-_MODES = {number: mode for mode, number in _GIT_MODES.items()}
+ENTRY_MODES = {number: mode for mode, number in GIT_MODES.items()}
 
 Tree = Mapping[str, Entry]
 """Files by path."""
@@ -52,7 +52,7 @@ class ObjectStore:
             oid = Oid(hex=entry.blob)
             if entry.mode is not Mode.SUBMODULE:
                 self._objects.promised.add(oid.raw)
-            index.add(IndexEntry(path, oid, _GIT_MODES[entry.mode]))
+            index.add(IndexEntry(path, oid, GIT_MODES[entry.mode]))
         return index.write_tree(self._repository)
 
     def merge(self, trees: Sequence[Oid]) -> pygit2.Index:
@@ -85,7 +85,7 @@ class ObjectStore:
 
 
 def entry_of(entry: IndexEntry) -> Entry:
-    return Entry(blob=str(entry.id), mode=_MODES[entry.mode])
+    return Entry(blob=str(entry.id), mode=ENTRY_MODES[entry.mode])
 
 
 def file_entry(content: bytes) -> Entry:

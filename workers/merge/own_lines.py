@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from codeconvoy.workers.merge.line_diff import hunks
-from codeconvoy.workers.merge.regions import BINARY_PROBE
+from codeconvoy.workers.merge.regions import is_binary_to_git
 
 
 class Revision(NamedTuple):
@@ -22,7 +22,7 @@ def has_same_lines(path: str, reviewed: Revision, merged: Revision) -> bool:
     """
     if reviewed.before == merged.before:  # no merge was needed, so the lines may not move either
         return reviewed.after == merged.after
-    if any(b"\0" in text[:BINARY_PROBE] for text in (*reviewed, *merged)):
+    if any(is_binary_to_git(text) for text in (*reviewed, *merged)):
         return False
     old, new = (Revision(*(_significant(path, text) for text in revision)) for revision in (reviewed, merged))
     removed, added = _changed_lines(old)

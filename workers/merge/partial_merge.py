@@ -1,7 +1,7 @@
 """git's merge of two sides of a file as far as it goes: what git can't merge becomes regions."""
 
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.workers.merge.regions import BINARY_PROBE, PartialMerge, Region, lines
+from codeconvoy.workers.merge.regions import PartialMerge, Region, is_binary_to_git, lines
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import mark_text
 
@@ -27,7 +27,7 @@ def partial_merge(sides: Sides) -> PartialMerge:
         raise AgentError("one side deleted the file")
     texts = (sides.base or b"", sides.ours, sides.theirs)
     marked = mark_text(Sides(*map(_masked, texts)), "diff3")
-    if marked is None or any(b"\0" in text[:BINARY_PROBE] for text in texts):
+    if marked is None or any(is_binary_to_git(text) for text in texts):
         raise AgentError("the file is binary")
     around, regions = _split(marked.content)
     if not regions:

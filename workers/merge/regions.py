@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 BINARY_PROBE = 8000
-"""The number of leading bytes in which git looks for a NUL to recognise a binary file."""
+"""The number of leading bytes in which git looks for a NUL (`buffer_is_binary` in xdiff-interface.c)."""
 _MARKERS = re.compile(rb"^(?:<{7}|>{7}|[|]{7}|={7})(?: .*)?\r?$", re.MULTILINE)
 
 
@@ -72,6 +72,10 @@ class PartialMerge:
                 return f"it changes lines between the conflicting regions {number} and {number + 1}"
             at = position + len(text)
         return ""
+
+
+def is_binary_to_git(content: bytes) -> bool:
+    return b"\0" in content[:BINARY_PROBE]
 
 
 def lines(content: bytes) -> list[bytes]:

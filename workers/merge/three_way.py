@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.workers.merge.object_store import ObjectStore, Tree, entry_of, object_store
-from codeconvoy.workers.merge.regions import BINARY_PROBE
+from codeconvoy.workers.merge.regions import is_binary_to_git
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import conflict_reason, merge_union
 from codeconvoy.workers.merge.validate import objections
@@ -224,6 +224,6 @@ class _Sides:
             return Clash(path, "both sides made it another kind of file, or link")
         sides = self.contents(path)
         reason = conflict_reason(path, sides)
-        if any(b"\0" in (side or b"")[:BINARY_PROBE] for side in sides):
+        if any(is_binary_to_git(side or b"") for side in sides):
             reason = "both sides changed a binary file"
         return Clash(path, reason, sides, modes.pop())

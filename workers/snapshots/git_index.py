@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import accumulate
 
 from codeconvoy.schemas.events import Entry
-from codeconvoy.workers.git.trees import GIT_MODES
+from codeconvoy.workers.merge.object_store import GIT_MODES
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.snapshots.file_table import FileTable, is_submodule
 from codeconvoy.workers.snapshots.path_rules import can_write

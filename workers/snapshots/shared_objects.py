@@ -14,7 +14,8 @@ from pygit2.enums import FileMode, ObjectType, RepositoryOpenFlag
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.workers.git.base_branches import BaseBranches
 from codeconvoy.workers.git.history_cache import cut_history, init_bare, link_packs, shallow_commits
-from codeconvoy.workers.git.trees import GIT_MODES, files_of
+from codeconvoy.workers.git.trees import files_of
+from codeconvoy.workers.merge.object_store import GIT_MODES
 from codeconvoy.workers.sandbox.content_file import ContentFile
 from codeconvoy.workers.snapshots.file_table import BaseFiles, FileTable
 

@@ -15,9 +15,10 @@ from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.picks import scratch_commit
 from codeconvoy.workers.git.rebase.operation import MergeTerms, NetChange, put_on_base
-from codeconvoy.workers.git.trees import GIT_MODES, changed_files, entry_at, is_utf8
+from codeconvoy.workers.git.trees import changed_files, entry_at, is_utf8
 from codeconvoy.workers.git.trial_merges import merge_commits, merge_trees
 from codeconvoy.workers.merge.moved_code.trees import MAX_FILES, may_miss_moves
+from codeconvoy.workers.merge.object_store import GIT_MODES
 
 
 def _move_change(

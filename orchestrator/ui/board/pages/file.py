@@ -19,11 +19,11 @@ from codeconvoy.orchestrator.views.history.history import (
     writers_of,
 )
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.merge.regions import BINARY_PROBE
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.source_code.charset import as_utf_8, is_binary
 
 LINES_PER_PAGE = 1_000
-_BINARY_PROBE = 8_000
 
 
 async def show(visit: Visit) -> PageView:
@@ -76,7 +76,7 @@ async def _read_lines(
 ) -> list[tuple[int, int, str]]:
     """Return each line's number, the change that wrote it, and its text. A binary file has no lines."""
     files = await with_contents(visit.fleet, workspace, versions)
-    if is_binary(files[-1].content or b"", _BINARY_PROBE):
+    if is_binary(files[-1].content or b"", BINARY_PROBE):
         return []
     contents = [as_utf_8(file.content or b"") for file in files]
     lines = zip(

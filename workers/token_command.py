@@ -86,15 +86,9 @@ class RenewedToken:
             self._until = self._clock() + self._seconds
 
 
-def command_token(
-    command: str,
-    setting: str,
-    *,
-    seconds: float = CACHE_SECONDS,
-    environment: Mapping[str, str] | None = None,
-) -> RenewedToken:
+def command_token(command: str, setting: str) -> RenewedToken:
     """Return the token that a shell command prints. `setting` names the command in errors."""
-    return RenewedToken(lambda: run_token_command(command, setting, environment), seconds)
+    return RenewedToken(lambda: run_token_command(command, setting), CACHE_SECONDS)
 
 
 def run_token_command(

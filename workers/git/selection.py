@@ -37,7 +37,6 @@ class SourceFile:
 
     path: str
     content: bytes
-    executable: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +154,7 @@ def inspect(files: Files, wanted: Mapping[str, str], read: Read, attributes: Att
                 absent.append(path)
             else:
                 _check_entry(path, entry)
-                selected.append(SourceFile(path, _checked(read(path)), entry.mode is Mode.EXECUTABLE))
+                selected.append(SourceFile(path, _checked(read(path))))
         except Unfit as unfit:
             if field:
                 raise BadInput(field, f"{path!a} {unfit}", _REMEDY) from unfit

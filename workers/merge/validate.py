@@ -95,7 +95,7 @@ def _flaws(path: str, merged: bytes, sides: Sequence[bytes]) -> tuple[str, ...]:
 
 
 def _new_findings(
-    suffix: str, candidate: bytes, sides: Sequence[bytes], parse: Callable[[bytes], None]
+    suffix: str, candidate: bytes, sides: Sequence[bytes], parse: Callable[[bytes], object]
 ) -> tuple[str, ...]:
     """Return ruff's findings that are in the candidate and in no side, such as undefined names."""
     deadline = time.monotonic() + LINT_SECONDS
@@ -148,16 +148,12 @@ def _as_utf8(content: bytes) -> bytes:
     return content.decode(encoding).encode()
 
 
-def _flaw(parse: Callable[[bytes], None], content: bytes) -> str:
+def _flaw(parse: Callable[[bytes], object], content: bytes) -> str:
     try:
         parse(content)
     except NOT_PYTHON as error:
         return f"{type(error).__name__}: {' '.join(str(error).split())[:200]}"
     return ""
-
-
-def _parse_python(content: bytes) -> None:
-    python_tree(content)
 
 
 def _parse_json(content: bytes) -> None:
@@ -189,10 +185,10 @@ def _parse_yaml(content: bytes) -> None:
         raise ValueError(str(error)) from error
 
 
-_PARSERS: Mapping[str, Callable[[bytes], None]] = MappingProxyType(
+_PARSERS: Mapping[str, Callable[[bytes], object]] = MappingProxyType(
     {
-        ".py": _parse_python,
-        ".pyi": _parse_python,
+        ".py": python_tree,
+        ".pyi": python_tree,
         ".json": _parse_json,
         ".toml": _parse_toml,
         ".yaml": _parse_yaml,

@@ -11,7 +11,7 @@ import re
 import signal
 import subprocess
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
@@ -154,13 +154,10 @@ class Daemon:
     Two daemons never share a log: the daemon of a killed owner is ended first.
     """
 
-    def __init__(
-        self, name: str, argv: Sequence[str], log: Path, env: Mapping[str, str] | None = None
-    ) -> None:
+    def __init__(self, name: str, argv: Sequence[str], log: Path) -> None:
         self.name = name
         self.argv = tuple(argv)
         self.log = log
-        self._env = dict(env) if env is not None else None
         self._process: subprocess.Popen[bytes] | None = None
         self._logged_before = 0
         """The size of the log before the latest start."""
@@ -194,7 +191,6 @@ class Daemon:
                 stdout=log,
                 stderr=subprocess.STDOUT,
                 start_new_session=True,
-                env=self._env,
             )
         self.wait_until_ready(lambda: True)  # only for its note: this process may be killed at any moment
 

@@ -170,8 +170,6 @@ class LocalKafka:
     `kill()` and `start()` again give the same broker: same port, same data.
     """
 
-    kind = "local"
-
     def __init__(
         self,
         jars: Path,
@@ -334,8 +332,6 @@ class EmbeddedKafka:
     Connect with `KafkaBus(…, embedded=True)`.
     """
 
-    kind = "embedded"
-
     def __init__(self) -> None:
         self.bootstrap = ""
         self._process: subprocess.Popen[bytes] | None = None
@@ -384,8 +380,7 @@ class LocalRedis:
     State that outlives its broker's log would name offsets that do not exist, so it is rebuilt from the log.
     """
 
-    def __init__(self, binary: str, data: Path, kind: str = "local") -> None:
-        self.kind = kind
+    def __init__(self, binary: str, data: Path) -> None:
         self.data = data
         self._port = ReservedPort()
         self.url = f"redis://127.0.0.1:{self._port.number}/0"
@@ -466,8 +461,6 @@ def docker_answers() -> bool:
 
 class _ComposeService:
     """A service of a compose file. Docker reports its published port."""
-
-    kind = "docker"
 
     def __init__(self, compose: Path, service: str, port: int) -> None:
         self._compose = ["docker", "compose", "-f", str(compose)]

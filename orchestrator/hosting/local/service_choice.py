@@ -175,7 +175,7 @@ def choose_redis(configured: str, places: ServicePaths, force: Force = "") -> Ch
         candidates.reverse()
     for kind, title, binary in candidates:
         if binary is not None and output_of([binary, "--version"], _VERSION_SECONDS) is not None:
-            local = LocalRedis(binary, places.data / "redis", kind)
+            local = LocalRedis(binary, places.data / "redis")
             local.start()
             sentence = f"Redis: {title} at {local.url}."
             return ChosenRedis(kind, local.url, sentence, local)
@@ -185,16 +185,16 @@ def choose_redis(configured: str, places: ServicePaths, force: Force = "") -> Ch
     raise Unavailable("Redis", "there is none", remedy)
 
 
-def fetch_local_kafka(places: ServicePaths, *, is_required: bool = False) -> LocalKafka | str:
+def fetch_local_kafka(places: ServicePaths) -> LocalKafka | str:
     """Get what a Kafka on this machine needs, and return it unstarted; reason and remedy if that fails.
 
     Raises:
-        Unavailable: it fails, and a real broker is required, or has run here before.
+        Unavailable: it fails, and a real broker has run here before.
     """
     try:
         return _local_kafka(places)
     except Unavailable as problem:
-        if is_required or places.has_local_logs:
+        if places.has_local_logs:
             raise
         return f"{problem}."
 

@@ -223,7 +223,6 @@ def test_contents_come_as_git_holds_them(tmp_path: Path) -> None:
     (repo / ".gitattributes").write_bytes(b"* text eol=crlf filter=bad\n")
     selection = select(opened(repo), ["*"])
     assert {file.path: file.content for file in selection.files} == {**odd, "run": b"#!\n"}
-    assert [file.path for file in selection.files if file.executable] == ["run"]
     assert not (tmp_path / "filtered").exists()
 
 

@@ -81,7 +81,7 @@ class _CopiedBus:
         """Do nothing: the copy is closed by whoever has opened it."""
 
 
-class _CopiedReader:
+class _CopiedReader(Reader):
     offsets_at = _refuse
 
     def __init__(self, copy: ProjectionCopy) -> None:

@@ -132,11 +132,8 @@ async def _has_clean_base(
 async def find_job_target(fleet: Fleet, job: JobState) -> tuple[JobGroup, GroupTarget]:
     assert job.spec is not None, "a group's job was submitted"
     assert job.spec.group is not None, "the job is in a group"
-    reader = fleet.bus.reader()
-    try:
+    async with fleet.bus.reader() as reader:
         ends = await fleet.job_log_ends(reader).of_all()
-    finally:
-        await reader.close()
     if (group := await fleet.jobs().group(job.owner, job.spec.group.name, ends, [job.spec.ticket])) is None:
         raise BadInput("job", f"{job.job_id} was erased", "`convoy jobs` lists the others")
     return group, group.targets[target_of(job.spec)]

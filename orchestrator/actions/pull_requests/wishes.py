@@ -27,11 +27,8 @@ async def current_records(fleet: Fleet, workspaces: Collection[str]) -> Mapping[
     """Return records with all that has been written to the log before this call."""
     if not workspaces:
         return {}
-    reader = fleet.bus.reader()
-    try:
+    async with fleet.bus.reader() as reader:
         ends = await fleet.job_log_ends(reader).of_all()
-    finally:
-        await reader.close()
     return await fleet.jobs().pull_requests(workspaces, ends)
 
 

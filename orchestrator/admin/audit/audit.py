@@ -103,11 +103,8 @@ async def audit(
     Raises:
         Unavailable: a log or Redis can't be read, or a record is of an unknown schema.
     """
-    reader = sources.bus.reader()
-    try:
+    async with sources.bus.reader() as reader:
         return await _Audit(sources, reader, progress).all()
-    finally:
-        await reader.close()
 
 
 @dataclass(slots=True)

@@ -124,15 +124,12 @@ async def skip(fleet: Fleet, topic: str, partition: int, offset: int) -> None:
         raise BadInput(
             "PARTITION", f"there is no partition {partition}", f"Use 0 to {fleet.topics.partitions - 1}"
         )
-    reader = fleet.bus.reader()
-    try:
+    async with fleet.bus.reader() as reader:
         at = TopicPartition(topic, partition)
         low, high = await reader.watermarks(at)
         records: Sequence[Record] = ()
         if low <= offset < high:
             records = await reader.read(at, offset, 1, READ_SECONDS)
-    finally:
-        await reader.close()
     if not records or records[0].offset != offset:
         remedy = "`convoy doctor` and the logs of the stopped process name the offset"
         raise BadInput("OFFSET", f"{topic}/{partition} has no record at {offset}", remedy)

@@ -52,17 +52,14 @@ async def rebuild(fleet: Fleet, progress: Progress) -> Sequence[Rebuilt]:
     Raises:
         Unavailable: broker or log can't be read, or a record is of an unknown schema.
     """
-    reader = fleet.bus.reader()
     skipped = partial(skipped_points, fleet.bus, fleet.topics.dead_letters)
-    log = LogReader(reader, fleet.codec, fleet.topics, progress, skipped)
-    try:
+    async with fleet.bus.reader() as reader:
+        log = LogReader(reader, fleet.codec, fleet.topics, progress, skipped)
         return [
             await _Rebuild(fleet, log, consumer, number).run()
             for consumer in _projections(fleet)
             for number in range(fleet.topics.partitions)
         ]
-    finally:
-        await reader.close()
 
 
 def _projections(fleet: Fleet) -> Sequence[FoldConsumer[Any]]:
@@ -71,12 +68,9 @@ def _projections(fleet: Fleet) -> Sequence[FoldConsumer[Any]]:
 
 async def length(fleet: Fleet) -> int:
     """Return the approximate number of offsets that a rebuild will read."""
-    reader = fleet.bus.reader()
-    try:
+    async with fleet.bus.reader() as reader:
         log = LogReader(reader, fleet.codec, fleet.topics)
         return sum([sum((await log.ends(projection.topic)).values()) for projection in _projections(fleet)])
-    finally:
-        await reader.close()
 
 
 class _Rebuild(Generic[S]):

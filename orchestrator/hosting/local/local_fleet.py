@@ -149,11 +149,8 @@ async def create_topics(fleet: Fleet) -> None:
     names = standing_topics(fleet)
     await fleet.prepare(names)
     counts = await fleet.bus.partition_counts(list(names))
-    reader = fleet.bus.reader()
-    try:
+    async with fleet.bus.reader() as reader:
         await reader.ends([TopicPartition(topic, n) for topic, count in counts.items() for n in range(count)])
-    finally:
-        await reader.close()
 
 
 async def is_projected(fleet: Fleet) -> bool:

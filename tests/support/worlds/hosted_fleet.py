@@ -54,6 +54,12 @@ class _OnLoop:
             return forward
         return member
 
+    async def __aenter__(self):
+        return self
+
+    async def __aexit__(self, *_):
+        await self.close()
+
 
 class HostedFleet(ProcessFleet):
     """Its components run in one thread. Within its `with` block, this process has the fleet's environment."""

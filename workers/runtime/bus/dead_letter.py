@@ -77,8 +77,7 @@ async def _letters(
     bus: Bus, dead_letters: str, positions: dict[TopicPartition, int]
 ) -> AsyncIterator[Sequence[Record]]:
     """Yield batches of the records from these positions on, and advance `positions`."""
-    reader = bus.reader()
-    try:
+    async with bus.reader() as reader:
         count = (await bus.partition_counts([dead_letters])).get(dead_letters, 0)
         for number in range(count):
             at = TopicPartition(dead_letters, number)
@@ -94,5 +93,3 @@ async def _letters(
                 position = max(passed, records[-1].offset + 1 if records else 0)
                 yield records
                 positions[at] = position
-    finally:
-        await reader.close()

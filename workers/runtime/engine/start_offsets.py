@@ -18,13 +18,10 @@ Watermarks = Mapping[TopicPartition, tuple[int, int]]
 
 
 async def watermarks(bus: Bus, partitions: Iterable[TopicPartition]) -> Watermarks:
-    reader = bus.reader()
-    try:
+    async with bus.reader() as reader:
         # One request shows which partitions are empty. Each other one takes two more.
         ends = await reader.ends(list(partitions))
         return {at: await reader.watermarks(at) if end else (0, 0) for at, end in ends.items()}
-    finally:
-        await reader.close()
 
 
 def readable(starts: Mapping[TopicPartition, int], limits: Watermarks) -> Mapping[TopicPartition, int]:

@@ -38,9 +38,7 @@ from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.git.partial_clones import open_with_files
 from codeconvoy.workers.git.publish import check_free
 from codeconvoy.workers.git.selection import Selection, Skipped, select
-from codeconvoy.workers.project_settings.choice import (
-    choose_settings,
-)
+from codeconvoy.workers.project_settings.choice import choose_settings
 from codeconvoy.workers.project_settings.files import SettingsFiles
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Reader
 from codeconvoy.workers.tasks.proposal_writer import wait_for

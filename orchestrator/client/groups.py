@@ -26,12 +26,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.budget import decide_budget
 from codeconvoy.schemas.group.command import ci_of
 from codeconvoy.schemas.group.life import plan_group
-from codeconvoy.schemas.group.record import (
-    GroupMember,
-    GroupTarget,
-    JobGroup,
-    target_of,
-)
+from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup, target_of
 from codeconvoy.schemas.group.states import TargetState
 from codeconvoy.schemas.group.wishes import request_all, restate, switch_merging
 from codeconvoy.schemas.group_records import StatedCommand, TargetRequest

@@ -10,11 +10,7 @@ from functools import partial
 
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.actions.project.remote_job import (
-    choose_remote,
-    describe_divergence,
-    on_remote,
-)
+from codeconvoy.orchestrator.actions.project.remote_job import choose_remote, describe_divergence, on_remote
 from codeconvoy.orchestrator.fleet.addresses import find_connection
 from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.pools import find_pools

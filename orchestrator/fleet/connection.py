@@ -10,10 +10,7 @@ from dataclasses import replace
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.accounts import accounts_of, with_accounts
-from codeconvoy.orchestrator.fleet.addresses import (
-    find_connection,
-    is_on_demand,
-)
+from codeconvoy.orchestrator.fleet.addresses import find_connection, is_on_demand
 from codeconvoy.orchestrator.fleet.fleet import Fleet, wrong_partitions
 from codeconvoy.orchestrator.fleet.fleet_version import mismatch, own_version, read_version
 from codeconvoy.orchestrator.fleet.old_format import refuse_old_format

@@ -18,11 +18,7 @@ from codeconvoy.schemas.pull_request.acceptance import is_accepted, select_valid
 from codeconvoy.schemas.pull_request.ci_verdict import CiVerdict, request_for
 from codeconvoy.schemas.pull_request.queue import QueueTurn
 from codeconvoy.schemas.pull_request.record import PullRecord
-from codeconvoy.schemas.pull_request.retest import (
-    ASK_AGAIN_MS,
-    allows_merge,
-    has_verdict,
-)
+from codeconvoy.schemas.pull_request.retest import ASK_AGAIN_MS, allows_merge, has_verdict
 from codeconvoy.schemas.queue_records import MergeWish, PullEntry
 
 REFUSAL_MS = 45_000

@@ -5,13 +5,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from codeconvoy.schemas.advice import TERMINAL, Audience, Remedy
-from codeconvoy.schemas.pull_records import (
-    CommitStatus,
-    OpenRequest,
-    PullStage,
-    Retest,
-    SeenCheck,
-)
+from codeconvoy.schemas.pull_records import CommitStatus, OpenRequest, PullStage, Retest, SeenCheck
 
 
 class SendReply(NamedTuple):

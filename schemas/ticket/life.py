@@ -12,13 +12,7 @@ from codeconvoy.schemas.comment_commands import Verb, select_outsiders
 from codeconvoy.schemas.group.record import GroupMember
 from codeconvoy.schemas.job.stopped_work import Obstacles
 from codeconvoy.schemas.pull_records import PullRequestState, PullStage
-from codeconvoy.schemas.ticket.seen import (
-    BlockerState,
-    IssueCommand,
-    Labelling,
-    SeenIssue,
-    TicketRecord,
-)
+from codeconvoy.schemas.ticket.seen import BlockerState, IssueCommand, Labelling, SeenIssue, TicketRecord
 from codeconvoy.schemas.ticket.status import (
     FINISHED,
     STATUS_KEY,

@@ -16,11 +16,7 @@ from codeconvoy.workers.checkouts.replacement import replace_files
 from codeconvoy.workers.checkouts.sandboxed_git import UnreadableCheckout
 from codeconvoy.workers.checkouts.working_tree import CheckoutFiles, updating
 from codeconvoy.workers.sandbox.directory import Directory, set_owner
-from codeconvoy.workers.snapshots.git_directory import (
-    current_branch,
-    make_submodule,
-    move_repository,
-)
+from codeconvoy.workers.snapshots.git_directory import current_branch, make_submodule, move_repository
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange, Move, plan_move, with_edits
 

@@ -29,13 +29,7 @@ from codeconvoy.schemas.errors import (
     Unavailable,
     Unreachable,
 )
-from codeconvoy.workers.git.command import (
-    DEADLINE_SECONDS,
-    GitFailed,
-    RefListing,
-    git,
-    init_bare,
-)
+from codeconvoy.workers.git.command import DEADLINE_SECONDS, GitFailed, RefListing, git, init_bare
 from codeconvoy.workers.git.history_cache import is_partial
 from codeconvoy.workers.git.host_reply import HostReply
 from codeconvoy.workers.git.linked_worktrees import common_directory

@@ -14,9 +14,7 @@ from codeconvoy.schemas.named_checks import is_same_check
 from codeconvoy.schemas.options.table import CHECK_SETTINGS
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.renamed_folders import present_folder
-from codeconvoy.workers.project_settings.choice import (
-    directory_check,
-)
+from codeconvoy.workers.project_settings.choice import directory_check
 from codeconvoy.workers.project_settings.files import SettingsFiles
 
 JobsByDirectory = dict[str, tuple[JobState, JobSpec]]

@@ -29,12 +29,7 @@ from codeconvoy.workers.snapshots.layers import Layers
 from codeconvoy.workers.snapshots.lfs import LfsContents, Pointer
 from codeconvoy.workers.snapshots.path_rules import can_write
 from codeconvoy.workers.snapshots.shared_objects import WORK_BRANCH, History, SharedObjects
-from codeconvoy.workers.snapshots.submodules import (
-    FILE_NAME,
-    Declared,
-    open_submodule,
-    read_declared,
-)
+from codeconvoy.workers.snapshots.submodules import FILE_NAME, Declared, open_submodule, read_declared
 
 MAX_TREE_BYTES = 2 * 1024**3
 _LAYERS = weakref.WeakValueDictionary[tuple[Path, str], Layers]()

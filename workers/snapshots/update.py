@@ -22,9 +22,7 @@ from codeconvoy.workers.merge.markers import (
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.standalone import mark_conflicts
 from codeconvoy.workers.merge.text_merge import merge_text
-from codeconvoy.workers.merge.three_way import (
-    Clash,
-)
+from codeconvoy.workers.merge.three_way import Clash
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 

@@ -2,11 +2,7 @@
 
 from redis import RedisError
 
-from codeconvoy.orchestrator.fleet.client_records import (
-    current_owner,
-    write_fact,
-    write_workspace_fact,
-)
+from codeconvoy.orchestrator.fleet.client_records import current_owner, write_fact, write_workspace_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox, read_inbox_of
 from codeconvoy.orchestrator.views.results.remote_results import divergence_of

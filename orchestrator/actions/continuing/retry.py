@@ -19,13 +19,7 @@ from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.views.lookup import (
-    continuing_jobs,
-    find_job,
-    latest_retry,
-    latest_task,
-    task_in,
-)
+from codeconvoy.orchestrator.views.lookup import continuing_jobs, find_job, latest_retry, latest_task, task_in
 from codeconvoy.orchestrator.views.results.left_work import finishing_job
 from codeconvoy.schemas.commands import RetryCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable

@@ -28,9 +28,7 @@ from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.partial_clones import fetch_history, open_with_files
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source
-from codeconvoy.workers.project_settings.choice import (
-    choose_settings,
-)
+from codeconvoy.workers.project_settings.choice import choose_settings
 from codeconvoy.workers.project_settings.files import SettingsFiles
 from codeconvoy.workers.result.directories import held_to, present_job, present_jobs
 from codeconvoy.workers.result.goals import origins_of

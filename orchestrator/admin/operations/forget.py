@@ -51,12 +51,7 @@ from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
 from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
 from codeconvoy.workers.runtime.projection.workspace_index import entries_of
-from codeconvoy.workers.runtime.projection.workspace_layout import (
-    FORGOTTEN,
-    dump_marks,
-    head_field,
-    head_in,
-)
+from codeconvoy.workers.runtime.projection.workspace_layout import FORGOTTEN, dump_marks, head_field, head_in
 from codeconvoy.workers.runtime.store.partition_state import (
     INDEX,
     MemoryStore,

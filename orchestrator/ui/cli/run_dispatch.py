@@ -7,11 +7,7 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.client.options import read_job
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.ui.cli.common import (
-    Output,
-    is_interactive,
-    print_note,
-)
+from codeconvoy.orchestrator.ui.cli.common import Output, is_interactive, print_note
 from codeconvoy.orchestrator.ui.cli.connecting import terminal_control
 from codeconvoy.orchestrator.ui.cli.option_errors import naming_options
 from codeconvoy.orchestrator.ui.cli.piped_input import attach_stdin

@@ -12,9 +12,7 @@ from typing import Any
 import msgspec
 import typer
 
-from codeconvoy.orchestrator.actions.project.attaching import (
-    attach_to_message,
-)
+from codeconvoy.orchestrator.actions.project.attaching import attach_to_message
 from codeconvoy.orchestrator.actions.project.job_of_goals import check_goal_texts
 from codeconvoy.orchestrator.actions.submit import Preview
 from codeconvoy.orchestrator.client.control import JobControl

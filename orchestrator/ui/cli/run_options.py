@@ -5,9 +5,7 @@ from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.ui.cli.arguments import (
-    VerboseOption,
-)
+from codeconvoy.orchestrator.ui.cli.arguments import VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption
 from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags
 from codeconvoy.schemas.job_spec import MAX_PARALLEL

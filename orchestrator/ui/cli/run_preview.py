@@ -7,12 +7,7 @@ from rich.console import Console
 from codeconvoy.orchestrator.actions.submit import Preview
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain, short_line
-from codeconvoy.orchestrator.ui.cli.common import (
-    Output,
-    print_json,
-    stderr,
-    stdout,
-)
+from codeconvoy.orchestrator.ui.cli.common import Output, print_json, stderr, stdout
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
 from codeconvoy.schemas.job.campaign.task_goal import title_of
 

@@ -10,11 +10,7 @@ from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.board.urls import short_result_url
-from codeconvoy.orchestrator.ui.cli.common import (
-    has_live_view,
-    print_row,
-    stdout,
-)
+from codeconvoy.orchestrator.ui.cli.common import has_live_view, print_row, stdout
 from codeconvoy.orchestrator.ui.cli.connecting import read_fleet
 from codeconvoy.orchestrator.ui.cli.terminal.cells import printable
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines, other_lines

@@ -3,11 +3,7 @@
 from dataclasses import dataclass
 
 from codeconvoy.orchestrator.views.groups.group import count_held_by_pilot
-from codeconvoy.orchestrator.views.pull_requests.pull_status import (
-    PullStatus,
-    read_group_pulls,
-    status_of,
-)
+from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus, read_group_pulls, status_of
 from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.pull_request.whose_turn import PullTurn

@@ -12,11 +12,7 @@ from codeconvoy.schemas.named_checks import check_commands, shell_line
 from codeconvoy.schemas.project_setup import CheckCounts
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checks.check_setup import CheckSetup
-from codeconvoy.workers.checks.diagnosis import (
-    declared_packages,
-    diagnose_check,
-    remedy_for_prepare,
-)
+from codeconvoy.workers.checks.diagnosis import declared_packages, diagnose_check, remedy_for_prepare
 from codeconvoy.workers.checks.preflight.ignored_files import name_ignored_files
 from codeconvoy.workers.checks.runs.causes import find_failed_tests, shorten
 from codeconvoy.workers.checks.runs.junit import ReportedTest

@@ -26,13 +26,7 @@ from codeconvoy.workers.prepared.cache import PreparedCache
 from codeconvoy.workers.prepared.fresh_clone import FreshClone
 from codeconvoy.workers.prepared.inputs import digest, name_differences, select_inputs, versions
 from codeconvoy.workers.prepared.install_lock import install_lock
-from codeconvoy.workers.prepared.prepared import (
-    INPUTS,
-    Manifest,
-    Prepared,
-    measure,
-    store_files,
-)
+from codeconvoy.workers.prepared.prepared import INPUTS, Manifest, Prepared, measure, store_files
 from codeconvoy.workers.prepared.writes import WriteFinder
 from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.sandbox.command_log import CommandLog

@@ -22,12 +22,7 @@ from codeconvoy.workers.llm.clouds.cloud import Cloud, Platform, cloud_of
 from codeconvoy.workers.operating_system import is_in_container
 from codeconvoy.workers.presets.presets import Preset, preset_of, presets
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
-from codeconvoy.workers.sandbox.toolchains.programs import (
-    SYSTEM,
-    holds_home,
-    installation_of,
-    interpreter_of,
-)
+from codeconvoy.workers.sandbox.toolchains.programs import SYSTEM, holds_home, installation_of, interpreter_of
 
 MEGABYTE = 1024**2
 OWN_OPTIONS: Mapping[str, tuple[str, str]] = {

@@ -65,9 +65,7 @@ from codeconvoy.workers.git.forge.protocol import (
 )
 from codeconvoy.workers.git.forge.repeats import repeat_failed
 from codeconvoy.workers.git.forge.reviews import judge_reviews
-from codeconvoy.workers.git.forge.uploads import (
-    gitea_upload,
-)
+from codeconvoy.workers.git.forge.uploads import gitea_upload
 
 _QUOTE_CHARS = 160
 _LIMIT = "limit=50"

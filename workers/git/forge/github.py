@@ -55,10 +55,7 @@ from codeconvoy.workers.git.forge.protocol import (
 )
 from codeconvoy.workers.git.forge.repeats import repeat_failed
 from codeconvoy.workers.git.forge.reviews import judge_reviews
-from codeconvoy.workers.git.forge.uploads import (
-    github_upload,
-    signed_github_upload,
-)
+from codeconvoy.workers.git.forge.uploads import github_upload, signed_github_upload
 
 _DRAFT = "mutation($id: ID!) { %s(input: {pullRequestId: $id}) { pullRequest { isDraft } } }"
 _THREADS = """query($id: ID!, $after: String) { node(id: $id) { ... on PullRequest {

@@ -26,9 +26,7 @@ from codeconvoy.workers.git.forge.protocol import (
     PullRequest,
     RepositoryName,
 )
-from codeconvoy.workers.git.forge.uploads import (
-    gitlab_upload,
-)
+from codeconvoy.workers.git.forge.uploads import gitlab_upload
 
 _EDITS = ("changed the description", "changed title")
 """The words of GitLab's own notes about an edit."""

@@ -2,9 +2,7 @@
 
 import msgspec
 
-from codeconvoy.workers.git.forge.protocol import (
-    CodeLocation,
-)
+from codeconvoy.workers.git.forge.protocol import CodeLocation
 
 
 class GitLabUser(msgspec.Struct, frozen=True):

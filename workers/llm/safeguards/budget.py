@@ -22,13 +22,7 @@ import msgspec
 from cachetools import LRUCache
 from typing_extensions import override
 
-from codeconvoy.schemas.budget import (
-    Amounts,
-    Assumed,
-    Ceilings,
-    Ledger,
-    cap_of,
-)
+from codeconvoy.schemas.budget import Amounts, Assumed, Ceilings, Ledger, cap_of
 from codeconvoy.schemas.errors import BusError, CeilingReached, OverBudget, Unavailable
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
 from codeconvoy.schemas.job_spec import Budget

@@ -69,11 +69,7 @@ from codeconvoy.workers.llm.safeguards.cost_log import CostLoggingProvider
 from codeconvoy.workers.llm.safeguards.metered import MeteredProvider
 from codeconvoy.workers.llm.safeguards.prompt_storing import StoringProvider
 from codeconvoy.workers.llm.safeguards.rate_limit import LimitedProvider, LineState, Rates
-from codeconvoy.workers.llm.safeguards.recorded_replies import (
-    TTL_SECONDS,
-    RecordedProvider,
-    RedisReplies,
-)
+from codeconvoy.workers.llm.safeguards.recorded_replies import TTL_SECONDS, RecordedProvider, RedisReplies
 from codeconvoy.workers.llm.safeguards.redacting import RedactingProvider
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
 from codeconvoy.workers.llm.safeguards.shared_state import (

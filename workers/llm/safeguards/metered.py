@@ -15,13 +15,7 @@ from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.partial_reply import PartialReply
 from codeconvoy.workers.llm.prices import Price, budget_price
-from codeconvoy.workers.llm.provider import (
-    Call,
-    CallFailed,
-    Provider,
-    ProviderWrapper,
-    Reply,
-)
+from codeconvoy.workers.llm.provider import Call, CallFailed, Provider, ProviderWrapper, Reply
 from codeconvoy.workers.llm.safeguards.estimate import ReplySize, estimated_tokens, reported_tokens
 from codeconvoy.workers.llm.safeguards.worst_case import cost_of
 from codeconvoy.workers.llm.usage import Tokens

@@ -7,10 +7,7 @@ from itertools import zip_longest
 
 from tree_sitter import Node
 
-from codeconvoy.workers.merge.structural.items import (
-    Item,
-    ItemKind,
-)
+from codeconvoy.workers.merge.structural.items import Item, ItemKind
 from codeconvoy.workers.merge.structural.languages import Syntax
 from codeconvoy.workers.merge.structural.matching import match
 

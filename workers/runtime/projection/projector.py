@@ -18,13 +18,7 @@ from codeconvoy.schemas.workspace.state import File, Workspace
 from codeconvoy.workers.runtime.bus.forgotten import Ends, MarkedKeys
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
 from codeconvoy.workers.runtime.bus.records import ReadAhead, decoded
-from codeconvoy.workers.runtime.engine.fold_consumer import (
-    Changes,
-    Observer,
-    Silent,
-    Wanted,
-    not_loaded,
-)
+from codeconvoy.workers.runtime.engine.fold_consumer import Changes, Observer, Silent, Wanted, not_loaded
 from codeconvoy.workers.runtime.projection import workspace_layout as workspace_fields
 from codeconvoy.workers.runtime.projection.fields import (
     CHANGE,

@@ -23,9 +23,7 @@ from codeconvoy.workers.git.publish import check_name_free, check_not_checked_ou
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trailers import of_commit
 from codeconvoy.workers.git.trees import files_of
-from codeconvoy.workers.project_settings.choice import (
-    directory_check,
-)
+from codeconvoy.workers.project_settings.choice import directory_check
 from codeconvoy.workers.result.identity import repository_name
 from codeconvoy.workers.result.included_work import fork_point
 from codeconvoy.workers.result.ledger import ResultLedger

@@ -15,9 +15,7 @@ from codeconvoy.orchestrator.views.needs_person.pilots_and_pulls import (
 )
 from codeconvoy.orchestrator.views.results.inbox import by_job, goals_now
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.workers.runtime.projection.job_search import (
-    with_families,
-)
+from codeconvoy.workers.runtime.projection.job_search import with_families
 from codeconvoy.workers.runtime.projection.protocol import RECENT_JOBS
 
 JOBS_PER_PAGE = 50

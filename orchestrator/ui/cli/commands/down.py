@@ -13,10 +13,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.hosting.local.data_directory import LOGS, fleet_process, is_up
 from codeconvoy.orchestrator.hosting.local.job_fleet import jobs_of_roles
-from codeconvoy.orchestrator.hosting.local.reservations import (
-    STOP_SECONDS,
-    join,
-)
+from codeconvoy.orchestrator.hosting.local.reservations import STOP_SECONDS, join
 from codeconvoy.orchestrator.ui.cli.common import print_note
 from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.orchestrator.ui.cli.interrupts import cancel_and_wait

@@ -51,17 +51,8 @@ from codeconvoy.schemas.project_setup import ProjectSettings
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.checks.check_setup import CheckSetup, check_reporting
 from codeconvoy.workers.ecosystems.catalog import default_inputs
-from codeconvoy.workers.ecosystems.repository import (
-    JoinedCommands,
-    Layout,
-    detect_layout,
-    join_commands,
-)
-from codeconvoy.workers.project_settings.defaults import (
-    FILE_NAME,
-    JobDefaults,
-    read_defaults,
-)
+from codeconvoy.workers.ecosystems.repository import JoinedCommands, Layout, detect_layout, join_commands
+from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults, read_defaults
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 

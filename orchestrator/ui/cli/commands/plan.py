@@ -12,9 +12,7 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.job_file.plans import job_file_text, planned_job
-from codeconvoy.orchestrator.ui.cli.arguments import (
-    VerboseOption,
-)
+from codeconvoy.orchestrator.ui.cli.arguments import VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout
 from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags

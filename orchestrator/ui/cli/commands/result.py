@@ -10,11 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.applying.apply import (
-    Applied,
-    ApplyOptions,
-    PendingApply,
-)
+from codeconvoy.orchestrator.actions.applying.apply import Applied, ApplyOptions, PendingApply
 from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.actions.applying.merge_check import GoalRefused, MergeRefused
 from codeconvoy.orchestrator.actions.applying.plan import describe_commits

@@ -7,10 +7,7 @@ import typer
 
 from codeconvoy.orchestrator.fleet.garbage_collector import loading_modules
 from codeconvoy.orchestrator.ui.cli.arguments import UncommittedOption
-from codeconvoy.orchestrator.ui.cli.common import (
-    Output,
-    OutputOption,
-)
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption
 from codeconvoy.orchestrator.ui.cli.job_flags import job_flag
 from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions

@@ -8,10 +8,7 @@ from typing import Annotated
 import typer
 
 from codeconvoy.orchestrator.actions.continuing.limits import refuse_for_group
-from codeconvoy.orchestrator.actions.project.attaching import (
-    TypedText,
-    attach_to_message,
-)
+from codeconvoy.orchestrator.actions.project.attaching import TypedText, attach_to_message
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID

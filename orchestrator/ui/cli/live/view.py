@@ -9,10 +9,7 @@ from rich.console import Console
 from rich.text import Text
 from typing_extensions import override
 
-from codeconvoy.orchestrator.actions.project.attaching import (
-    TypedText,
-    attach_to_message,
-)
+from codeconvoy.orchestrator.actions.project.attaching import TypedText, attach_to_message
 from codeconvoy.orchestrator.client.steering import Steering, Stopped
 from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings

@@ -383,6 +383,8 @@ class Void(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvo
     """See `Worked.failed_turns`."""
     group_usd: float = 0.0
     """The amount of the group's budget, if the round `is_over_budget` because of that."""
+    contested: tuple[str, ...] = ()
+    """The files in which the round's draft has conflicts. The job treats it as sent back."""
 
 
 class Close(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Close"):

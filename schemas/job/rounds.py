@@ -317,6 +317,8 @@ def _on_not_landed(step: Step, state: TaskState, answer: Answer) -> None:
         answer = msgspec.structs.replace(answer, reason=f"{refusal.reason}. {refusal.remedy}")
     if answer.is_over_budget:
         end_by_budget(step, answer.reason, answer.ceiling, answer.group_usd)
+    if answer.kind is AnswerKind.VOID and answer.contested:
+        answer = msgspec.structs.replace(answer, kind=AnswerKind.SENT_BACK, strategies=(Strategy.REWORK,))
     is_conflict = answer.kind is AnswerKind.SENT_BACK and not answer.stale
     if is_conflict and state.merge is None:
         step.count(conflicts=1)

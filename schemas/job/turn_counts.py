@@ -30,7 +30,11 @@ def note_next_cause(state: TaskState, answer: Answer) -> TaskState:
     work = state.task.work
     if not isinstance(work, EditWork | CarryWork):
         return state
-    if answer.kind is AnswerKind.VOID and not answer.check_cause and isinstance(work, EditWork):
+    if (
+        answer.kind is AnswerKind.VOID
+        and not (answer.check_cause or answer.contested)
+        and isinstance(work, EditWork)
+    ):
         return state  # if the round has had no turn, its cause still applies
     cause = TurnCause(_classify_answer(answer), answer.contested[:MAX_TURN_PATHS])
     return replace(state, paid_turns=state.paid_turns.updated(next_cause=cause))

@@ -255,6 +255,7 @@ def _void(workspace: Workspace, void: Void) -> Answer:
         refusal=void.refusal,
         check_cause=void.check_cause[:MAX_REASON_CHARS],
         failed_tests=void.failed_tests,
+        contested=void.contested[:MAX_CONTESTED],
     )
 
 

@@ -26,6 +26,11 @@ def fleet(redis_server, tmp_path_factory):
         yield fleet
 
 
+@pytest.fixture(autouse=True)
+def slow_check(monkeypatch):
+    monkeypatch.setattr("codeconvoy.schemas.workspace.stacked_reworks.SLOW_CHECK_SECONDS", 0)
+
+
 class StackedJob:
     """A job whose gate is held, with the rework `upper` queued on top of the rework `lower`."""
 
@@ -35,7 +40,6 @@ class StackedJob:
         self.place = Place(fleet, None, directory)
         self._has_all = False
         self._is_held = True
-        monkeypatch.setattr("codeconvoy.schemas.workspace.stacked_reworks.SLOW_CHECK_SECONDS", 0)
         monkeypatch.setattr(AgentCheck, "failure", AsyncMock(return_value=None))
         monkeypatch.setattr(Gate, "_expects_more", self._holds_gate)
         goals = [sed((ADD + BREAK).format(name, breaks)) for name in "abc"]
@@ -78,7 +82,7 @@ def test_both_reworks_land_after_one_run(fleet, tmp_path, monkeypatch):
     assert [(change.snapshot, change.stamp.size) for change in changes[1:]] == [(1, 2), (2, 2)]
 
 
-@pytest.mark.parametrize(("breaks", "turns"), [(2, [1, 3, 3]), (3, [1, 2, 3])], ids=["lower", "upper"])
+@pytest.mark.parametrize(("breaks", "turns"), [(2, [1, 3, 2]), (3, [1, 2, 3])], ids=["lower", "upper"])
 def test_a_faulty_rework_is_repaired(fleet, tmp_path, monkeypatch, breaks, turns):
     assert StackedJob(fleet, tmp_path, monkeypatch, breaks).finish() == turns
 
@@ -111,3 +115,19 @@ def test_a_stacked_round_that_is_delivered_again_continues_its_draft(fleet, tmp_
 
     monkeypatch.setattr(EditRound, "complete", fail_once)
     assert StackedJob(fleet, tmp_path, monkeypatch).finish() == [1, 2, 3]
+
+
+def test_agents_that_write_the_line_from_memory_take_turns_too(fleet, tmp_path, monkeypatch):
+    holds_gate = AsyncMock(return_value=True)
+    monkeypatch.setattr(Gate, "_expects_more", holds_gate)
+    late = "until test -e line; do sleep 0.1; done; "
+    late += "test -e turns-{0} || {{ echo {0} > line; echo turn > turns-{0}; exit; }}; "
+    goals = [sed(ADD.format("a")), *(sed((late + ADD).format(name)) for name in "bcd")]
+    place = Place(fleet, None, tmp_path)
+    job_id = fleet.submit(place.job(*goals, check="true"))
+    fleet.wait_job(job_id, lambda job: job.tally.turns.get("first") == 4, "all agents have begun")
+    holds_gate.return_value = False
+    job = fleet.ended(job_id)
+    assert sorted(place.files(job.published.branch)["line"].split()) == [b"a", b"b", b"c", b"d"]
+    assert job.tally.turns == {"first": 4, "conflict": 3}
+    fleet.convoy("audit").good()

@@ -14,13 +14,7 @@ from codeconvoy.schemas.carried import NO_CHANGE, CarriedChange
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.proposals import (
-    SCRIPT_AUTHOR,
-    LeftOut,
-    ProposalRecord,
-    Proposed,
-    StoredResult,
-)
+from codeconvoy.schemas.proposals import SCRIPT_AUTHOR, LeftOut, ProposalRecord, Proposed, StoredResult
 from codeconvoy.schemas.tasks import AddedTests, Task
 from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.schemas.workspace.stacked_reworks import renumber

@@ -21,7 +21,8 @@ from functools import partial
 
 import msgspec
 
-from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, Unavailable
+from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, TurnNeeded, Unavailable
+from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.proposals import SCRIPT_AUTHOR, LeftOut, Proposed, ScriptRun, StoredResult
 from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.tasks import EditWork
@@ -43,9 +44,7 @@ from codeconvoy.workers.coding.rounds.drafts import (
     storing_draft,
 )
 from codeconvoy.workers.coding.rounds.finished_turns import awaits_judgement, is_of_round
-from codeconvoy.workers.coding.rounds.judgement import (
-    outside_of,
-)
+from codeconvoy.workers.coding.rounds.judgement import outside_of
 from codeconvoy.workers.coding.rounds.others_work import OthersWork, Reconciled, change_title
 from codeconvoy.workers.coding.rounds.report_pictures import ReportPictures
 from codeconvoy.workers.coding.rounds.reporting import open_points
@@ -58,9 +57,7 @@ from codeconvoy.workers.coding.turns.activities import Activity
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
-from codeconvoy.workers.coding.wording.first_message import (
-    paragraphs,
-)
+from codeconvoy.workers.coding.wording.first_message import paragraphs
 from codeconvoy.workers.coding.wording.hand_edits import EDITED_BY_HAND, edited_by_hand_message
 from codeconvoy.workers.coding.wording.message_form import open_points_message
 from codeconvoy.workers.coding.wording.messages import stacked_message, still_red_message
@@ -261,9 +258,18 @@ class EditRound:
                 self._state.objection = ""
             raise
         if isinstance(verdict, Objection):
+            if verdict.marked and self._needs_turn():
+                raise TurnNeeded(verdict.reason, verdict.marked)
             self._judge.restore_assessment()
             return replace(verdict, message=self._with_open_points(verdict.message))
         return verdict
+
+    def _needs_turn(self) -> bool:
+        """Return whether a conflict has to wait. Of simultaneous resolutions, only one could land."""
+        terms = self.task.terms
+        may_wait = terms.takes_turns and terms.may_rework and Strategy.REWORK in terms.strategies
+        is_overtaken = not self.task.feedback and self.checkout.snapshot > self.task.after
+        return may_wait and is_overtaken and self._stores_failure and not self.run.program.starts_over
 
     def _with_open_points(self, message: str) -> str:
         # A script may search its message for words, and would find its own output there.
@@ -286,7 +292,7 @@ class EditRound:
         if isinstance(verdict, Reconciled):
             return verdict
         if isinstance(verdict, Objection):
-            message = verdict.message
+            message = paragraphs(verdict.message, draft.objection)
         return await self._run_agent(description, message)
 
     async def _run_script(self) -> ScriptRun | None:

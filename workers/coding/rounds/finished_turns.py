@@ -14,7 +14,7 @@ def is_of_round(draft: StoredResult, task: Task) -> bool:
 
 def awaits_judgement(draft: StoredResult, task: Task) -> bool:
     """Return whether a draft is to be judged before its agent runs again."""
-    if is_of_round(draft, task):
+    if is_of_round(draft, task) or (task.was_overtaken and draft.proposal.task_id == task.task_id):
         return draft.is_unjudged
     # A new job begins with the feedback of the earlier one, which the draft has answered.
     was_sent_back = task.round > 1 and bool(task.feedback)
@@ -27,7 +27,8 @@ async def was_left_without_verdict(tools: Tools, task: Task, draft: ProposalReco
     if tools.jobs is None or not (isinstance(draft.payload, Proposed) and draft.payload.edits):
         return False
     if draft.task_id == task.task_id:
-        is_undecided = await _was_resumed_undecided(tools, task)
+        has_lost_base = bool(draft.payload.stacked_on) and task.was_overtaken and draft.round < task.round
+        is_undecided = has_lost_base or await _was_resumed_undecided(tools, task)
     else:
         job = await tools.jobs.job(draft.job_id)
         state = job.tasks.get(draft.task_id) if job else None

@@ -158,7 +158,7 @@ def undoes_others(undoings: Sequence[Undoing], collected: Collected) -> Objectio
     message = paragraphs(messages.conflict_message(marked, {}, ()), messages.markers_note(conflicts))
     reason = f"it would undo the work of others in {named}"
     paths = tuple(dict.fromkeys(undoing.path for undoing in undoings))
-    return Objection(reason, message, is_conflict=True, undone_paths=paths)
+    return Objection(reason, message, is_conflict=True, undone_paths=paths, marked=marked)
 
 
 def _brief(named: str, count: int) -> str:

@@ -24,11 +24,7 @@ from codeconvoy.workers.coding.wording.messages import (
     unfinished_merge_message,
 )
 from codeconvoy.workers.coding.wording.other_changes import OtherChanges
-from codeconvoy.workers.coding.wording.undo_notice import (
-    UndoNotice,
-    undone_changes,
-    write_notice,
-)
+from codeconvoy.workers.coding.wording.undo_notice import UndoNotice, undone_changes, write_notice
 from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.merge.concurrent.across_files import locate_change
 from codeconvoy.workers.merge.concurrent.fate import Fate, Trace, trace_changes

@@ -95,4 +95,7 @@ async def unstack_draft(checkouts: Checkouts, records: Records, stored: StoredRe
         unstacked_message(list(map(change_title, gone))),
         rebased_message(rebased.conflicts, rebased.changed),
     )
-    return msgspec.structs.replace(moved, objection=paragraphs(*news, stored.objection))
+    is_unjudged = stored.is_unjudged and not rebased.conflicts
+    return msgspec.structs.replace(
+        moved, is_unjudged=is_unjudged, objection=paragraphs(*news, stored.objection)
+    )

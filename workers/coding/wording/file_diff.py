@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import pygit2
 
-from codeconvoy.workers.merge.regions import BINARY_PROBE
+from codeconvoy.workers.merge.regions import is_binary_to_git
 
 MAX_HUNK_LINES = 12
 """A longer hunk is cut, so that a new function does not crowd out the changed lines below it."""
@@ -29,7 +29,7 @@ class FileDiff(NamedTuple):
 
 def diff_file(path: str, old: bytes, new: bytes, edited: bytes | None = None) -> FileDiff:
     """Compare two versions. If the agent's own is given as `edited`, only the lines that it undoes matter."""
-    if any(b"\0" in text[:BINARY_PROBE] or len(text) > _MAX_DIFFED_BYTES for text in (old, new)):
+    if any(is_binary_to_git(text) or len(text) > _MAX_DIFFED_BYTES for text in (old, new)):
         return FileDiff(path)
     patch = pygit2.Patch.create_from(old, new, context_lines=1)  # its hunks point into its memory
     hunks = [

@@ -9,10 +9,7 @@ from codeconvoy.schemas.gate_records import DirectoryCheck
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.prompt_parts import KEEP_TESTS
 from codeconvoy.workers.coding.wording.message_form import describe_form
-from codeconvoy.workers.coding.wording.messages import (
-    listed,
-    scope_of,
-)
+from codeconvoy.workers.coding.wording.messages import listed, scope_of
 from codeconvoy.workers.coding.wording.pull_request_form import description_request
 from codeconvoy.workers.git.trailers import one_line
 from codeconvoy.workers.sandbox.services.ready_made import variables_of

@@ -18,9 +18,10 @@ from codeconvoy.workers.merge.concurrent.balance import (
 from codeconvoy.workers.merge.concurrent.renames import Renames, rename, rename_change
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, TextChange
 from codeconvoy.workers.merge.file_history import split_lines
+from codeconvoy.workers.merge.line_diff import Block
 from codeconvoy.workers.merge.markers import original_of
 from codeconvoy.workers.merge.moved_code.blocks import MIN_LINES, find_blocks
-from codeconvoy.workers.merge.moved_code.lines import Block, diff_lines, indentation
+from codeconvoy.workers.merge.moved_code.lines import diff_lines, indentation
 
 MIN_COPIED_LINES = 3
 """The fewest equal lines that count as a copy, besides imports and comments."""

@@ -15,7 +15,8 @@ from typing import NamedTuple
 
 from codeconvoy.workers.merge.concurrent.work import TextChange
 from codeconvoy.workers.merge.file_history import count_changed_lines
-from codeconvoy.workers.merge.losses import hunks, is_like, without_comments
+from codeconvoy.workers.merge.line_diff import hunks
+from codeconvoy.workers.merge.losses import is_like, without_comments
 from codeconvoy.workers.source_code.charset import as_utf_8
 
 _TOKEN = re.compile(r"\w+|[-+*/%<>=!&|^~?@]+")

@@ -8,7 +8,7 @@ from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.proposals import Notice
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.merge.file_history import FileVersion, History, find_renames
-from codeconvoy.workers.merge.regions import BINARY_PROBE
+from codeconvoy.workers.merge.regions import is_binary_to_git
 
 
 class TextChange(NamedTuple):
@@ -55,7 +55,7 @@ class ConcurrentWork:
             return True
         if entry.mode not in (Mode.FILE, Mode.EXECUTABLE) or entry.blob not in self.contents:
             return False
-        return b"\0" not in self.read(entry)[:BINARY_PROBE]
+        return not is_binary_to_git(self.read(entry))
 
     def is_deleted(self, path: str) -> bool:
         return path in self.edits and self.edits[path].after is None

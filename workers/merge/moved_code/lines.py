@@ -6,8 +6,7 @@ from difflib import SequenceMatcher
 
 from pygit2.enums import DiffOption
 
-from codeconvoy.workers.merge.line_diff import Block as Block
-from codeconvoy.workers.merge.line_diff import hunks
+from codeconvoy.workers.merge.line_diff import Block, hunks
 
 Lines = Sequence[bytes]
 WORD = re.compile(rb"[\w\x80-\xff]{2,}")

@@ -22,7 +22,7 @@ _NAMED_COMMITS = 3
 _SUBJECT_CHARS = 72
 
 
-class GoalChoice(NamedTuple):
+class ChoiceWording(NamedTuple):
     """The words for what the user has done with other goals."""
 
     request: str
@@ -36,9 +36,9 @@ _WITHOUT = (
     "edits may still hold their lines, on your side of a conflict or in code that you have moved or copied. "
     f"Take them back there too. {_ADAPTED}"
 )
-DROPPED = GoalChoice(_WITHOUT.format("dropped"), "The removal of dropped work")
-POSTPONED = GoalChoice(_WITHOUT.format("postponed"), "The removal of postponed work")
-PUT_BEFORE = GoalChoice(
+DROPPED = ChoiceWording(_WITHOUT.format("dropped"), "The removal of dropped work")
+POSTPONED = ChoiceWording(_WITHOUT.format("postponed"), "The removal of postponed work")
+PUT_BEFORE = ChoiceWording(
     "Make your goal build on the changes below, and leave them as they are. The user has put them before "
     f"yours. {_ADAPTED}",
     "Work that was put before yours",
@@ -62,7 +62,7 @@ def describe_new_commits(
     return "\n".join((f"{request} Your copy now has these commits:", *entries, *more))
 
 
-def describe_changes(choice: GoalChoice, changes: Sequence[Change]) -> tuple[str, str]:
+def describe_changes(choice: ChoiceWording, changes: Sequence[Change]) -> tuple[str, str]:
     """Return the request that lists the changes of other goals for an author, and their title in one line."""
     names = first_names([one_line(change.summary, _SUBJECT_CHARS) for change in changes], _NAMED_COMMITS)
     lines = [choice.request]

@@ -6,20 +6,22 @@ import pygit2
 from pygit2.enums import DiffOption
 
 
-class Block(NamedTuple):
+class LineSpans(NamedTuple):
     """Lines of one text, and the lines that they have become in another. Both are numbered from 0."""
 
     old: range
     new: range
 
 
-def hunks(before: bytes, after: bytes, nearby: int = 0, flags: DiffOption = DiffOption.NORMAL) -> list[Block]:
+def hunks(
+    before: bytes, after: bytes, nearby: int = 0, flags: DiffOption = DiffOption.NORMAL
+) -> list[LineSpans]:
     """Return the edits of a text. Those with up to `nearby` lines between them are joined."""
     patch = pygit2.Patch.create_from(
         before, after, flag=DiffOption.FORCE_TEXT | flags, context_lines=0, interhunk_lines=nearby
     )
     return [
-        Block(_span(hunk.old_start, hunk.old_lines), _span(hunk.new_start, hunk.new_lines))
+        LineSpans(_span(hunk.old_start, hunk.old_lines), _span(hunk.new_start, hunk.new_lines))
         for hunk in patch.hunks
     ]
 

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Mapping
 from io import BytesIO
 from typing import NamedTuple
 
-from codeconvoy.workers.merge.line_diff import Block, hunks
+from codeconvoy.workers.merge.line_diff import LineSpans, hunks
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
 
@@ -43,5 +43,5 @@ def share_of(numbers: Collection[int], resolved: TextEdit, edits: Mapping[int, T
     return b"".join(lines)
 
 
-def _touches(lines: range, edits: Iterable[Block]) -> bool:
+def _touches(lines: range, edits: Iterable[LineSpans]) -> bool:
     return any(lines.start <= edit.old.stop and edit.old.start <= lines.stop for edit in edits)

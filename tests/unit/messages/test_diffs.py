@@ -1,7 +1,12 @@
 """Which lines of the changes of others a message shows, and which it leaves to a file."""
 
 from codeconvoy.schemas.events import Entry, Mode
-from codeconvoy.workers.coding.wording.file_diff import MAX_EXCERPT_CHARS, MAX_HUNK_LINES, FileDiff, diff_file
+from codeconvoy.workers.coding.wording.file_diff import (
+    MAX_EXCERPT_CHARS,
+    MAX_HUNK_LINES,
+    QuotedDiff,
+    diff_file,
+)
 from codeconvoy.workers.coding.wording.other_changes import (
     MAX_DIFF_CHARS,
     OtherChange,
@@ -36,11 +41,11 @@ def test_a_wide_rename_is_cut():
 
 
 def test_a_binary_file_has_no_lines():
-    assert diff_file("a", b"text\n", b"\0") == FileDiff("a")
+    assert diff_file("a", b"text\n", b"\0") == QuotedDiff("a")
 
 
 def test_only_lines_without_room_need_a_file():
-    diffs = [FileDiff(name, name * MAX_DIFF_CHARS, name * MAX_DIFF_CHARS) for name in "ab"]
+    diffs = [QuotedDiff(name, name * MAX_DIFF_CHARS, name * MAX_DIFF_CHARS) for name in "ab"]
     assert not whole_diffs({1: OtherChange("One", diffs=diffs[:1])})
     both = {1: OtherChange("Both", diffs=diffs)}
     assert list_changes(both).endswith("aaa\n  b")
@@ -71,7 +76,7 @@ def test_a_hunk_that_just_fits_has_no_ellipsis():
 
 
 def test_a_very_large_file_has_no_lines():
-    assert diff_file("a", b"text\n", LINES * 300) == FileDiff("a")
+    assert diff_file("a", b"text\n", LINES * 300) == QuotedDiff("a")
 
 
 def test_a_question_stands_beside_its_file():

@@ -16,7 +16,7 @@ _MAX_DIFFED_BYTES = 1_000_000
 _GAP = "…"
 
 
-class FileDiff(NamedTuple):
+class QuotedDiff(NamedTuple):
     """What one change has done to one file."""
 
     path: str
@@ -27,10 +27,10 @@ class FileDiff(NamedTuple):
     note: str = ""
 
 
-def diff_file(path: str, old: bytes, new: bytes, edited: bytes | None = None) -> FileDiff:
+def diff_file(path: str, old: bytes, new: bytes, edited: bytes | None = None) -> QuotedDiff:
     """Compare two versions. If the agent's own is given as `edited`, only the lines that it undoes matter."""
     if any(is_binary_to_git(text) or len(text) > _MAX_DIFFED_BYTES for text in (old, new)):
-        return FileDiff(path)
+        return QuotedDiff(path)
     patch = pygit2.Patch.create_from(old, new, context_lines=1)  # its hunks point into its memory
     hunks = [
         [
@@ -53,7 +53,7 @@ def diff_file(path: str, old: bytes, new: bytes, edited: bytes | None = None) ->
             room -= len(text)
     if shown and len(shown) < len(hunks):
         shown.append(f"{_GAP} ({len(hunks) - len(shown)} of {len(hunks)} hunks not shown)")
-    return FileDiff(path, "\n".join(line for hunk in hunks for line in hunk), "\n".join(shown))
+    return QuotedDiff(path, "\n".join(line for hunk in hunks for line in hunk), "\n".join(shown))
 
 
 def _format(line: pygit2.DiffLine) -> str:

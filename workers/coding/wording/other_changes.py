@@ -6,7 +6,7 @@ from textwrap import indent
 from typing import NamedTuple
 
 from codeconvoy.schemas.excerpts import first_names
-from codeconvoy.workers.coding.wording.file_diff import FileDiff
+from codeconvoy.workers.coding.wording.file_diff import QuotedDiff
 
 MAX_CHANGES = 50
 MAX_FILES_OF_CHANGE = 10
@@ -22,7 +22,7 @@ class OtherChange(NamedTuple):
     title: str
     paths: Sequence[str] = ()
     """Files that are only named."""
-    diffs: Sequence[FileDiff] = ()
+    diffs: Sequence[QuotedDiff] = ()
     added: Sequence[str] = ()
     """The files that it has created. The agent can't have read them, and its own may clash with them."""
     files: int = 0

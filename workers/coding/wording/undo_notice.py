@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from codeconvoy.workers.coding.wording.file_diff import FileDiff, diff_file
+from codeconvoy.workers.coding.wording.file_diff import QuotedDiff, diff_file
 from codeconvoy.workers.coding.wording.first_message import paragraphs
 from codeconvoy.workers.coding.wording.messages import changes_message, listed
 from codeconvoy.workers.coding.wording.other_changes import (
@@ -77,11 +77,11 @@ def undone_changes(
         contents: by blob id.
         edited: the agent's version of each file, by path.
     """
-    diffs: dict[int, list[FileDiff]] = {}
+    diffs: dict[int, list[QuotedDiff]] = {}
     for path, changes, question in undoings:
         for before, after in changes:
             old, new = (contents.get(file.entry.blob, b"") if file.entry else b"" for file in (before, after))
-            diff = diff_file(path, old, new, edited.get(path, b"")) if after.entry else FileDiff(path)
+            diff = diff_file(path, old, new, edited.get(path, b"")) if after.entry else QuotedDiff(path)
             notes = [*_moves(path, before, after)]
             if question == MARKED:  # the quoted conflict has the lines that matter
                 diff = diff._replace(excerpt="")

@@ -42,7 +42,7 @@ _MIN_DELETED_LINES = 3
 
 
 @dataclass(frozen=True)
-class Evidence:
+class LineEvidence:
     """Compares one change of a file with an agent's edits. Line numbers refer to `edited.before`."""
 
     change: TextChange

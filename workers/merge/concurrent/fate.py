@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from codeconvoy.workers.merge.concurrent import whole_files
 from codeconvoy.workers.merge.concurrent.balance import Balance, strip_lines
-from codeconvoy.workers.merge.concurrent.evidence import Evidence
+from codeconvoy.workers.merge.concurrent.evidence import LineEvidence
 from codeconvoy.workers.merge.concurrent.places import Places
 from codeconvoy.workers.merge.concurrent.renames import (
     Renames,
@@ -92,7 +92,7 @@ class _Verdict(NamedTuple):
     """The agent's text shows that it knew the change."""
 
 
-def _weigh(evidence: Evidence, *, has_notice: bool) -> _Verdict:
+def _weigh(evidence: LineEvidence, *, has_notice: bool) -> _Verdict:
     """Decide on a change whose lines the agent has touched."""
     is_credible = evidence.is_conclusive and not evidence.brings_back
     if is_credible and not evidence.unexplained:
@@ -172,7 +172,7 @@ class _Tracer:
             change = TextChange(own.path, texts[step - 1], texts[step])
             written = {line for line, writer in enumerate(writers) if writer == step}
             carried = {rename(line, renames) for line in self._find_carried_lines(history[index].change)}
-            evidence = Evidence(change, own, targets, mine, written, touched, carried)
+            evidence = LineEvidence(change, own, targets, mine, written, touched, carried)
             # Blame does not show that a deleted line is back in moved code.
             has_returned = (targets or evidence.is_disturbed) and evidence.brings_back
             if (step in lacking or has_returned) and not shares_only_headings(change, own):

@@ -18,7 +18,7 @@ from codeconvoy.workers.merge.concurrent.balance import (
 from codeconvoy.workers.merge.concurrent.renames import Renames, rename, rename_change
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, TextChange
 from codeconvoy.workers.merge.file_history import split_lines
-from codeconvoy.workers.merge.line_diff import Block
+from codeconvoy.workers.merge.line_diff import LineSpans
 from codeconvoy.workers.merge.markers import original_of
 from codeconvoy.workers.merge.moved_code.blocks import MIN_LINES, find_blocks
 from codeconvoy.workers.merge.moved_code.lines import diff_lines, indentation
@@ -100,7 +100,7 @@ class Places:
                 return True
         return False
 
-    def _is_left_out(self, path: str, new: Sequence[bytes], hunk: Block) -> bool:
+    def _is_left_out(self, path: str, new: Sequence[bytes], hunk: LineSpans) -> bool:
         added = {new[line].strip() for line in hunk.new} & self._current.lines.keys()
         return not set(filter(has_word, added)) <= self._arrivals[path]
 
@@ -128,7 +128,7 @@ def _has_received(added: Set[bytes], left: Set[bytes]) -> bool:
     return len(added & left) >= MIN_LINES
 
 
-def _continues(old: Sequence[bytes], new: Sequence[bytes], hunk: Block, copied: range) -> bool:
+def _continues(old: Sequence[bytes], new: Sequence[bytes], hunk: LineSpans, copied: range) -> bool:
     """Return whether a hunk appends lines to the body of a copied definition."""
     if hunk.old or hunk.old.start < copied.stop or any(map(bytes.strip, old[copied.stop : hunk.old.start])):
         return False

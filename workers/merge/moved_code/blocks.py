@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Set
 from itertools import pairwise
 
 from codeconvoy.workers.merge.file_history import split_lines
-from codeconvoy.workers.merge.line_diff import Block
+from codeconvoy.workers.merge.line_diff import LineSpans
 from codeconvoy.workers.merge.moved_code.lines import (
     Lines,
     diff_lines,
@@ -29,7 +29,7 @@ Anchors = list[tuple[int, int]]
 """The old and the new number of each anchor, in the old order."""
 
 
-def find_blocks(source: bytes, before: bytes, after: bytes) -> list[Block]:
+def find_blocks(source: bytes, before: bytes, after: bytes) -> list[LineSpans]:
     """Return the runs of `source` that an edit has put into a file, also if they are still in `source`."""
     old = split_lines(source)
     new = split_lines(after)
@@ -52,7 +52,9 @@ def find_anchors(old: Mapping[bytes, int], new: Mapping[bytes, int]) -> Anchors:
     return sorted((old[text], new[text]) for text in old.keys() & new.keys())
 
 
-def grow_blocks(old: Lines, new: Lines, anchors: Anchors, barriers: Set[int] = frozenset()) -> list[Block]:
+def grow_blocks(
+    old: Lines, new: Lines, anchors: Anchors, barriers: Set[int] = frozenset()
+) -> list[LineSpans]:
     """Return the blocks around anchors, in the old order. They overlap neither each other nor `barriers`."""
     growth = _Growth(old, new, anchors, barriers)
     runs = [growth.grow(*anchor) for anchor in anchors if anchor[0] not in growth.taken_old]
@@ -60,7 +62,9 @@ def grow_blocks(old: Lines, new: Lines, anchors: Anchors, barriers: Set[int] = f
     for previous, run in pairwise(runs):
         if growth.can_join(previous, run):
             first = blocks.pop()
-            blocks.append(Block(range(first.old.start, run.old.stop), range(first.new.start, run.new.stop)))
+            blocks.append(
+                LineSpans(range(first.old.start, run.old.stop), range(first.new.start, run.new.stop))
+            )
         else:
             blocks.append(run)
     return [block for block in blocks if sum(1 for at in block.old if has_word(old[at])) >= MIN_LINES]
@@ -77,15 +81,15 @@ class _Growth:
         self.taken_old = set(barriers)
         self._taken_new = set[int]()
 
-    def grow(self, old: int, new: int) -> Block:
+    def grow(self, old: int, new: int) -> LineSpans:
         above = self._count_matches(old, new, -1)
         below = self._count_matches(old, new, 1)
-        run = Block(range(old - above, old + below + 1), range(new - above, new + below + 1))
+        run = LineSpans(range(old - above, old + below + 1), range(new - above, new + below + 1))
         self.taken_old.update(run.old)
         self._taken_new.update(run.new)
         return run
 
-    def can_join(self, first: Block, second: Block) -> bool:
+    def can_join(self, first: LineSpans, second: LineSpans) -> bool:
         old_gap = range(first.old.stop, second.old.start)
         new_gap = range(first.new.stop, second.new.start)
         if new_gap.stop < new_gap.start or max(len(old_gap), len(new_gap)) > MAX_GAP:

@@ -4,7 +4,7 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterator, Sequence, Set
 
-from codeconvoy.workers.merge.line_diff import Block
+from codeconvoy.workers.merge.line_diff import LineSpans
 from codeconvoy.workers.merge.moved_code.blocks import find_anchors
 from codeconvoy.workers.merge.moved_code.lines import (
     WORD,
@@ -55,7 +55,7 @@ class Alignment:
             gap += 1
         return gap
 
-    def _split(self, hunk: Block, position: int) -> range:
+    def _split(self, hunk: LineSpans, position: int) -> range:
         """Find a position inside a hunk, if the lines on one side of it are only touched, as by a rename."""
         above = position - hunk.old.start
         below = hunk.old.stop - position
@@ -71,7 +71,7 @@ class Alignment:
         return len(old) == len(new) and similar.count(True) > similar.count(False)
 
 
-def _split_at_bracket(old: Lines, new: Lines, hunk: Block) -> list[Block]:
+def _split_at_bracket(old: Lines, new: Lines, hunk: LineSpans) -> list[LineSpans]:
     """Pair the brackets that close one definition, if the diff has taken that of the next one."""
     if is_blank(old, hunk.old.stop) or has_word(bracket := old[hunk.old.stop]):
         return [hunk]
@@ -86,8 +86,8 @@ def _split_at_bracket(old: Lines, new: Lines, hunk: Block) -> list[Block]:
     other = find_end(new, hunk.new)
     if not old[one] == new[other] == bracket:
         return [hunk]
-    above = Block(range(hunk.old.start, one), range(hunk.new.start, other))
-    below = Block(range(one + 1, hunk.old.stop + 1), range(other + 1, hunk.new.stop + 1))
+    above = LineSpans(range(hunk.old.start, one), range(hunk.new.start, other))
+    below = LineSpans(range(one + 1, hunk.old.stop + 1), range(other + 1, hunk.new.stop + 1))
     return [part for part in (above, below) if part.old or part.new]
 
 
@@ -116,7 +116,7 @@ def _at(position: int) -> range:
     return range(position, position)
 
 
-def find_cuts(edit: Alignment, blocks: Sequence[range], *, is_deleted: bool) -> Iterator[Block]:
+def find_cuts(edit: Alignment, blocks: Sequence[range], *, is_deleted: bool) -> Iterator[LineSpans]:
     """Yield each block with the editor's lines for it. Leave it out if an edit has blurred its border.
 
     Args:
@@ -132,7 +132,7 @@ def find_cuts(edit: Alignment, blocks: Sequence[range], *, is_deleted: bool) -> 
         above = edit.locate(block.start)
         below = edit.locate(block.stop)
         if inserted.issuperset([*above, *below]):
-            cuts.append(Block(block, range(edit.locate_start(block.start), below.start)))
+            cuts.append(LineSpans(block, range(edit.locate_start(block.start), below.start)))
     moved = {number for cut in cuts for number in cut.new}
     free = (inserted | {number for number, line in enumerate(new) if line.isspace()}) - moved
     reached = 0
@@ -143,7 +143,7 @@ def find_cuts(edit: Alignment, blocks: Sequence[range], *, is_deleted: bool) -> 
         if reached <= cut.start <= stop and max(_next_depth(new, cut.start), _next_depth(new, stop)) <= depth:
             reached = stop
             filled = [number for number in range(cut.start, stop) if not is_blank(new, number)]
-            yield Block(block, range(filled[0], filled[-1] + 1) if filled else _at(stop))
+            yield LineSpans(block, range(filled[0], filled[-1] + 1) if filled else _at(stop))
 
 
 def _extend_down(lines: Lines, stop: int, free: Set[int], moved: Set[int], *, is_deleted: bool) -> int:

@@ -6,7 +6,7 @@ from difflib import SequenceMatcher
 
 from pygit2.enums import DiffOption
 
-from codeconvoy.workers.merge.line_diff import Block, hunks
+from codeconvoy.workers.merge.line_diff import LineSpans, hunks
 
 Lines = Sequence[bytes]
 WORD = re.compile(rb"[\w\x80-\xff]{2,}")
@@ -14,7 +14,7 @@ _COMPARED_BYTES = 200
 _MIN_SIMILARITY = 0.7
 
 
-def diff_lines(old: Lines, new: Lines) -> list[Block]:
+def diff_lines(old: Lines, new: Lines) -> list[LineSpans]:
     """Return the hunks of an edit. The patience diff keeps similar functions apart."""
     return hunks(b"".join(old), b"".join(new), flags=DiffOption.PATIENCE | DiffOption.INDENT_HEURISTIC)
 

@@ -25,7 +25,7 @@ _LABEL = re.compile(rb"(\[[^\]]+\]):|(\.\. [_|\[][^:]+):|(\d+\.) |(\|[^|]*\w[^|]
 """The start of a link definition or footnote, an entry of a numbered list, or a table's row."""
 
 
-class Claim(NamedTuple):
+class _Claim(NamedTuple):
     """Something that only one member of a list can have."""
 
     kind: bytes
@@ -58,25 +58,25 @@ def check_claims(syntax: Syntax | None, base: Sequence[Item], slots: Sequence[Sl
             raise Unmergeable(f"both sides use {claim}, for {left} and {right}")
 
 
-def _new_claims(syntax: Syntax | None, before: Item | None, after: Item | None) -> set[Claim]:
+def _new_claims(syntax: Syntax | None, before: Item | None, after: Item | None) -> set[_Claim]:
     if after is None or (before is not None and before.content == after.content):
         return set()
     earlier = _claims(syntax, before) if before else ()
     return set(_claims(syntax, after)).difference(earlier)
 
 
-def _claims(syntax: Syntax | None, item: Item) -> Iterator[Claim]:
+def _claims(syntax: Syntax | None, item: Item) -> Iterator[_Claim]:
     if syntax is None:
         if label := _LABEL.match(item.text):
-            yield Claim(b"label", b" ".join(label[label.lastindex or 0].lower().split()))
+            yield _Claim(b"label", b" ".join(label[label.lastindex or 0].lower().split()))
         return
     if item.node is None or item.kind in (ItemKind.PART, ItemKind.IMPORT) or is_dependency(syntax, item):
         return
     if item.text.startswith(b"export default "):
-        yield Claim(b"export", b"default")
+        yield _Claim(b"export", b"default")
     for annotation in annotations_of(syntax, item.node):
         if not annotation.is_inert and annotation.arguments not in (b"", b'""', b'"-"'):
-            yield Claim(annotation.name + b" argument", _normal(annotation.arguments))
+            yield _Claim(annotation.name + b" argument", _normal(annotation.arguments))
             yield from _argument_claims(annotation.name, annotation.arguments)
     node = core(syntax, item.node)
     if item.kind is ItemKind.STATEMENT:
@@ -85,7 +85,7 @@ def _claims(syntax: Syntax | None, item: Item) -> Iterator[Claim]:
         yield from _value_claims(syntax, item, item.node.parent or node)
 
 
-def _value_claims(syntax: Syntax, item: Item, parent: Node) -> Iterator[Claim]:
+def _value_claims(syntax: Syntax, item: Item, parent: Node) -> Iterator[_Claim]:
     if parent.type.endswith("parameters"):  # a default identifies nothing
         return
     is_enum = parent.type.startswith(("enum_", "const_")) or re.search(
@@ -98,20 +98,20 @@ def _value_claims(syntax: Syntax, item: Item, parent: Node) -> Iterator[Claim]:
         if value.child_by_field_name("arguments") and not (is_enum and not text.endswith(b"()")):
             yield from _call_claims(value)
         elif not _NEUTRAL.fullmatch(text) and (text != b"0" or is_enum or item.name.isupper()):
-            yield Claim(b"value", text)
+            yield _Claim(b"value", text)
 
 
-def _call_claims(node: Node) -> Iterator[Claim]:
+def _call_claims(node: Node) -> Iterator[_Claim]:
     """Yield the claims of a call such as `router.get("/up", up)` or `Column("email")`."""
     if arguments := field(node, "arguments"):
         yield from _argument_claims(field(node, "function", "name", "constructor", "type"), arguments[1:-1])
 
 
-def _argument_claims(callee: bytes, arguments: bytes) -> Iterator[Claim]:
+def _argument_claims(callee: bytes, arguments: bytes) -> Iterator[_Claim]:
     if first := _FIRST_ARGUMENT.match(arguments):
-        yield Claim(callee + b" argument", _normal(first[1]))
+        yield _Claim(callee + b" argument", _normal(first[1]))
     for name, value in _NAMED_ARGUMENT.findall(arguments):
-        yield Claim(b"%s %s" % (callee, name), _normal(value))
+        yield _Claim(b"%s %s" % (callee, name), _normal(value))
 
 
 def _normal(text: bytes) -> bytes:

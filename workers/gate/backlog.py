@@ -15,6 +15,7 @@ from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.workspace.state import QueueEntry
 from codeconvoy.workers.checks.time_limits import pause_after
+from codeconvoy.workers.gate.collisions import list_grown_folders
 from codeconvoy.workers.gate.evidence import CheckRun, Doubt, Standing
 from codeconvoy.workers.gate.stack import Stacked
 
@@ -70,6 +71,8 @@ class Backlog:
     """The number of failures that were shown early since a run has passed."""
     _collisions: set[str] = field(default_factory=set)
     """The contested folders of those failures."""
+    _crowded: set[str] = field(default_factory=set)
+    """The folders that were contested twice. One failure may be a plain bug in a change that adds a test."""
     _messages: dict[int, int] = field(default_factory=dict)
     """The number of the latest message of a user, for each proposal that answers or awaits one."""
     _returned_for: LRUCache[object, float] = field(default_factory=_remember)
@@ -146,6 +149,7 @@ class Backlog:
             has_agent=has_agent,
             is_slow=self.is_slow(entry),
             has_unread_message=self._has_unread_message(entry),
+            may_collide=Doubt.EARLY in free and bool(self._crowded & list_grown_folders(item.changed)),
         )
 
     def postpone(self, entry: QueueEntry, doubt: Doubt, now: float, order: int) -> None:
@@ -172,12 +176,14 @@ class Backlog:
             # Ten migrations of one number are no sign of an outage.
             if self._collisions.isdisjoint(contested):
                 self._early_in_a_row += 1
+            self._crowded.update(self._collisions.intersection(contested))
             self._collisions.update(contested)
             self._vacated[entry.task_id] = _Place(entry.proposal, self._tickets[entry.proposal].edits)
 
     def note_pass(self) -> None:
         self._early_in_a_row = 0
         self._collisions.clear()
+        self._crowded.clear()
 
     def note_landed(self, task_id: str) -> None:
         self._asked.pop((task_id, Doubt.EARLY), None)  # a follow-up is new work

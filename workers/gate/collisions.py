@@ -12,8 +12,9 @@ from codeconvoy.schemas.workspace.landing import Changed
 
 def find_contested_folders(own: Iterable[Changed], landed: Iterable[Changed]) -> tuple[str, ...]:
     """Return the folders to which a change and the work that has overtaken it both add files."""
-    return tuple(sorted(_folders_of_new_files(own) & _folders_of_new_files(landed)))
+    return tuple(sorted(list_grown_folders(own) & list_grown_folders(landed)))
 
 
-def _folders_of_new_files(files: Iterable[Changed]) -> set[str]:
+def list_grown_folders(files: Iterable[Changed]) -> set[str]:
+    """Return the folders to which files are added."""
     return list_folders(path for path, before, _ in files if before is None)

@@ -69,6 +69,8 @@ class Standing:
     """A run with the same edits was cut short, perhaps on an older head."""
     has_unread_message: bool = False
     """A user has sent its agent a message, which is delivered only after the proposal has left the queue."""
+    may_collide: bool = False
+    """It is not repaired yet, and adds files to a folder in which the proposals before it have collided."""
 
 
 @dataclass(frozen=True, slots=True)

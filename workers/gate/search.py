@@ -1,6 +1,6 @@
 """The gate's policy: its next move, from the runs so far. Pure, and no part of any log.
 
-1. A prefix that has passed lands. The whole stack is checked first.
+1. A prefix that has passed lands. The whole stack is checked first, unless its first proposal may collide.
 2. After a failure, the search narrows down to the first proposal. `recheck` and warm runs only guide it.
 3. The first run that fails with only that proposal on a green head goes to its agent, once for free.
    After that, it is blamed if it fails, a new run of the head does not, and it fails again alone.
@@ -85,6 +85,8 @@ def next_move(evidence: Evidence) -> Move:
     judged = [prefix for prefix in evidence.prefixes if evidence.verdicts(prefix)]
     if passed := [prefix for prefix in judged if evidence.verdicts(prefix)[-1].has_passed]:
         return LandBatch(passed[-1])
+    if not judged and evidence.first.may_collide:
+        return _RUN_ALONE
     if not judged:
         return RunChecks((*_spread(0, size, evidence.width - 1), size))
     if evidence.is_green:

@@ -87,3 +87,17 @@ def test_changes_with_the_same_number_are_each_repaired_once(ends, has_report):
     job = play(*goals, has_report=has_report, has_recheck=has_report)
     assert (job.shown_early, job.lost_rounds) == ([goal.path for goal in goals[1:]], [])
     assert 0 not in prefixes(job)
+
+
+def test_after_two_collisions_in_a_folder_each_further_one_takes_a_single_run():
+    job = play(*migrations(*range(6)))
+    answers = [job.answered_at[goal.path][0] for goal in job.goals]
+    assert answers[5] - answers[2] < 4 * RUN_SECONDS
+
+
+@pytest.mark.parametrize(("faulty", "batches"), [(1, 1), (2, 2)])
+def test_plain_bugs_in_a_shared_folder_split_off_one_change_at_most(faulty, batches):
+    red = [Goal(f"tests/red{number}", 30 + number, [Trait.BROKEN, Trait.SOUND]) for number in range(faulty)]
+    sound = [Goal(f"tests/sound{number}", 40 + number, [Trait.SOUND]) for number in range(3)]
+    job = play(Goal("tests/first", 0, [Trait.SOUND]), *red, *sound)
+    assert len({job.answered_at[goal.path][0] for goal in sound}) == batches

@@ -40,6 +40,13 @@ def choose_stack(rivals: Sequence[Claim], holders: Sequence[Claim], gate: GateSt
     return offsets if all(contested.isdisjoint(entry.edited) for entry in ahead) else ()
 
 
+def find_finished_reworks(claims: Sequence[Claim], gate: GateState, below: set[int]) -> set[int]:
+    """Return the offsets of the reworks on top of all these proposals; empty until each one is queued."""
+    queued = {entry.task_id: entry.proposal for entry in gate.queue}
+    above = {claim.task_id for claim in claims if below.issubset(claim.stacked_on)}
+    return {queued[task_id] for task_id in above} if above <= queued.keys() else set()
+
+
 def note_landing(claim: Claim, proposal: int, edited: Collection[str]) -> Claim:
     """Return a claim after another task's proposal, which was queued at this offset, has landed."""
     if proposal in claim.stacked_on:

@@ -5,6 +5,7 @@ it may die at any moment, and two of them may serve one workspace.
 
 Before a run, a change waits briefly for the job's other agents, so that their changes can share that run.
 A slow run of a single change begins before that wait is over, and is stopped if a second one comes in time.
+A run also restarts if the last rework on top of its changes comes in its first half.
 """
 
 import asyncio
@@ -35,6 +36,7 @@ from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.results import Checked, Effect
 from codeconvoy.schemas.tasks import CheckWork, Task
 from codeconvoy.schemas.workspace.gate import after_check
+from codeconvoy.schemas.workspace.stacked_reworks import find_finished_reworks
 from codeconvoy.schemas.workspace.state import QueueEntry
 from codeconvoy.workers.checks.blame import latest_failures
 from codeconvoy.workers.checks.missing_tools import suspect_tools
@@ -595,6 +597,8 @@ class Gate:
         is_slow = memory.backlog.is_slow(first)
         memory.moves += 1
         order = memory.moves
+        # A later restart would cost the stack more time than it saves the reworks.
+        restarts_until = _now() + stack.head.gate.usual_seconds / 2
         # The runs for blame may differ only in the change: if one has installed, all do.
         failures = (run for tree in memory.trees for run in latest_failures(memory.runs[tree]))
         needs_fresh = settings.fresh_check or any(run.provenance.has_prepared for run in failures)
@@ -653,7 +657,8 @@ class Gate:
             may_be_overtaken = await self._restore_places(now, memory) or is_slow
             if may_be_overtaken and memory.backlog.choose(now.gate.queue, _now())[:1] != (first,):
                 return False
-            return await self._is_current(stack, max(1, *move.prefixes))
+            restarts = _now() < restarts_until and _has_new_reworks(stack, now, memory)
+            return not restarts and await self._is_current(stack, max(1, *move.prefixes))
 
         if move.is_proof and await self._gives_way(stack, memory):
             return False
@@ -731,6 +736,14 @@ async def _head_after(merged: MergedCommit) -> WorkspaceView | None:
     if answer is not None and (answer.kind, answer.change) == (AnswerKind.LANDED, merged.head.changes + 1):
         return replace(merged.head, changes=answer.change)
     return None
+
+
+def _has_new_reworks(stack: Stack, now: WorkspaceView, memory: CheckMemory) -> bool:
+    """Return whether reworks have come during the first run of their stack, and could share that run."""
+    size = len(stack.items)
+    reworks = find_finished_reworks(now.claims, now.gate, {item.entry.proposal for item in stack.items})
+    has_new = bool(reworks.difference(entry.proposal for entry in stack.head.gate.queue))
+    return has_new and size + len(reworks) <= memory.batch_size and not memory.runs_on(size)
 
 
 def _check_step(head: WorkspaceView) -> str:

@@ -114,7 +114,7 @@ class MemoryWorkspaces:
     async def view(self, workspace: str) -> WorkspaceView | None:
         now = self.workspace
         if now.base:
-            return WorkspaceView(now.name, now.base, now.changes, now.published, now.gate)
+            return WorkspaceView(now.name, now.base, now.changes, now.published, now.gate, claims=now.claims)
         return None
 
     async def snapshot(self, workspace: str, paths: Sequence[str], after: int = 0) -> Snapshot:

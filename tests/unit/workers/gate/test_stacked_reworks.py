@@ -2,10 +2,11 @@
 
 import asyncio
 
+import pytest
 from msgspec.structs import replace
 
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.proposals import Notice, Terms, Void
+from codeconvoy.schemas.proposals import FilesClaimed, Notice, Terms, Void
 from codeconvoy.workers.gate.queued_base import find_queued_base
 from tests.support.samples.workspaces import edit, proposed
 from tests.support.worlds.gate_world import NAME, GateWorld
@@ -21,14 +22,19 @@ def find_base(world, *offsets):
     return asyncio.run(find_queued_base(world.log, world.log, NAME, offsets))
 
 
-def queue_both(world, lower="lower"):
+def queue_lower(world, lower="lower"):
+    """Queue a proposal, and return a rework on top of it."""
     offset = world.queue("lower", {"f": text(lower)}).queued.queued
     base = find_base(world, offset)
     seen = asyncio.run(base.snapshot(NAME, ["f"]))
     assert (seen.number, seen.files["f"].content) == (world.snapshot + 1, text(lower))
     own = replace(edit("f", text(lower), text("lower upper")), found_at=seen.files["f"].offset)
     rework = replace(proposed(own), terms=TERMS, notices=(Notice(path="f", change=seen.number),))
-    world.log.add(world.record(base.mark(rework), "upper"))
+    return base.mark(rework)
+
+
+def queue_both(world):
+    world.log.add(world.record(queue_lower(world), "upper"))
 
 
 def test_both_are_merged_with_a_change_that_lands_before_them():
@@ -67,3 +73,23 @@ def test_a_base_keeps_its_head_and_none_is_made_of_an_outdated_proposal():
     world.propose({"f": text(last="person"), "g": b"new"}, "person")
     assert asyncio.run(base.entries(NAME, ["f", "g"])) == before
     assert find_base(world, offset) is None
+
+
+@pytest.mark.parametrize(
+    ("seconds", "in_line", "unrelated", "prefixes"),
+    [(20, "", "", [1, 2]), (40, "", "", [1, 1]), (20, "x", "", [1, 1]), (20, "", "y", [2, 1])],
+    ids=["early", "late", "not the last", "beside unrelated work"],
+)
+def test_a_run_restarts_for_the_last_rework_if_that_comes_early(seconds, in_line, unrelated, prefixes):
+    world = GateWorld({"f": text()})
+    world.log.workspace = replace(world.log.workspace, gate=replace(world.state, usual_seconds=60))
+    for task in ("lower", "upper", *in_line):
+        world.log.add(world.record(FilesClaimed(paths=("f",), may_stack=True), task))
+    rework = world.record(queue_lower(world), "upper")
+    for task in unrelated:
+        world.queue(task, {task: b"new"})
+    world.interfere = lambda request: asyncio.sleep(60)
+    world.loop.call_later(seconds, world.log.add, rework)
+    world.drain()
+    assert [request.prefix for request in world.requests] == prefixes
+    assert world.holds()["f"] == text("lower upper")

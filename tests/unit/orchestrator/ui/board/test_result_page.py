@@ -2,7 +2,7 @@
 
 import re
 from functools import partial
-from unittest.mock import AsyncMock, MagicMock, Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -11,7 +11,6 @@ from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.ui.board.actions import apply_goal, apply_result, send_message
 from codeconvoy.orchestrator.ui.board.diffs import split_diff
-from codeconvoy.orchestrator.ui.board.fleet_access import FleetSession
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.goal_files import GoalFiles
 from codeconvoy.orchestrator.ui.board.live import describe
@@ -20,7 +19,6 @@ from codeconvoy.orchestrator.ui.board.pages import task as task_page
 from codeconvoy.orchestrator.ui.board.pages.job_lanes import lanes_of
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.ui.board.review.actions import save_comment
-from codeconvoy.orchestrator.ui.board.urls import Query
 from codeconvoy.orchestrator.ui.board.visit import Visit
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.tasks.drafts import Patch
@@ -33,6 +31,7 @@ from codeconvoy.workers.runtime.projection.task_records import read_attachment
 from tests.support.fakes.host_sandbox import run_checks_on_host
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.samples.pictures import png
+from tests.support.worlds.board_visits import visit
 from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
 
 
@@ -44,19 +43,6 @@ def jobs(tmp_path, monkeypatch):
     git(repo, "config", "user.email", "ann@example.org")
     with goal_jobs(repo, lambda task, request, files: {task.goal: f"{request}\n"}, "true") as running:
         yield running
-
-
-def visit(jobs, job, handle, **query):
-    async def run():
-        options = Mock(is_personal=True, is_read_only=False, settings=Settings(cache=jobs.fleet.cache))
-        session = FleetSession(jobs.fleet)
-        given = {"job": job.job_id, **query}
-        try:
-            return await handle(Visit(options, session, jobs.fleet, MagicMock(), given, Query(query), "ann"))
-        finally:
-            await session.close()
-
-    return jobs.wait(run())
 
 
 def read(jobs, job, **query):

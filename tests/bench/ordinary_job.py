@@ -19,7 +19,7 @@ from tests.bench.user import standing_user
 from tests.bench.waiting import ROLES
 from tests.support.samples.git_repos import git
 
-AIM = 1.0
+AIM = 0.8
 SUITE_SECONDS = 60
 WORK_SECONDS = (30, 60, 90)
 REPAIR_SECONDS = 15

@@ -410,7 +410,7 @@ class TaskHandler(Handler):
         if isinstance(error, OverBudget) and isinstance(payload, Void):
             return msgspec.structs.replace(payload, ceiling=error.ceiling, group_usd=error.group_usd)
         if isinstance(error, TurnNeeded) and isinstance(payload, Void):
-            return msgspec.structs.replace(payload, contested=error.paths)
+            return msgspec.structs.replace(payload, contested=tuple(map(clean, error.paths)))
         if isinstance(error, CheckStillFails) and isinstance(payload, Void):
             tests = FailedTests.of(error.failed_tests, clean)
             return msgspec.structs.replace(payload, check_cause=clean(error.cause), failed_tests=tests)

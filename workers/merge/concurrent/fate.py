@@ -164,7 +164,7 @@ class _Tracer:
         texts = [rename(text, renames) for text in texts]
         own = rename_change(own, renames)
         targets = [rename_change(target, renames) for target in targets]
-        lacking = find_lacking(texts, own.after)
+        lacking = find_lacking(texts, own.after) if renames else rewritten
         writers = blame_lines(texts)
         touched = find_replaced_lines(own.before, own.after)
         mine = Balance([own, *targets])

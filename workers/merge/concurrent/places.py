@@ -38,7 +38,8 @@ class Places:
         self._work = work
         self._renames = renames
         self._edits = {edit.path: edit for edit in work.read_edited_texts() if not original_of(edit.path)}
-        self._balances = {path: Balance([self._rename(edit)]) for path, edit in self._edits.items()}
+        self._renamed = {path: self._rename(edit) for path, edit in self._edits.items()}
+        self._balances = {path: Balance([edit]) for path, edit in self._renamed.items()}
         self._arrivals = {path: set(balance.added) for path, balance in self._balances.items()}
 
     def find_targets(self, edited: TextChange, oldest: bytes) -> list[TextChange]:
@@ -71,7 +72,7 @@ class Places:
         return [path for path in paths if self._has_outdated_copy(path, change)]
 
     def _has_outdated_copy(self, path: str, change: TextChange) -> bool:
-        _, before, after = self._rename(self._edits[path])
+        _, before, after = self._renamed[path]
         old = split_lines(change.before)
         return any(
             self._is_copy(path, old[copied.start : copied.stop]) and self._lacks_change(path, copied, change)
@@ -108,7 +109,7 @@ class Places:
         """Return whether a file has had some of these lines before. It is then restored from a copy."""
         versions = self._work.histories.get(path, ())
         texts = [rename(self._work.read(version.entry), self._renames) for version in versions]
-        current = strip_lines(self._rename(self._edits[path]).before)
+        current = strip_lines(self._renamed[path].before)
         return any(find_distinctive_lines(text).difference(current) & lines for text in texts)
 
     @cached_property

@@ -11,15 +11,11 @@ from codeconvoy.workers.merge.structural.items import Item, ItemKind
 from codeconvoy.workers.merge.structural.languages import Syntax
 from codeconvoy.workers.merge.structural.matching import match
 
-_MAX_TITLE = 60
-
 _TOKEN = re.compile(rb"\w+|[^\s,]")
 _MAX_TITLE = 60
 
 
-def shared_definitions(
-    syntax: Syntax, versions: Sequence[Sequence[Item]], merged: bytes = b""
-) -> tuple[str, ...]:
+def shared_definitions(syntax: Syntax, versions: Sequence[Sequence[Item]], merged: bytes) -> tuple[str, ...]:
     """Name the definitions that both sides have changed, given the top-level items of base, ours and theirs.
 
     Items with one name count as one definition, so a new overload is a change of its function. A rename

@@ -1,4 +1,4 @@
-"""Observes a pull request. Its head and its conflicts come from git, since a forge lags behind each push."""
+"""Observes a pull request. Its head comes from git, since a forge lags behind each push."""
 
 import dataclasses
 from collections.abc import Container, Mapping, Sequence
@@ -126,6 +126,8 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
     Raises:
         BadInput, Unavailable: as the forge's calls.
     """
+    if tips.lacks_base and pull.commit == tips.head and _shows_conflict(pull, record.last_report.seen):
+        tips = dataclasses.replace(tips, conflicts=True)
     pull = dataclasses.replace(pull, commit=tips.head)
     base = record.link.settings.base
     unreadable: list[str] = []
@@ -200,6 +202,12 @@ async def observe_comments(forge: Forge, record: PullRecord, pull: PullRequest) 
     wanted = record.upkeep or record.ci
     handled = list(record.attempts) if record.running else record.handled
     return await read_feedback(forge, pull, wanted.trust if wanted else (), handled, record.dialogue)
+
+
+def _shows_conflict(pull: PullRequest, last: PullObservation | None) -> bool:
+    if pull.has_conflict is None:  # as after each commit of the base
+        return last is not None and last.head == pull.commit and last.has_conflict
+    return pull.has_conflict
 
 
 async def _read_block(forge: Forge, pull: PullRequest, last: PullObservation | None) -> str:

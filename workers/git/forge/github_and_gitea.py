@@ -154,6 +154,13 @@ class _Branch(msgspec.Struct):
     repo: RepositoryJson | None = None
 
 
+class LabelJson(msgspec.Struct):
+    """A label in a reply."""
+
+    id: int
+    name: str
+
+
 class PullJson(PostJson, kw_only=True):
     """A pull request in a reply."""
 
@@ -174,6 +181,7 @@ class PullJson(PostJson, kw_only=True):
     updated_at: str | None = None
     comments: int = 0
     review_comments: int = 0
+    labels: list[LabelJson] | None = None
 
     @property
     def _needs_update(self) -> bool:
@@ -200,17 +208,12 @@ class PullJson(PostJson, kw_only=True):
             version=f"{self.updated_at} {self.comments} {self.review_comments} {base.sha}",
             base=base.ref,
             is_blocked=None if self.mergeable_state == "unknown" else self.mergeable_state == "blocked",
+            labels=tuple(label.name for label in self.labels or ()),
+            has_conflict=None if self.mergeable_state == "unknown" else self.mergeable_state == "dirty",
         )
 
     def is_from(self, head: RepositoryName) -> bool:
         return self.head.repo is not None and self.head.repo.full_name.lower() == str(head).lower()
-
-
-class LabelJson(msgspec.Struct):
-    """A label in a reply."""
-
-    id: int
-    name: str
 
 
 class _SubIssues(msgspec.Struct):

@@ -115,6 +115,8 @@ class _MergeRequest(GitLabPost):
             # GitLab updates the time at most once a minute for notes.
             version=f"{self.updated_at} {self.user_notes_count} {self.detailed_merge_status}",
             base=self.target_branch,
+            labels=self.labels,
+            has_conflict=self.has_conflicts,
         )
 
 

@@ -52,6 +52,9 @@ class PullRequest:
     """The name of the branch that it goes into."""
     is_blocked: bool | None = False
     """The forge reports that some rule forbids the merge; None while it computes that."""
+    labels: tuple[str, ...] = ()
+    has_conflict: bool | None = False
+    """The forge reports a conflict; None while it computes that. It uses no merge driver, such as `union`."""
 
     @property
     def plain_title(self) -> str:

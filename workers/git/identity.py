@@ -78,7 +78,10 @@ def choose_identity(
         return None
 
     signing: dict[str, str] = {}
-    if settings.signing_key or config.get("commit.gpgsign", "").lower() not in _FALSE:
+    # A forge verifies a key only against the committer's account.
+    own_email = configured("committer", "email") or settings.email
+    is_own_commit = settings.email.lower() in ("", own_email.lower())
+    if settings.signing_key or (is_own_commit and config.get("commit.gpgsign", "").lower() not in _FALSE):
         signing = {key: value for key, value in config.items() if key.startswith("gpg.")}
         signing["gpg.format"] = settings.signing_format or config.get("gpg.format", "openpgp")
         if key := settings.signing_key or config.get("user.signingkey"):

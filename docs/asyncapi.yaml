@@ -712,6 +712,11 @@ components:
             base.
           type: boolean
           default: false
+        merge_method:
+          description: '`squash`, `merge` or `rebase`. Default: the forge''s default, or else another that the base
+            allows.'
+          type: string
+          default: ''
       required: []
       additionalProperties: false
     CommentAnswer:

@@ -303,6 +303,8 @@ class CiSpec(_Spec, frozen=True, kw_only=True):
     """Logins whose comments start work, besides the users with write access."""
     merge: bool = False
     """The fleet merges the pull request once a person has accepted it, and it has passed on its base."""
+    merge_method: str = ""
+    """`squash`, `merge` or `rebase`. Default: the forge's default, or else another that the base allows."""
 
 
 class PullRequestSpec(_Spec, frozen=True, kw_only=True):

@@ -304,6 +304,8 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     """The keys of the stops that have had their effect, and of the notices that are no longer due."""
     blocked_at: int = 0
     """Since when the forge blocks the merge for no reason that the fleet can see; 0 if it does not."""
+    too_few_approvals: tuple[str, ...] = ()
+    """The keys of the approvals that were not enough for the forge even before any further push."""
 
 
 class PullReport(_PullRecord, frozen=True, kw_only=True):

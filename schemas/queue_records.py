@@ -30,6 +30,20 @@ class MergeWish(_QueueRecord, frozen=True, kw_only=True):
     """The command renews this time while it waits, so one that was killed holds up nobody for long."""
 
 
+class RefusalKind(StrEnum):
+    """The cause for which a forge refuses a merge."""
+
+    UNKNOWN = "unknown"
+    UNDECIDED = "undecided"
+    """The forge is still processing a push or another merge."""
+    METHOD = "method"
+    OUTDATED = "outdated"
+    APPROVAL = "approval"
+    THREADS = "threads"
+    SIGNATURES = "signatures"
+    RIGHTS = "rights"
+
+
 class MergeAttempt(_QueueRecord, frozen=True, kw_only=True):
     """The fleet's requests to merge or enqueue the present head, since its latest acceptance."""
 
@@ -37,6 +51,11 @@ class MergeAttempt(_QueueRecord, frozen=True, kw_only=True):
     last_at: int
     refusal: str = ""
     """Empty if the forge has added it to its own queue."""
+    kind: RefusalKind = RefusalKind.UNKNOWN
+    is_reply: bool = False
+    """Only the reply to the merge has shown the refusal, so no poll shows its end."""
+    circumstances: int = 0
+    """A checksum of the checks, the reviews and the wanted method at the time of the refusal."""
 
 
 class ForgeQueue(_QueueRecord, frozen=True, kw_only=True):

@@ -39,6 +39,7 @@ from codeconvoy.schemas.job_facts import MergeAsked
 from codeconvoy.schemas.pull_records import PullObservation, PullRequestState, PullStage, RetestOutcome
 from codeconvoy.schemas.pull_request.merge_waits import STALL_MS, has_seen, is_in_forge_queue, why_give_up
 from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.pull_request.refusals import MergeRefusal
 from codeconvoy.schemas.pull_request.retest import describe_retest
 from codeconvoy.schemas.queue_records import MergeWish, PullAcceptance
 
@@ -235,18 +236,20 @@ class MergeCommand:
             return PullEnd.MERGED
         if pull.base != listed.pull.base:
             return _OTHER_BASE
-        refusal = None
+        is_done = False
         if pull.commit == seen.head:
+            if latest.obstacle:
+                return NotEnded(latest.obstacle)
             read_tips = partial(self._fleet.tips, latest.record)
-            async with self._fleet.forge_of(record) as forge:
-                refusal = latest.obstacle or await merge_tested(
-                    forge, pull, record.report.mergeable_base, read_tips
-                )
-        if refusal is None:
+            base = record.report.mergeable_base
+            try:
+                async with self._fleet.forge_of(record) as forge:
+                    is_done = await merge_tested(forge, pull, base, record.merge_method, read_tips)
+            except MergeRefusal as refusal:
+                return NotEnded(refusal.explanation)
+        if not is_done:
             await self._fleet.request_report(record)
             return None
-        if refusal:
-            return NotEnded(refusal)
         if seen.forge_queue:
             return PullEnd.ENQUEUED
         if record.retest:

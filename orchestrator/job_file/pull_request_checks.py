@@ -90,6 +90,9 @@ def check_merge_allowed(spec: JobSpec, *, allows_merge: bool) -> None:
 
 
 def ci_problems(ci: CiSpec) -> Iterator[BadInput]:
+    if ci.merge_method not in ("", "squash", "merge", "rebase"):
+        reason = f"unknown method {ci.merge_method[:MAX_TITLE_CHARS]!r}"
+        yield BadInput("pull_request.ci.merge_method", reason, "Give squash, merge or rebase")
     for key, number, least, most in (
         ("deadline_seconds", ci.deadline_seconds, 1, MAX_CI_SECONDS),
         ("rounds", ci.rounds, 0, MAX_CI_ROUNDS),

@@ -120,7 +120,8 @@ def with_merge_switch(spec: JobSpec, switch: CiSpec) -> JobSpec:
     pull = spec.pull_request
     if pull is None or not (pull.ci or switch.merge):
         return spec
-    return replace(spec, pull_request=replace(pull, ci=replace(pull.ci or switch, merge=switch.merge)))
+    ci = replace(pull.ci or switch, merge=switch.merge, merge_method=switch.merge_method)
+    return replace(spec, pull_request=replace(pull, ci=ci))
 
 
 def asks_for_same(before: JobSpec, now: JobSpec, *, has_changes: bool) -> bool:

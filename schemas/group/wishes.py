@@ -34,11 +34,12 @@ def switch_merging(target: GroupTarget, now: JobSpec) -> dict[str, TargetChanged
     """
     before = target.merge_switch or next((job.ci for job in reversed(target.jobs) if job.ci), None)
     wanted = ci_of(now) or CiSpec()
-    if wanted.merge == (before or CiSpec()).merge:
+    switch = replace(before or wanted, merge=wanted.merge, merge_method=wanted.merge_method)
+    if switch == before or not (before or wanted.merge):
         return {}
     if before is None and (target.is_dropped or target.is_stopped):
         return {}  # the fleet would begin to look after its pull request
-    fact = TargetChanged(merge_switch=replace(before or wanted, merge=wanted.merge))
+    fact = TargetChanged(merge_switch=switch)
     # A job that has not begun is not in the record of the pull request, so the latest one is not enough.
     start = max((index for index, job in enumerate(target.jobs) if job.pull), default=0)
     return {job.job_id: fact for job in target.jobs[start:]}

@@ -440,6 +440,15 @@ class JobOptions(TypedDict, total=False):
             field="pull_request.ci.merge",
         ),
     ]
+    merge_method: Annotated[
+        str | None,
+        Option(
+            Panel.PULL_REQUEST,
+            "How --merge merges: squash, merge or rebase. Default: a method that the base allows.",
+            metavar="METHOD",
+            field="pull_request.ci.merge_method",
+        ),
+    ]
 
     wait_for_answers: Annotated[
         bool | None,

@@ -46,6 +46,8 @@ def remember_acceptances(
     if not valid and (late := tuple(one for one in bound if one.key not in known and not one.is_command)):
         memory = replace(memory, last_accepted=late)  # a push has overtaken them, so they are asked again
     memory = replace(memory, read_head=seen.head, acceptances=bound, former_acceptances=former_heads)
+    too_few = (one.key for one in bound if one.head == seen.head or one.key in memory.too_few_approvals)
+    memory = replace(memory, too_few_approvals=tuple(too_few) if seen.lacks_approvals else ())
     return _remember_dismissed(memory, seen)
 
 

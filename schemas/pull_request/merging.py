@@ -11,6 +11,7 @@ from codeconvoy.schemas.pull_request.acceptance import select_valid
 from codeconvoy.schemas.pull_request.base_status import MERGE_COMMAND, describe_wait
 from codeconvoy.schemas.pull_request.forge_block import show_block
 from codeconvoy.schemas.pull_request.life import next_step
+from codeconvoy.schemas.pull_request.refusals import REMEDIES, RemedyStep
 from codeconvoy.schemas.pull_request.retest import describe_retest
 from codeconvoy.schemas.pull_request.situation import PullSituation
 from codeconvoy.schemas.pull_request.steps import AskAgain, MergeHead, PostNotice, PullStep
@@ -58,7 +59,7 @@ def _show_queue(situation: PullSituation, step: PullStep) -> PullStep:
         return PullStep(PullStage.REVIEW, describe_wait(situation))
     again = f"To try again, comment {MERGE_COMMAND}" if situation.merges else "Try again"
     if situation.lasting_refusal:
-        return PullStep(PullStage.PERSON, f"it can't be merged: {situation.lasting_refusal}. {again}")
+        return _show_refusal(situation, again)
     if situation.is_base_red:
         base = situation.base_name
         return PullStep(PullStage.PERSON, f"{base} fails the local check by itself: repair it first")
@@ -67,6 +68,21 @@ def _show_queue(situation: PullSituation, step: PullStep) -> PullStep:
             PullStage.PERSON, f"{describe_retest(situation.unpassed_retest, situation.base_name)}. {again}"
         )
     return step
+
+
+def _show_refusal(situation: PullSituation, again: str) -> PullStep:
+    attempt = situation.memory.merge_attempt
+    problem = f"it can't be merged: {situation.lasting_refusal.rstrip('.')}"
+    if attempt is None or not attempt.refusal:
+        return PullStep(PullStage.PERSON, f"{problem}. {again}")
+    if any(_is_discounted(situation, one) for one in situation.memory.last_accepted):
+        return PullStep(PullStage.REVIEW, problem)  # `_due_request` asks them
+    # While a required retest is pending, the forge reports a block anyway.
+    shows_end = not (attempt.is_reply or situation.seen.requires_retest)
+    if shows_end or situation.remedy_step is RemedyStep.REPEAT:
+        again = "The fleet then tries again"
+    advice = REMEDIES[attempt.kind].advice
+    return PullStep(PullStage.PERSON, f"{problem}. {advice}. {again}")
 
 
 def _due_merge(situation: PullSituation) -> MergeHead | None:
@@ -79,7 +95,8 @@ def _due_request(situation: PullSituation) -> AskAgain | None:
     """Ask those whose acceptance a push has ended, once the new head is green."""
     seen = situation.seen
     entry = situation.memory.entry
-    if entry is None or situation.lasting_upkeep is None or situation.may_be_merged:
+    is_enough = situation.may_be_merged and situation.remedy_step is not RemedyStep.ASK_REVIEWERS
+    if entry is None or situation.lasting_upkeep is None or is_enough:
         return None
     if not (entry.is_ready or (situation.record.weakening_fix and situation.verdict.is_green)):
         return None
@@ -111,7 +128,19 @@ def _is_lost(situation: PullSituation, acceptance: PullAcceptance) -> bool:
         return any(one.key == acceptance.key for one in seen.dismissed)
     if acceptance.key not in seen.acceptance_keys:
         return not acceptance.is_command
-    return situation.merges and not select_valid([acceptance], seen)
+    return _is_discounted(situation, acceptance) or (
+        situation.merges and not select_valid([acceptance], seen)
+    )
+
+
+def _is_discounted(situation: PullSituation, approval: PullAcceptance) -> bool:
+    """Return whether a push has ended an approval's effect, as under "approval of the most recent push"."""
+    seen = situation.seen
+    if approval.is_command or approval.head == seen.head:
+        return False
+    if seen.lacks_approvals:
+        return approval.key not in situation.memory.too_few_approvals
+    return situation.remedy_step is RemedyStep.ASK_REVIEWERS
 
 
 def _due_notice(situation: PullSituation) -> PostNotice | None:

@@ -343,7 +343,12 @@ class PullRecord:
         if ci is None:
             return None
         switch = next((job.notes.merge_switch for job in reversed(self.jobs) if job.notes.merge_switch), ci)
-        return msgspec.structs.replace(ci, merge=switch.merge and not self._is_cancelled)
+        merges = switch.merge and not self._is_cancelled
+        return msgspec.structs.replace(ci, merge=merges, merge_method=switch.merge_method)
+
+    @property
+    def merge_method(self) -> str:
+        return self.ci.merge_method if self.ci else ""
 
     @property
     def _is_cancelled(self) -> bool:

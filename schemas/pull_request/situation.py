@@ -18,13 +18,10 @@ from codeconvoy.schemas.pull_request.acceptance import is_accepted, select_valid
 from codeconvoy.schemas.pull_request.ci_verdict import CiVerdict, request_for
 from codeconvoy.schemas.pull_request.queue import QueueTurn
 from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.pull_request.refusals import REFUSAL_MS, REMEDIES, RemedyStep, is_repeat_due
 from codeconvoy.schemas.pull_request.retest import ASK_AGAIN_MS, allows_merge, has_verdict
 from codeconvoy.schemas.queue_records import MergeWish, PullEntry
 
-REFUSAL_MS = 45_000
-"""A forge may lag behind a status or a merge, so a refused one keeps its turn for this long."""
-MIN_RETRY_MS = 5_000
-MAX_RETRY_MS = 6 * 3_600_000
 ENQUEUE_MS = 60_000
 """The time in which a pull request has to show up in the forge's queue."""
 _ALONE = QueueTurn(may_test=True, may_update=True)
@@ -154,16 +151,20 @@ class PullSituation:
     @property
     def is_outdated(self) -> bool:
         """Whether it needs the new commits of its base, although it neither conflicts nor fails."""
-        return self.seen.is_only_behind or (self.is_judged_by_ci and self.seen.is_behind)
+        must_be_current = self.is_judged_by_ci or self.remedy_step is RemedyStep.UPDATE
+        return self.seen.is_only_behind or (must_be_current and self.seen.is_behind)
+
+    @property
+    def remedy_step(self) -> RemedyStep | None:
+        """What the fleet does about the forge's refusal of the merge; None if there is none."""
+        attempt = self.memory.merge_attempt
+        return REMEDIES[attempt.kind].step if attempt and attempt.refusal else None
 
     @property
     def may_try_merge(self) -> bool:
-        """Whether to ask the forge now. The pause doubles, and only a person enqueues a removed one again."""
+        """Whether to ask the forge now. Only a person enqueues a removed one again."""
         attempt = self.memory.merge_attempt
-        if attempt is None:
-            return True
-        pause = min(max(attempt.last_at - attempt.first_at, MIN_RETRY_MS), MAX_RETRY_MS)
-        return bool(attempt.refusal) and self.now >= attempt.last_at + pause
+        return attempt is None or is_repeat_due(attempt, self.now)
 
     @property
     def lasting_refusal(self) -> str:
@@ -173,7 +174,7 @@ class PullSituation:
         if attempt is None or self.may_try_merge or (queue and queue.has_pull):
             return ""
         if attempt.refusal:
-            return attempt.refusal if attempt.last_at >= attempt.first_at + REFUSAL_MS else ""
+            return attempt.refusal if self.now >= attempt.first_at + REFUSAL_MS else ""
         if self.now < attempt.last_at + ENQUEUE_MS:
             return ""
         reason = queue.removal if queue else ""

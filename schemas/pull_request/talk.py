@@ -77,7 +77,9 @@ def list_calls(
     attempt = situation.memory.merge_attempt
     if attempt and situation.lasting_refusal:
         text = f"This pull request is accepted, but {step.explain(FORGE)}."
-        yield PostNotice(f"refused-{attempt.first_at}", text, accepters)
+        # Each cause is reported once, and again to a person who has asked for another try.
+        cause = f"{attempt.kind}-{seen.head[:12]}-{situation.memory.asked_at}"
+        yield PostNotice(f"refused-{cause if attempt.refusal else attempt.first_at}", text, accepters)
     elif situation.merges and accepters:
         text = f"This pull request needs your help before the fleet can merge it: {step.explain(FORGE)}."
         yield PostNotice(f"person-{seen.head[:12]}", text, accepters)

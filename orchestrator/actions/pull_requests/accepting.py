@@ -65,10 +65,9 @@ def word_request(situation: PullSituation, request: AskAgain, diff: str | None) 
     if request.head == head:
         return f"{people} {ask}\n\nThe forge dismissed your approval when it processed a push."
     if not request.has_changed:
-        reason = (
-            f"The forge dismissed your approval when {base} was merged in. No agent has changed the code."
-        )
-        return f"{people} {ask}\n\n{reason}"
+        verb = "dismissed" if situation.seen.dismissed else "stopped counting"
+        reason = f"The forge {verb} your approval when {base} was merged in."
+        return f"{people} {ask}\n\n{reason} No agent has changed the code."
     changes = f"{_name_cause(situation)} between {request.head[:12]}, which you accepted, and {head[:12]}"
     if diff is None or len(diff) > _DIFF_CHARS:
         changes += ": see the commits in between."

@@ -6,6 +6,7 @@ from enum import StrEnum
 from typing import Self
 
 from codeconvoy.orchestrator.actions.pull_requests.observing import observe
+from codeconvoy.orchestrator.upkeep.pull_requests.merging import find_obstacle
 from codeconvoy.orchestrator.upkeep.pull_requests.polls import PolledFleet
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.pull_records import PullRequestState, ReviewState
@@ -98,7 +99,8 @@ class PullEnding:
         # Until the queue has updated it and set its status, the forge may refuse for those reasons.
         has_status = seen.requires_retest or (record.follows_base and memory.status is not None)
         if not obstacle and (seen.lacks_approvals or not (has_status or seen.needs_base)):
-            obstacle = await forge.merge_obstacle(observed.pull)
+            refusal = await find_obstacle(forge, observed.pull, record.merge_method)
+            obstacle = refusal.explanation if refusal else ""
         remarks = list(situation.verdict.remarks())
         if not seen.checks:
             remarks.append("no CI has reported")

@@ -5,38 +5,48 @@ from collections.abc import Awaitable, Callable
 from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.pull_records import PullRequestState
-from codeconvoy.workers.git.forge.api import SERVICE
+from codeconvoy.schemas.pull_request.refusals import MergeRefusal
+from codeconvoy.workers.git.forge.api import SERVICE, ForgeRefusal
+from codeconvoy.workers.git.forge.merge_rules import classify_reply
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
 
 
+async def find_obstacle(forge: Forge, pull: PullRequest, method: str) -> MergeRefusal | None:
+    try:
+        await forge.check_merge(pull, method)
+    except MergeRefusal as refusal:
+        return refusal
+    return None
+
+
 async def merge_tested(
-    forge: Forge, pull: PullRequest, base: str, read_tips: Callable[[], Awaitable[ServerTips]]
-) -> str | None:
+    forge: Forge, pull: PullRequest, base: str, method: str, read_tips: Callable[[], Awaitable[ServerTips]]
+) -> bool:
     """Merge exactly `pull.commit` while its base is at the commit `base`, or add it to the forge's queue.
 
     Returns:
-        The reason why the forge refuses; empty on success; None if the head or the base has moved.
+        False if the head or the base has moved.
 
     Raises:
+        MergeRefusal: the forge refuses.
         Unavailable: the forge may or may not have merged it.
     """
-    if obstacle := await forge.merge_obstacle(pull):
-        return obstacle
+    await forge.check_merge(pull, method)
     has_queue = await forge.merge_queue(pull) is not None
     tips = await read_tips()  # last, since no forge merges on the condition that the base has not moved
     if tips.head != pull.commit or (tips.base != base and not has_queue):
-        return None
+        return False
     error: BadInput | Unavailable
     try:
-        await forge.merge(pull)
+        await forge.merge(pull, method)
     except (BadInput, Unavailable) as raised:  # perhaps only the reply was lost
         error = raised
     else:
         if has_queue:
-            return ""
+            return True
         error = Unavailable(SERVICE, "it has accepted the merge, but has not carried it out yet", "Wait")
     if (await forge.pull_request(pull.number)).state is PullRequestState.MERGED:
-        return ""
-    if isinstance(error, Unavailable):
-        raise error
-    return error.reason
+        return True
+    if isinstance(error, ForgeRefusal):
+        raise MergeRefusal(classify_reply(error.status, error.reason), error.reason, is_reply=True) from error
+    raise error

@@ -27,7 +27,7 @@ from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome, re
 from codeconvoy.orchestrator.actions.pull_requests.threads import key_of
 from codeconvoy.orchestrator.actions.pull_requests.usual_checks import read_usual_checks
 from codeconvoy.orchestrator.actions.tickets.failures import hide_machine
-from codeconvoy.orchestrator.upkeep.pull_requests.merging import merge_tested
+from codeconvoy.orchestrator.upkeep.pull_requests.merging import find_obstacle, merge_tested
 from codeconvoy.schemas.errors import BadInput, TooManyJobs
 from codeconvoy.schemas.pull_records import (
     CiOutcome,
@@ -47,6 +47,7 @@ from codeconvoy.schemas.pull_request.forge_block import find_block_start
 from codeconvoy.schemas.pull_request.life import remember_draft, remember_weakening
 from codeconvoy.schemas.pull_request.merging import is_mergeable, is_queued, next_queue_step
 from codeconvoy.schemas.pull_request.record import REASON_CHARS, PullJob, PullRecord
+from codeconvoy.schemas.pull_request.refusals import MergeRefusal, note_attempt, review_attempt
 from codeconvoy.schemas.pull_request.situation import PullSituation
 from codeconvoy.schemas.pull_request.steps import (
     AskAgain,
@@ -149,6 +150,7 @@ class PullVisit:
         self.memory = remember(self.memory, record.last_report.seen, seen, self._now(), observed.inherited)
         self.memory = remember_weakening(self.memory, record, seen)
         self.memory = remember_acceptances(self.memory, record, seen, self._now())
+        await self._review_refusal(forge, observed)
         others = list_others(record, records, self._now())
         await self._learn_usual_checks(forge, observed)
         self.base_tip = observed.base_tip
@@ -254,16 +256,34 @@ class PullVisit:
         latest = await self._work.current(self._record.workspace)
         if latest is None or latest.revision != self._record.revision:
             return None
-        refusal = await merge_tested(forge, pull, base, partial(self._work.tips, self._record))
-        if refusal is None:
-            return None
-        if not (refusal or seen.forge_queue):
+        method = self._record.merge_method
+        try:
+            if not await merge_tested(forge, pull, base, method, partial(self._work.tips, self._record)):
+                return None
+        except MergeRefusal as refusal:
+            self._keep_attempt(note_attempt(self.memory.merge_attempt, refusal, seen, method, self._now()))
+            return replace(seen, may_stay_behind=False)  # the forge's rule may have changed
+        if not seen.forge_queue:
             return PullObservation(state=PullRequestState.MERGED, head=seen.head)
-        now = self._now()
-        attempt = self.memory.merge_attempt or MergeAttempt(first_at=now, last_at=now)
-        attempt = replace(attempt, last_at=now, refusal=self._redact(refusal)[:REASON_CHARS])
+        self._keep_attempt(MergeAttempt(first_at=self._now(), last_at=self._now()))
+        return seen
+
+    async def _review_refusal(self, forge: Forge, observed: ObservedPull) -> None:
+        attempt = self.memory.merge_attempt
+        record = self._record
+        if (
+            attempt
+            and attempt.refusal
+            and observed.seen.state is PullRequestState.OPEN
+            and not record.running
+        ):
+            shown = await find_obstacle(forge, observed.pull, record.merge_method)
+            self._keep_attempt(review_attempt(attempt, shown, observed.seen, record.merge_method))
+
+    def _keep_attempt(self, attempt: MergeAttempt | None) -> None:
+        if attempt:
+            attempt = replace(attempt, refusal=self._redact(attempt.refusal)[:REASON_CHARS])
         self.memory = replace(self.memory, merge_attempt=attempt)
-        return replace(seen, may_stay_behind=False)  # the forge's rule may have changed
 
     async def _ask_again(
         self, forge: Forge, pull: PullRequest, situation: PullSituation, request: AskAgain

@@ -246,10 +246,10 @@ class ModelPull:
     async def demands_base(self, pull):
         return self.must_be_current
 
-    async def merge_obstacle(self, pull):
-        return ""
+    async def check_merge(self, pull, method):
+        pass
 
-    async def merge(self, pull):
+    async def merge(self, pull, method):
         self.state = PullRequestState.MERGED
 
     async def close(self, pull):

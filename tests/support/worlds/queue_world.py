@@ -14,8 +14,9 @@ from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips
 from codeconvoy.schemas.job.branch.pull_notes import with_request, with_verdict
 from codeconvoy.schemas.job_spec import CiSpec
 from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState, RetestOutcome, ReviewState, Upkeep
+from codeconvoy.schemas.pull_request.refusals import MergeRefusal
 from codeconvoy.schemas.pull_request.retest import STATUS_NAME, reuse_run
-from codeconvoy.schemas.queue_records import ForgeQueue, PullAcceptance
+from codeconvoy.schemas.queue_records import ForgeQueue, PullAcceptance, RefusalKind
 from tests.support.worlds.pull_world import ModelPull, PullWorld
 
 SUITE_SECONDS = 600
@@ -50,6 +51,7 @@ def passes(tree):
 @dataclass
 class QueuedPull(ModelPull):
     obstacle: str = ""
+    obstacle_kind: RefusalKind = RefusalKind.UNKNOWN
     needs_approval: bool = True
     read: set = field(default_factory=set)
     """The versions of its work that a person has accepted."""
@@ -111,10 +113,11 @@ class QueuedPull(ModelPull):
             lacks_approvals=reviews.lacks_approvals and self.needs_approval, dismissed=self.dismissed
         )
 
-    async def merge_obstacle(self, pull):
-        return self.obstacle
+    async def check_merge(self, pull, method):
+        if self.obstacle:
+            raise MergeRefusal(self.obstacle_kind, self.obstacle)
 
-    async def merge(self, pull):
+    async def merge(self, pull, method):
         world = self.world
         assert pull.commit == self.head
         assert self.work in self.read, "nobody has read this work"

@@ -13,7 +13,8 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput, GitUnavailable
 from codeconvoy.schemas.pull_records import ReviewState
-from codeconvoy.schemas.queue_records import PullAcceptance
+from codeconvoy.schemas.pull_request.refusals import MergeRefusal
+from codeconvoy.schemas.queue_records import PullAcceptance, RefusalKind
 from codeconvoy.workers.git.forge.actions_log import job_output
 from codeconvoy.workers.git.forge.api import SERVICE, ForgeRefusal, ignoring_absence, skipping
 from codeconvoy.workers.git.forge.gitea_checks import (
@@ -42,13 +43,7 @@ from codeconvoy.workers.git.forge.github_and_gitea import (
     summaries_of,
 )
 from codeconvoy.workers.git.forge.markdown import quoted_start
-from codeconvoy.workers.git.forge.merge_methods import (
-    FAST_FORWARD,
-    PLAIN_METHODS,
-    fitting_methods,
-    refused_merge,
-    why_none_fits,
-)
+from codeconvoy.workers.git.forge.merge_rules import FAST_FORWARD, PLAIN_METHODS, MergeRules
 from codeconvoy.workers.git.forge.protocol import (
     MERGE_PAUSES,
     NO_LOG,
@@ -119,6 +114,12 @@ class _Branch(msgspec.Struct):
     enable_status_check: bool = False
     status_check_contexts: list[str] | None = None
     protected: bool = False
+    effective_branch_protection_name: str = ""
+    """Only administrators get it."""
+
+
+class _Protection(msgspec.Struct):
+    require_signed_commits: bool = False
 
 
 class _Permissions(msgspec.Struct):
@@ -152,7 +153,7 @@ class _MergeSettings(msgspec.Struct):
             "rebase": self.allow_rebase,
             "rebase-merge": self.allow_rebase_explicit,
         }
-        return [method for method in (self.default_merge_style, *is_allowed) if is_allowed.get(method)]
+        return list(filter(is_allowed.get, dict.fromkeys((self.default_merge_style, *is_allowed))))
 
 
 class _Commit(msgspec.Struct):
@@ -316,13 +317,8 @@ class GiteaForge(RestForge):
 
     @override
     async def demands_base(self, pull: PullRequest) -> bool | None:
-        if pull.is_draft:
-            return None
-        allowed = (await self._api.read(self._path, _MergeSettings)).methods
-        if FAST_FORWARD in allowed and not await self._method_for(pull, allowed):
-            return True
         # Only administrators may read the rule, but a refused merge names it once all others are met.
-        if not await self._is_protected(pull.base):
+        if pull.is_draft or not await self._is_protected(pull.base):
             return None
         try:
             await self._api.write(
@@ -336,26 +332,31 @@ class GiteaForge(RestForge):
         return None
 
     @override
-    async def merge_obstacle(self, pull: PullRequest) -> str:
-        # Only administrators may read the other rules. Without `force_merge`, Gitea applies them to all.
-        branch = await self._branch(pull.base)
-        if not branch.user_can_merge:
-            return f"the user of {self._api.host.token_source} may not merge into {pull.base}"
-        if branch.required_approvals and (await self.reviews(pull)).state is not ReviewState.APPROVED:
-            return f"it lacks an approval that {pull.base} requires"
-        allowed = (await self._api.read(self._path, _MergeSettings)).methods
-        return "" if await self._method_for(pull, allowed) else why_none_fits(allowed, pull.base)
+    async def merge_rules(self, base: str) -> MergeRules:
+        branch = await self._branch(base)
+        protection = _Protection()
+        if name := quote(branch.effective_branch_protection_name, safe=""):
+            with skipping("branch protection", []):
+                protection = await self._api.read(f"{self._path}/branch_protections/{name}", _Protection)
+        methods = (await self._api.read(self._path, _MergeSettings)).methods
+        return MergeRules(base, methods, branch.user_can_merge, protection.require_signed_commits)
 
     @override
-    async def merge(self, pull: PullRequest) -> None:
+    async def check_merge(self, pull: PullRequest, method: str = "") -> None:
+        # Only administrators may read the other rules. Without `force_merge`, Gitea applies them to all.
+        await self._choose_method(pull, await self.merge_rules(pull.base), method)
+        branch = await self._branch(pull.base)
+        if branch.required_approvals and (await self.reviews(pull)).state is not ReviewState.APPROVED:
+            raise MergeRefusal(RefusalKind.APPROVAL, f"it lacks an approval that {pull.base} requires")
+
+    @override
+    async def merge(self, pull: PullRequest, method: str = "") -> None:
         tip = await self.branch_tip(pull.base)
         settings = await self._api.read(self._path, _MergeSettings)
-        if not (method := await self._method_for(pull, settings.methods)):
-            raise refused_merge(why_none_fits(settings.methods, pull.base))
         data = {
-            "Do": method,
+            "Do": await self._choose_method(pull, MergeRules(pull.base, settings.methods), method),
             "head_commit_id": pull.commit,
-            "delete_branch_after_merge": settings.default_delete_branch_after_merge,
+            "delete_branch_after_merge": pull.has_own_branch or settings.default_delete_branch_after_merge,
         }
         pauses = iter(MERGE_PAUSES)
         while True:
@@ -439,16 +440,15 @@ class GiteaForge(RestForge):
             data = {"event": "COMMENT", "commit_id": to.location.commit, "comments": [comment]}
         await self._api.write("POST", f"{self._path}/pulls/{pull.number}/reviews", data, PostJson)
 
-    async def _method_for(self, pull: PullRequest, allowed: Sequence[str]) -> str:
-        """Return the first method that gives the tested tree; empty if none does."""
-        if allowed and allowed[0] in PLAIN_METHODS:
-            return allowed[0]
+    async def _choose_method(self, pull: PullRequest, rules: MergeRules, wanted: str) -> str:
+        if (first := rules.choose_methods(wanted, has_merges=False)[0]) in PLAIN_METHODS:
+            return first
         tip = await self.branch_tip(pull.base)
         path = f"{self._path}/commits?stat=false&verification=false&files=false"
         own = await self._pages(f"{path}&sha={pull.commit}&not={tip}&{_LIMIT}", list[_Commit], list)
         missing = await self._api.read(f"{path}&sha={tip}&not={pull.commit}&limit=1", list[_Commit])
         has_merges = any(len(commit.parents) > 1 for commit in own)
-        return next(iter(fitting_methods(allowed, has_merges=has_merges, is_behind=bool(missing))), "")
+        return rules.choose_methods(wanted, has_merges=has_merges, is_behind=bool(missing))[0]
 
     async def _checks_of(self, commit: str, skipped: list[str]) -> list[ForgeCheck]:
         path = f"{self._path}/commits/{commit}/status?{_LIMIT}"

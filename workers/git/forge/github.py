@@ -1,19 +1,21 @@
 """GitHub and GitHub Enterprise. Drafts, resolved threads and the state of reviews need GraphQL."""
 
+import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from http import HTTPStatus
-from typing import Any, NamedTuple
+from typing import Any
 from urllib.parse import quote, urlencode
 
 import msgspec
 from typing_extensions import override
 
 from codeconvoy.schemas import decoding
-from codeconvoy.schemas.errors import Outage, RateLimited
+from codeconvoy.schemas.errors import BadInput, Outage, RateLimited, Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.pull_records import ReviewState
-from codeconvoy.schemas.queue_records import ForgeQueue
+from codeconvoy.schemas.pull_request.refusals import REMEDIES, MergeRefusal, RemedyStep
+from codeconvoy.schemas.queue_records import ForgeQueue, RefusalKind
 from codeconvoy.workers.git.forge.api import (
     SECONDARY_LIMIT_SECONDS,
     SERVICE,
@@ -37,8 +39,8 @@ from codeconvoy.workers.git.forge.github_and_gitea import (
 )
 from codeconvoy.workers.git.forge.github_checks import GitHubChecks
 from codeconvoy.workers.git.forge.github_reviews import REVIEWS_QUERY, ReviewedPull
-from codeconvoy.workers.git.forge.github_rules import GitHubRules
-from codeconvoy.workers.git.forge.merge_methods import fitting_methods, refused_merge, why_none_fits
+from codeconvoy.workers.git.forge.github_rules import RULE_FRAGMENTS, GitHubRules
+from codeconvoy.workers.git.forge.merge_rules import MergeRules, classify_reply, name_threads
 from codeconvoy.workers.git.forge.protocol import (
     MERGE_PAUSES,
     CheckOutput,
@@ -69,10 +71,14 @@ _MERGE = """query($id: ID!) { node(id: $id) { ... on PullRequest {
   reviewDecision
   isMergeQueueEnabled
   isInMergeQueue
-  commits(last: 100) { nodes { commit { parents(first: 1) { totalCount } } } }
-  repository { viewerDefaultMergeMethod mergeCommitAllowed squashMergeAllowed rebaseMergeAllowed }
+  commits(last: 100) { nodes { commit { parents(first: 1) { totalCount } signature { isValid } } } }
+  repository { ...settings }
+  baseRef { ...protection }
 } } }"""
 """GitHub rebases at most 100 commits, so earlier ones don't matter."""
+_RULES = """query($owner: String!, $name: String!, $ref: String!) {
+  repository(owner: $owner, name: $name) { ...settings ref(qualifiedName: $ref) { ...protection } }
+}"""
 _ENQUEUE = """mutation($id: ID!, $head: GitObjectID!) {
   enqueuePullRequest(input: {pullRequestId: $id, expectedHeadOid: $head, jump: false}) { clientMutationId }
 }"""
@@ -87,14 +93,16 @@ _EDITORS = """query($owner: String!, $name: String!, $number: Int!) {
     userContentEdits(first: 100) { nodes { editor { login type: __typename } } }
   } }
 }"""
-_METHODS = {"squash": "squashMergeAllowed", "merge": "mergeCommitAllowed", "rebase": "rebaseMergeAllowed"}
 _MERGEABLE = ("CLEAN", "HAS_HOOKS", "UNSTABLE")
 """In any other state, the request of an administrator would bypass the rules without a warning."""
+_REFUSALS = {"UNKNOWN": RefusalKind.UNDECIDED, "BEHIND": RefusalKind.OUTDATED, "DIRTY": RefusalKind.OUTDATED}
 _DECISIONS = {"APPROVED": ReviewState.APPROVED, "CHANGES_REQUESTED": ReviewState.CHANGES_REQUESTED}
 _NO_RIGHT = {"FORBIDDEN", "INSUFFICIENT_SCOPES", "NOT_FOUND"}
 _RATE_LIMITS = {"RATE_LIMITED", "RATE_LIMIT"}
 _OUTAGES = {None, "INTERNAL", "SERVICE_UNAVAILABLE"}
 """The types of GraphQL errors that mean an outage. They come with status 200, and a timeout has no type."""
+
+logger = logging.getLogger(__name__)
 
 
 class _LineComment(PostJson, kw_only=True):
@@ -145,14 +153,6 @@ class _GraphReply(msgspec.Struct):
 
 class _Rendered(msgspec.Struct):
     body_html: str | None = None
-
-
-class _MergePlan(NamedTuple):
-    """At most one field is set, and none if the pull request is in the merge queue already."""
-
-    obstacle: str = ""
-    method: str = ""
-    enqueues: bool = False
 
 
 class GitHubForge(RestForge):
@@ -315,19 +315,39 @@ class GitHubForge(RestForge):
         return "GitHub reports its merge as blocked"
 
     @override
-    async def merge_obstacle(self, pull: PullRequest) -> str:
-        return (await self._plan_merge(pull, MERGE_PAUSES)).obstacle
+    async def merge_rules(self, base: str) -> MergeRules:
+        owner, name = self.repository
+        settings: dict[str, Any] = {}
+        with skipping("the settings of the repository", []):
+            reply = await self._graphql(
+                _RULES + RULE_FRAGMENTS, owner=owner, name=name, ref=f"refs/heads/{base}"
+            )
+            settings = reply.get("repository") or {}
+        return await self._rules.read_merge_rules(base, settings, settings.get("ref"))
 
     @override
-    async def merge(self, pull: PullRequest) -> None:
-        plan = await self._plan_merge(pull, ())  # if the state is unknown again, the base may have moved
-        if plan.obstacle:
-            raise refused_merge(plan.obstacle)
-        if plan.enqueues:
-            await self._graphql(_ENQUEUE, id=pull.node_id, head=pull.commit)
-        elif plan.method:
-            data = {"sha": pull.commit, "merge_method": plan.method}
-            await self._api.write("PUT", f"{self._path}/pulls/{pull.number}/merge", data, object)
+    async def check_merge(self, pull: PullRequest, method: str = "") -> None:
+        node = await self._merge_state(pull)
+        for seconds in MERGE_PAUSES:
+            if node["mergeStateStatus"] == "UNKNOWN" and not node["isInMergeQueue"]:
+                await self._api.sleep(seconds)
+                node = await self._merge_state(pull)
+        await self._plan_merge(pull, node, method)
+
+    @override
+    async def merge(self, pull: PullRequest, method: str = "") -> None:
+        node = await self._merge_state(pull)  # if the state is unknown again, the base may have moved
+        if methods := await self._plan_merge(pull, node, method):
+            await self._try_methods(pull, methods)
+            await self._delete_branch(pull)
+        elif not node["isInMergeQueue"]:
+            try:
+                await self._graphql(_ENQUEUE, id=pull.node_id, head=pull.commit)
+            except ForgeRefusal as refusal:
+                is_unknown = classify_reply(refusal.status, refusal.reason) is RefusalKind.UNKNOWN
+                if is_unknown and node["mergeStateStatus"] == "BEHIND":
+                    raise MergeRefusal(RefusalKind.OUTDATED, refusal.reason, is_reply=True) from refusal
+                raise
 
     @override
     async def comments(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeComment]:
@@ -423,32 +443,67 @@ class GitHubForge(RestForge):
         asked = {user.login for user in requested.requested_reviewers or ()}
         return tuple(login for login in logins if login not in asked)
 
-    async def _plan_merge(self, pull: PullRequest, pauses: Sequence[float]) -> _MergePlan:
-        node = await self._merge_state(pull)
+    async def _plan_merge(self, pull: PullRequest, node: Any, wanted: str) -> list[str]:
+        """Return the methods to try, or none for the merge queue. Raise `MergeRefusal` for an obstacle."""
         if node["isInMergeQueue"]:
-            return _MergePlan()
-        for seconds in pauses:
-            if node["mergeStateStatus"] == "UNKNOWN":
-                await self._api.sleep(seconds)
-                node = await self._merge_state(pull)
-        if node["mergeStateStatus"] == "BLOCKED":
-            return _MergePlan(await self.describe_block(pull))
-        if node["mergeStateStatus"] not in _MERGEABLE:
-            return _MergePlan(f"GitHub reports its merge as {node['mergeStateStatus'].lower()}")
+            return []
+        state = node["mergeStateStatus"]
+        has_queue = node["isMergeQueueEnabled"]
         if node["reviewDecision"] not in (None, "APPROVED"):  # the state can lag, and depends on the token
-            return _MergePlan(f"it lacks an approval that {pull.base} requires")
-        if node["isMergeQueueEnabled"]:
-            return _MergePlan(enqueues=True)
-        enabled = [method for method, setting in _METHODS.items() if node["repository"][setting]]
-        default = node["repository"]["viewerDefaultMergeMethod"].lower()
-        allowed = await self._rules.allowed_methods(pull.base, [default, *enabled])
-        has_merges = any(one["commit"]["parents"]["totalCount"] > 1 for one in node["commits"]["nodes"])
-        if methods := fitting_methods(allowed, has_merges=has_merges):
-            return _MergePlan(method=methods[0])
-        return _MergePlan(why_none_fits(allowed, pull.base))
+            raise MergeRefusal(RefusalKind.APPROVAL, f"it lacks an approval that {pull.base} requires")
+        # A queue usually takes a branch that is behind, since it tests the merge itself.
+        if state not in (*_MERGEABLE, "BLOCKED") and not (has_queue and state == "BEHIND"):
+            kind = _REFUSALS.get(state, RefusalKind.UNKNOWN)
+            raise MergeRefusal(kind, f"GitHub reports its merge as {state.lower()}")
+        rules = await self._rules.read_merge_rules(pull.base, node["repository"], node.get("baseRef"))
+        commits = [one["commit"] for one in node["commits"]["nodes"]]
+        has_merges = any(commit["parents"]["totalCount"] > 1 for commit in commits)
+        methods = [] if has_queue else rules.choose_methods(wanted, has_merges=has_merges)
+        if state == "BLOCKED":
+            raise await self._explain_block(pull, rules, commits)
+        return methods
+
+    async def _explain_block(self, pull: PullRequest, rules: MergeRules, commits: list[Any]) -> MergeRefusal:
+        if rules.requires_signatures and any(one.get("signature") != {"isValid": True} for one in commits):
+            reason = f"{pull.base} requires signed commits, and GitHub has not verified all of these"
+            return MergeRefusal(RefusalKind.SIGNATURES, reason)
+        comments = await self._api.read_pages(f"{self._path}/pulls/{pull.number}/comments", _LineComment)
+        threads = [
+            f"{comment.author} on {comment.location}"
+            for comment in await self._in_threads(pull, comments, ())
+            if comment.thread == str(comment.id) and not comment.is_settled
+        ]
+        if threads and rules.requires_resolved_threads:
+            return MergeRefusal(RefusalKind.THREADS, name_threads(threads))
+        block = await self.describe_block(pull)
+        return MergeRefusal(RefusalKind.UNKNOWN, f"{block}; {name_threads(threads)}" if threads else block)
+
+    async def _try_methods(self, pull: PullRequest, methods: Sequence[str]) -> None:
+        data = {"sha": pull.commit, "merge_method": methods[0]}
+        try:
+            await self._api.write("PUT", f"{self._path}/pulls/{pull.number}/merge", data, object)
+        except ForgeRefusal as refusal:
+            step = REMEDIES[classify_reply(refusal.status, refusal.reason)].step
+            if step is not RemedyStep.OTHER_METHOD or len(methods) == 1:
+                raise
+            await self._try_methods(pull, methods[1:])
+
+    async def _delete_branch(self, pull: PullRequest) -> None:
+        if not pull.has_own_branch:
+            return
+        try:
+            # GitHub would close the pull requests that are based on it, and a later push would be lost.
+            path = f"{self._path}/pulls?{urlencode({'base': pull.branch})}"
+            has_dependants = any(one.state == "open" for one in await self._api.read(path, list[PullJson]))
+            if not has_dependants and await self.branch_tip(pull.branch) == pull.commit:
+                await self._api.write(
+                    "DELETE", f"{self._path}/git/refs/heads/{quote(pull.branch)}", None, object
+                )
+        except (BadInput, Unavailable) as error:
+            logger.info("could not delete the merged branch %s: %s", pull.branch, error)
 
     async def _merge_state(self, pull: PullRequest) -> Any:
-        return (await self._graphql(_MERGE, id=pull.node_id))["node"]
+        return (await self._graphql(_MERGE + RULE_FRAGMENTS, id=pull.node_id))["node"]
 
     async def _in_threads(
         self, pull: PullRequest, comments: Sequence[_LineComment], reviews: Sequence[ReviewJson]

@@ -208,6 +208,7 @@ class PullJson(PostJson, kw_only=True):
             version=f"{self.updated_at} {self.comments} {self.review_comments} {base.sha}",
             base=base.ref,
             is_blocked=None if self.mergeable_state == "unknown" else self.mergeable_state == "blocked",
+            branch=self.head.ref if self.head.repo == base.repo else "",
             labels=tuple(label.name for label in self.labels or ()),
             has_conflict=None if self.mergeable_state == "unknown" else self.mergeable_state == "dirty",
         )

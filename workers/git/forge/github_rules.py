@@ -1,15 +1,25 @@
 """Reads what a branch on GitHub requires, as far as the token may."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from http import HTTPStatus
+from typing import Any
 from urllib.parse import quote
 
 import msgspec
 
 from codeconvoy.schemas.pull_request.retest import names_status
 from codeconvoy.workers.git.forge.api import ForgeApi, ForgeRefusal, skipping
+from codeconvoy.workers.git.forge.merge_rules import MergeRules
 from codeconvoy.workers.git.forge.protocol import ForgeCheck
 
+RULE_FRAGMENTS = """
+fragment settings on Repository {
+  viewerPermission viewerDefaultMergeMethod mergeCommitAllowed squashMergeAllowed rebaseMergeAllowed
+}
+fragment protection on Ref {
+  refUpdateRule { viewerCanPush requiresLinearHistory requiresSignatures requiresConversationResolution }
+}"""
+_METHODS = {"squash": "squashMergeAllowed", "merge": "mergeCommitAllowed", "rebase": "rebaseMergeAllowed"}
 _NEVER_BLOCKING = ("creation", "deletion", "non_fast_forward", "copilot_code_review")
 
 
@@ -25,6 +35,8 @@ class _Switch(msgspec.Struct, frozen=True):
 class _Protection(msgspec.Struct, frozen=True):
     required_status_checks: _RequiredStatuses | None = None
     required_linear_history: _Switch = _Switch()
+    required_signatures: _Switch = _Switch()
+    required_conversation_resolution: _Switch = _Switch()
 
 
 class _Branch(msgspec.Struct):
@@ -109,18 +121,34 @@ class GitHubRules:
             rules = await self._rules(base)
         return max((rule.demands.required_approving_review_count for rule in rules), default=0)
 
-    async def allowed_methods(self, base: str, methods: Sequence[str]) -> Sequence[str]:
-        """Return those of some merge methods that the protection and every ruleset allow."""
-        # Only administrators may read this rule, and only they would bypass it.
+    async def read_merge_rules(self, base: str, settings: Mapping[str, Any], ref: Any) -> MergeRules:
+        """Combine the replies to `RULE_FRAGMENTS` with the protection and every ruleset."""
+        classic = (ref or {}).get("refUpdateRule") or {}
+        # That leaves out what an administrator could bypass. Only they may read the whole protection.
+        protection = _Protection()
         with skipping(f"the protection of {base}", []):
             path = f"{self._path}/branches/{quote(base, safe='')}/protection"
-            if (await self._api.read(path, _Protection)).required_linear_history.enabled:
-                methods = [method for method in methods if method != "merge"]
+            protection = await self._api.read(path, _Protection)
+        methods = [method for method, setting in _METHODS.items() if settings.get(setting, True)]
+        methods.sort(key=lambda method: method.upper() != settings.get("viewerDefaultMergeMethod"))
+        if classic.get("requiresLinearHistory") or protection.required_linear_history.enabled:
+            methods = [method for method in methods if method != "merge"]
+        signatures = classic.get("requiresSignatures") or protection.required_signatures.enabled
+        threads = (
+            classic.get("requiresConversationResolution")
+            or protection.required_conversation_resolution.enabled
+        )
         with skipping(f"the rulesets of {base}", []):
             for rule in await self._rules(base):
+                signatures |= rule.type == "required_signatures"
+                threads |= rule.demands.required_review_thread_resolution
                 if allowed := rule.demands.allowed_merge_methods:
                     methods = [method for method in methods if method in allowed]
-        return methods
+        if signatures:  # GitHub can't sign rebased commits
+            methods = [method for method in methods if method != "rebase"]
+        role = settings.get("viewerPermission")  # an app has none
+        may_merge = role is None or (role not in ("READ", "TRIAGE") and classic.get("viewerCanPush", True))
+        return MergeRules(base, methods, may_merge, signatures, threads)
 
     async def _rules(self, base: str) -> Sequence[_Rule]:
         try:

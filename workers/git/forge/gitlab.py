@@ -11,7 +11,8 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput, GitUnavailable
 from codeconvoy.schemas.pull_records import CiOutcome, CommitStatus, PullRequestState
-from codeconvoy.schemas.queue_records import ForgeQueue, PullAcceptance
+from codeconvoy.schemas.pull_request.refusals import MergeRefusal
+from codeconvoy.schemas.queue_records import ForgeQueue, PullAcceptance, RefusalKind
 from codeconvoy.workers.git.forge.api import SERVICE, ForgeApi, ForgeRefusal, ignoring_absence, skipping
 from codeconvoy.workers.git.forge.github_and_gitea import has_bot_name
 from codeconvoy.workers.git.forge.gitlab_issues import GitLabIssues
@@ -31,7 +32,7 @@ from codeconvoy.workers.git.forge.gitlab_replies import (
     GitLabUser,
 )
 from codeconvoy.workers.git.forge.hosts import GITLAB
-from codeconvoy.workers.git.forge.merge_methods import refused_merge
+from codeconvoy.workers.git.forge.merge_rules import PLAIN_METHODS, MergeRules, name_threads
 from codeconvoy.workers.git.forge.protocol import (
     MERGE_PAUSES,
     NO_LOG,
@@ -48,10 +49,17 @@ from codeconvoy.workers.git.forge.reviews import judge_reviews
 
 _DEVELOPER = 30
 """The lowest access level that may push."""
+_MAINTAINER = 40
 _DRAFT = "Draft: "
 _DRAFT_PREFIX = re.compile(r"\A(?:(?:\[draft\]|\(draft\)|draft:)\s*)+", re.IGNORECASE)
 _ENDED = {"merged": PullRequestState.MERGED, "closed": PullRequestState.CLOSED}
 _UNDECIDED = ("unchecked", "checking", "preparing", "approvals_syncing")
+_REFUSALS = {
+    **dict.fromkeys(_UNDECIDED, RefusalKind.UNDECIDED),
+    "conflict": RefusalKind.OUTDATED,
+    "need_rebase": RefusalKind.OUTDATED,
+    "not_approved": RefusalKind.APPROVAL,
+}
 _APPROVED = "approved this merge request"
 _UNAPPROVED = "unapproved this merge request"
 _RESET = re.compile(r"reset approvals from (.+) by pushing to the branch")
@@ -73,6 +81,15 @@ class _Member(msgspec.Struct):
         return self.access_level >= _DEVELOPER and self.state == self.membership_state == "active"
 
 
+class _Branch(msgspec.Struct):
+    can_push: bool = True
+    developers_can_merge: bool = False
+
+
+class _Protection(msgspec.Struct):
+    merge_access_levels: list[dict[str, object]] = []
+
+
 class _Token(msgspec.Struct):
     scopes: list[str]
     granular: bool = False
@@ -92,6 +109,8 @@ class _MergeRequest(GitLabPost):
     detailed_merge_status: str | None = None
     """`need_rebase` if the target branch requires its newest commits."""
     target_branch: str = ""
+    source_branch: str = ""
+    target_project_id: int | None = None
     reviewers: list[GitLabUser] | None = None
     squash_on_merge: bool = False
     user: _Viewer = _Viewer()
@@ -115,6 +134,7 @@ class _MergeRequest(GitLabPost):
             # GitLab updates the time at most once a minute for notes.
             version=f"{self.updated_at} {self.user_notes_count} {self.detailed_merge_status}",
             base=self.target_branch,
+            branch=self.source_branch if self.source_project_id == self.target_project_id else "",
             labels=self.labels,
             has_conflict=self.has_conflicts,
         )
@@ -122,6 +142,7 @@ class _MergeRequest(GitLabPost):
 
 class _Commit(msgspec.Struct):
     id: str
+    parent_ids: list[str] = []
 
 
 class _Approver(msgspec.Struct):
@@ -186,10 +207,7 @@ class GitLabForge(GitLabIssues):
                 reason = f"{head} is not a fork of {self.repository}"
                 raise BadInput("pull_request.fork", reason, "Fork it on the forge, and add that as a remote")
         # git may push with the key of another user. An administrator has access without being a member.
-        user = await self._api.read("/user", GitLabUser)
-        member = None
-        with suppress(ForgeRefusal):
-            member = await self._api.read(f"{_path_of(head)}/members/all/{user.id}", _Member)
+        member = await self._read_own_membership(head)
         if member is not None and not member.can_write:
             reason = f"the user of {self._api.host.token_source} may not push to {head}"
             remedy = "Ask for the role Developer, or push to a fork: --pr-fork REMOTE"
@@ -329,27 +347,43 @@ class GitLabForge(GitLabIssues):
         return None
 
     @override
-    async def merge_obstacle(self, pull: PullRequest) -> str:
+    async def merge_rules(self, base: str) -> MergeRules:
+        push_rule = None
+        with skipping("the push rule", []):  # the free edition has none
+            push_rule = await self._api.read(f"{self._path}/push_rule", object)
+        requires_signatures = isinstance(push_rule, dict) and bool(push_rule.get("reject_unsigned_commits"))
+        methods = (await self._api.read(self._path, GitLabProject)).list_methods()
+        return MergeRules(base, methods, await self._may_merge_into(base), requires_signatures)
+
+    @override
+    async def check_merge(self, pull: PullRequest, method: str = "") -> None:
         request = await self._read(pull)
-        if not request.user.can_merge:
-            return f"the user of {self._api.host.token_source} may not merge into {pull.base}"
+        await self._choose_method(await self._api.read(self._path, GitLabProject), request, method)
         status = request.detailed_merge_status
         for seconds in MERGE_PAUSES:
             if status in _UNDECIDED:
                 await self._api.sleep(seconds)
                 status = (await self._read(pull)).detailed_merge_status
-        return "" if status == "mergeable" else f"GitLab reports its merge as {status or 'unknown'}"
+        if status == "discussions_not_resolved":
+            firsts = (note for one in await self._discussions(pull) for note in one.notes[:1])
+            threads = [note.title for note in firsts if note.resolved is False]
+            raise MergeRefusal(RefusalKind.THREADS, name_threads(threads))
+        if status != "mergeable":
+            kind = _REFUSALS.get(status or "", RefusalKind.UNKNOWN)
+            raise MergeRefusal(kind, f"GitLab reports its merge as {status or 'unknown'}")
 
     @override
-    async def merge(self, pull: PullRequest) -> None:
+    async def merge(self, pull: PullRequest, method: str = "") -> None:
         project = await self._api.read(self._path, GitLabProject)
         request = await self._read(pull)
-        squashes = project.squash_option in ("always", "default_on") or request.squash_on_merge
+        squashes = await self._choose_method(project, request, method) == "squash"
         data = {"sha": pull.commit, "squash": squashes}
         if not project.has_merge_trains:  # this request would skip a train
+            if pull.has_own_branch:
+                data["should_remove_source_branch"] = True
             await self._api.write("PUT", f"{self._path_to(pull.number)}/merge", data, object)
         elif request.sha != pull.commit:  # a train may compare them only after its pipeline
-            raise refused_merge("its branch has changed")
+            raise MergeRefusal(RefusalKind.UNDECIDED, "its branch has changed", is_reply=True)
         elif not await self._is_on_train(pull):
             await self._api.write("POST", self._train_path(pull), data, object)
 
@@ -519,6 +553,34 @@ class GitLabForge(GitLabIssues):
         await self._api.write(
             "POST", f"{self._path_to(pull.number)}{thread}/notes", {"body": body}, GitLabNote
         )
+
+    async def _read_own_membership(self, project: RepositoryName) -> _Member | None:
+        user = await self._api.read("/user", GitLabUser)
+        with suppress(ForgeRefusal):
+            return await self._api.read(f"{_path_of(project)}/members/all/{user.id}", _Member)
+        return None
+
+    async def _may_merge_into(self, base: str) -> bool:
+        """Return False if the user's role rules that out. Only a merge request shows the exact right."""
+        branch = _Branch()
+        with skipping("the protection of branches", []):
+            branch = await self._api.read(f"{self._path}/repository/branches/{_quoted(base)}", _Branch)
+            protections = await self._api.read_pages(f"{self._path}/protected_branches", _Protection)
+            grants = (grant for one in protections for grant in one.merge_access_levels)
+            if any(grant.get("user_id") or grant.get("group_id") for grant in grants):
+                return True
+        member = await self._read_own_membership(self.repository)
+        needed = _DEVELOPER if branch.developers_can_merge else _MAINTAINER
+        return branch.can_push or member is None or member.access_level >= needed
+
+    async def _choose_method(self, project: GitLabProject, request: _MergeRequest, wanted: str) -> str:
+        methods = project.list_methods(prefers_squash=request.squash_on_merge)
+        rules = MergeRules(request.target_branch, methods, request.user.can_merge)
+        if (first := rules.choose_methods(wanted, has_merges=False)[0]) in PLAIN_METHODS:
+            return first
+        query = urlencode({"ref_name": f"{request.target_branch}..{request.sha}"})
+        commits = await self._api.read_pages(f"{self._path}/repository/commits?{query}", _Commit)
+        return rules.choose_methods(wanted, has_merges=any(len(one.parent_ids) > 1 for one in commits))[0]
 
     async def _head_pipeline(self, pull: PullRequest) -> PipelineJson | msgspec.UnsetType | None:
         pipeline = (await self._read(pull)).head_pipeline

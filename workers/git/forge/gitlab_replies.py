@@ -23,6 +23,7 @@ class GitLabProject(msgspec.Struct):
     can_create_merge_request_in: bool = True
     only_allow_merge_if_pipeline_succeeds: bool | None = None
     squash_option: str = ""
+    merge_method: str = "merge"
     forked_from_project: dict[str, object] | None = None
     remove_source_branch_after_merge: bool | None = None
     merge_pipelines_enabled: bool | None = None
@@ -31,6 +32,16 @@ class GitLabProject(msgspec.Struct):
     @property
     def has_merge_trains(self) -> bool:
         return bool(self.merge_pipelines_enabled and self.merge_trains_enabled)
+
+    def list_methods(self, *, prefers_squash: bool = False) -> list[str]:
+        """Return the allowed methods, the default first. `ff` and `rebase_merge` keep the history linear."""
+        own = "merge" if self.merge_method == "merge" else "rebase"
+        match self.squash_option:
+            case "always":
+                return ["squash"]
+            case "never":
+                return [own]
+        return ["squash", own] if prefers_squash or self.squash_option == "default_on" else [own, "squash"]
 
 
 class GitLabPost(msgspec.Struct):
@@ -88,6 +99,11 @@ class GitLabNote(msgspec.Struct):
     resolved: bool | None = None
     position: GitLabPosition | None = None
     internal: bool = False
+
+    @property
+    def title(self) -> str:
+        place = self.position.convert() if self.position else "the overview"
+        return f"{(self.author or GitLabUser()).username} on {place}"
 
 
 class GitLabDiscussion(msgspec.Struct):

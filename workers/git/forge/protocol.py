@@ -10,6 +10,7 @@ from typing import NamedTuple, Protocol
 from codeconvoy.schemas.pull_records import CiOutcome, CommitStatus, PullRequestState, ReviewState
 from codeconvoy.schemas.pull_request.polling import MIN_SECONDS
 from codeconvoy.schemas.queue_records import ForgeQueue, PullAcceptance
+from codeconvoy.workers.git.forge.merge_rules import MergeRules
 
 MERGE_PAUSES = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0)
 """The seconds between looks while a forge tests a merge, as it does after each commit of the base."""
@@ -52,6 +53,14 @@ class PullRequest:
     """The name of the branch that it goes into."""
     is_blocked: bool | None = False
     """The forge reports that some rule forbids the merge; None while it computes that."""
+    branch: str = ""
+    """The name of its own branch; empty if that is in a fork."""
+
+    @property
+    def has_own_branch(self) -> bool:
+        """Whether the fleet has named its branch. One that a user has named may be meant to stay."""
+        return self.branch.startswith("convoy/")
+
     labels: tuple[str, ...] = ()
     has_conflict: bool | None = False
     """The forge reports a conflict; None while it computes that. It uses no merge driver, such as `union`."""
@@ -339,14 +348,16 @@ class Forge(Protocol):
         """Name the rules that may be why it `is_blocked`. After `required_checks`, that costs no request."""
         return ""
 
-    async def merge_obstacle(self, pull: PullRequest) -> str:
-        """Return why the forge's rules forbid the merge, even if the user could bypass them; else empty."""
+    async def merge_rules(self, base: str) -> MergeRules: ...
+
+    async def check_merge(self, pull: PullRequest, method: str = "") -> None:
+        """Raise `MergeRefusal` if the forge's rules forbid the merge, even if the user could bypass them."""
         ...
 
-    async def merge(self, pull: PullRequest) -> None:
-        """Merge exactly `pull.commit`, or add it to the end of the `merge_queue`. Ask `merge_obstacle` first.
+    async def merge(self, pull: PullRequest, method: str = "") -> None:
+        """Merge exactly `pull.commit`, or add it to the end of the `merge_queue`. Call `check_merge` first.
 
-        The default method is used if it is allowed, and gives the tree of a plain merge.
+        After a merge, the branch is deleted if the pull request `has_own_branch`.
         """
         ...
 

@@ -10,8 +10,9 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.options.table import JobOptions
 
 _FLAGS = JobFlags(
-    "agent", "model", "owner", "trust", "ci", "ci_check", "merge", "pr_base", "pr_label", "pr_reviewer"
-)
+    "agent", "model", "owner", "trust", "ci", "ci_check", "merge", "merge_method",
+    "pr_base", "pr_label", "pr_reviewer",
+)  # fmt: skip
 
 
 @with_option_groups

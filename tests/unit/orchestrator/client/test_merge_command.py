@@ -13,7 +13,8 @@ from codeconvoy.orchestrator.upkeep.pull_requests.ending import PullEnd, PullEnd
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import MergeAsked
 from codeconvoy.schemas.pull_records import PullRequestState, RetestOutcome, ReviewState
-from codeconvoy.schemas.queue_records import ForgeQueue
+from codeconvoy.schemas.pull_request.refusals import MergeRefusal
+from codeconvoy.schemas.queue_records import ForgeQueue, RefusalKind
 from tests.support.models.scripted_provider import virtually
 from tests.support.worlds.merge_command import MergeWorld
 from tests.support.worlds.pull_world import TESTS
@@ -185,7 +186,7 @@ def test_it_waits_for_an_update_and_merges_only_the_listed_work(world, needs_age
 def test_the_queue_of_the_forge_gets_it_once_and_untested(world, ci):
     pull = ready(world, ci)
     pull.forge_queue = ForgeQueue()
-    pull.merge = AsyncMock(side_effect=lambda _: setattr(pull, "forge_queue", ForgeQueue(has_pull=True)))
+    pull.merge = AsyncMock(side_effect=lambda *_: setattr(pull, "forge_queue", ForgeQueue(has_pull=True)))
     assert merge(pull) == [PullEnd.ENQUEUED]
     assert (pull.merge.call_count, pull.retests) == (1, [])
 
@@ -220,5 +221,5 @@ def test_nobody_borrows_the_write_access_of_the_fleet(world, can_write, ci, is_r
 def test_a_rule_of_the_forge_is_listed_unless_the_status_may_be_its_cause(world, ci, review, obstacle):
     pull = ready(world, ci)
     pull.review = ReviewState(review)
-    pull.merge_obstacle = AsyncMock(return_value="blocked")
-    assert look(pull).obstacle == obstacle
+    pull.check_merge = AsyncMock(side_effect=MergeRefusal(RefusalKind.UNKNOWN, "blocked"))
+    assert look(pull).obstacle.partition(".")[0] == obstacle

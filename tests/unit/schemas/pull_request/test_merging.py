@@ -62,7 +62,7 @@ def test_a_running_test_outlasts_the_merge_of_the_one_ahead():
 
 def test_a_persons_merge_just_before_the_call_voids_the_verdict():
     world, pull = offer({})
-    with patch.object(pull, "merge_obstacle", AsyncMock(side_effect=lambda _: world.commit(Work("late")))):
+    with patch.object(pull, "check_merge", AsyncMock(side_effect=lambda *_: world.commit(Work("late")))):
         approve(pull)
     assert not world.merged
     wait(world, 13)

@@ -7,6 +7,7 @@ import httpx2
 import msgspec
 import pytest
 
+from codeconvoy.orchestrator.upkeep.pull_requests.merging import find_obstacle
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.git.forge.api import ForgeApi, ForgeRefusal
 from codeconvoy.workers.git.forge.connect import require_host
@@ -218,16 +219,16 @@ def test_a_verdict_lasts_until_the_next_one_or_its_dismissal(login, states, keys
 
 
 @pytest.mark.parametrize(
-    ("setting", "parents", "obstacle", "is_demanded"),
+    ("setting", "parents", "obstacle"),
     [
-        ("allow_rebase", 1, "", None),
-        ("allow_rebase", 2, "only a rebase", None),
-        ("allow_rebase_explicit", 2, "only a rebase", None),
-        ("allow_squash_merge", 2, "", None),
-        ("allow_fast_forward_only_merge", 1, "lacks commits", True),
+        ("allow_rebase", 1, ""),
+        ("allow_rebase", 2, "only a rebase"),
+        ("allow_rebase_explicit", 2, "only a rebase"),
+        ("allow_squash_merge", 2, ""),
+        ("allow_fast_forward_only_merge", 1, "needs a merge commit"),
     ],
 )
-def test_a_head_that_is_behind_needs_a_method_that_keeps_its_tree(setting, parents, obstacle, is_demanded):
+def test_a_head_that_is_behind_needs_a_method_that_keeps_its_tree(setting, parents, obstacle):
     replies = {
         "": {"default_merge_style": "merge", setting: True},
         "/branches/main": {},
@@ -235,9 +236,8 @@ def test_a_head_that_is_behind_needs_a_method_that_keeps_its_tree(setting, paren
         "/commits": [{"sha": "abc", "parents": [{}] * parents}],
     }
     pull = Mock(base="main", commit="abc", is_draft=False)
-    found = ask(replies, lambda forge: forge.merge_obstacle(pull))
-    assert obstacle in found if obstacle else not found
-    assert ask(replies, lambda forge: forge.demands_base(pull)) is is_demanded
+    found = ask(replies, lambda forge: find_obstacle(forge, pull, ""))
+    assert obstacle in found.reason if obstacle else not found
 
 
 def test_a_merge_that_has_to_wait_ends_if_the_base_moves():

@@ -12,6 +12,7 @@ from jsonschema import ValidationError
 from codeconvoy.orchestrator.actions.pull_requests.failures import read_failure
 from codeconvoy.orchestrator.actions.pull_requests.feedback import fetch_uploads, read_feedback
 from codeconvoy.orchestrator.actions.pull_requests.issues import read_issues
+from codeconvoy.orchestrator.upkeep.pull_requests.merging import find_obstacle
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.queue_records import ForgeQueue
 from codeconvoy.workers.git.forge.api import ForgeApi
@@ -601,7 +602,7 @@ def test_a_required_workflow_counts_and_is_named_in_a_block(stub):
     stub.workflow_runs[0]["path"] = f"{path}@main"
     assert required() == ["lint", "tests"]
     stub.merge_state = "BLOCKED"
-    assert "workflows" in ask(stub, lambda forge: forge.merge_obstacle(pull))
+    assert "workflows" in ask(stub, lambda forge: find_obstacle(forge, pull, "")).reason
     stub.pulls[0]["mergeable_state"] = "blocked"
     assert ask(stub, lambda forge: forge.pull_request(1)).is_blocked
 
@@ -749,7 +750,7 @@ def test_a_merge_queue_gets_the_expected_head_once(stub):
     async def work(forge):
         await forge.reviews(pull)
         assert await forge.merge_queue(pull) == ForgeQueue(removal="failed_checks")
-        assert not await forge.merge_obstacle(pull)
+        assert not await find_obstacle(forge, pull, "")
         with pytest.raises(BadInput, match="modified"):
             await forge.merge(replace(pull, commit="2" * 40))
         for _ in range(2):
@@ -772,7 +773,7 @@ def test_a_merge_queue_gets_the_expected_head_once(stub):
 def test_a_merge_does_not_rely_on_github_to_stop_an_administrator(stub, waits, state):
     pull = opened(stub)
     vars(stub).update(state)
-    assert ask(stub, lambda forge: forge.merge_obstacle(pull))
+    assert ask(stub, lambda forge: find_obstacle(forge, pull, ""))
     assert bool(waits) == (stub.merge_state == "UNKNOWN")
     waits.clear()
     with pytest.raises(BadInput):
@@ -800,4 +801,4 @@ def test_an_unknown_state_is_awaited(stub, monkeypatch):
     monkeypatch.setattr(ForgeApi, "sleep", sleep)
     pull = opened(stub)
     stub.merge_state = "UNKNOWN"
-    assert not ask(stub, lambda forge: forge.merge_obstacle(pull))
+    assert not ask(stub, lambda forge: find_obstacle(forge, pull, ""))

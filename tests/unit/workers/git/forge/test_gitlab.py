@@ -9,6 +9,7 @@ import pytest
 from codeconvoy.orchestrator.actions.pull_requests.failures import read_failure
 from codeconvoy.orchestrator.actions.pull_requests.feedback import read_feedback
 from codeconvoy.orchestrator.actions.pull_requests.issues import read_issues
+from codeconvoy.orchestrator.upkeep.pull_requests.merging import find_obstacle
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.pull_records import CiOutcome, CommitStatus, PullRequestState
 from codeconvoy.schemas.queue_records import ForgeQueue
@@ -409,9 +410,9 @@ def test_a_merge_is_pinned_and_follows_the_project(stub):
     pull = opened(stub)
     request = stub.merge_requests[0]
     request.update(detailed_merge_status="not_approved", squash_on_merge=True)
-    assert "not_approved" in ask(stub, lambda forge: forge.merge_obstacle(pull))
+    assert "not_approved" in ask(stub, lambda forge: find_obstacle(forge, pull, "")).reason
     request["detailed_merge_status"] = "mergeable"
-    assert not ask(stub, lambda forge: forge.merge_obstacle(pull))
+    assert not ask(stub, lambda forge: find_obstacle(forge, pull, ""))
     with pytest.raises(BadInput, match="SHA does not match"):
         ask(stub, lambda forge: forge.merge(dataclasses.replace(pull, commit=BASE)))
     ask(stub, lambda forge: forge.merge(pull))
@@ -573,4 +574,4 @@ def test_the_project_decides_whether_a_merge_deletes_the_branch(stub, deletes):
 def test_a_missing_right_to_merge_is_an_obstacle(stub):
     pull = opened(stub)
     stub.merge_requests[0].update(detailed_merge_status="mergeable", user={"can_merge": False})
-    assert "may not merge" in ask(stub, lambda forge: forge.merge_obstacle(pull))
+    assert "may not merge" in ask(stub, lambda forge: find_obstacle(forge, pull, "")).reason

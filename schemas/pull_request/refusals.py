@@ -1,0 +1,111 @@
+"""Leads from a forge's refusal of a merge to its remedy, and decides when the merge is tried again.
+
+A forge shows most refusals beforehand, so each poll reads whether one still applies. For example, an open
+thread blocks #7. After 45 seconds it leaves the chain, and its reviewer is asked to resolve the thread. The
+first poll after that forgets the refusal, so #7 joins the chain again.
+
+Other refusals come only in reply to the merge. They apply until the head, the checks or the reviews change,
+or a person asks for another try.
+"""
+
+import zlib
+from collections.abc import Mapping
+from enum import Enum, auto
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.pull_records import PullObservation
+from codeconvoy.schemas.queue_records import MergeAttempt, RefusalKind
+
+REFUSAL_MS = 45_000
+"""A forge may lag behind a status or a merge, so a refused one keeps its turn for this long."""
+_RETRY_MS = 5_000
+_LATE_RETRY_MS = 300_000
+
+
+class RemedyStep(Enum):
+    """What the fleet does about a refusal."""
+
+    REPEAT = auto()
+    REPEAT_ONCE = auto()
+    OTHER_METHOD = auto()
+    UPDATE = auto()
+    ASK_REVIEWERS = auto()
+    ASK_PERSON = auto()
+
+
+class MergeRemedy(NamedTuple):
+    """The fleet's own step, and what a person can do if that is not enough."""
+
+    step: RemedyStep
+    advice: str
+
+
+REMEDIES: Mapping[RefusalKind, MergeRemedy] = {
+    RefusalKind.UNDECIDED: MergeRemedy(RemedyStep.REPEAT, "Wait until the forge is ready"),
+    RefusalKind.METHOD: MergeRemedy(RemedyStep.OTHER_METHOD, "Allow squashing, or change --merge-method"),
+    RefusalKind.OUTDATED: MergeRemedy(RemedyStep.UPDATE, "Merge the base into its branch"),
+    RefusalKind.APPROVAL: MergeRemedy(RemedyStep.ASK_REVIEWERS, "Have its latest commit approved"),
+    RefusalKind.THREADS: MergeRemedy(RemedyStep.ASK_PERSON, "Resolve the open threads"),
+    RefusalKind.SIGNATURES: MergeRemedy(RemedyStep.ASK_PERSON, "Have an administrator lift that rule for it"),
+    RefusalKind.RIGHTS: MergeRemedy(RemedyStep.ASK_PERSON, "Give the token and its user the right to merge"),
+    RefusalKind.UNKNOWN: MergeRemedy(RemedyStep.REPEAT_ONCE, "Supply what its page shows as missing"),
+}
+
+
+class MergeRefusal(BadInput):
+    """A forge does not merge a pull request. If it `is_reply`, only the request to merge has shown that."""
+
+    def __init__(self, kind: RefusalKind, reason: str, *, is_reply: bool = False) -> None:
+        super().__init__("pull_request", reason, REMEDIES[kind].advice)
+        self.kind = kind
+        self.is_reply = is_reply
+        self.explanation = f"{reason.rstrip('.')}. {self.remedy}"
+
+
+def note_attempt(
+    earlier: MergeAttempt | None, refusal: MergeRefusal, seen: PullObservation, method: str, now: int
+) -> MergeAttempt:
+    """Return the record of a refused request to merge."""
+    return MergeAttempt(
+        first_at=earlier.first_at if earlier else now,
+        last_at=now,
+        refusal=refusal.reason,
+        kind=refusal.kind,
+        is_reply=refusal.is_reply,
+        circumstances=_digest(seen, method),
+    )
+
+
+def review_attempt(
+    attempt: MergeAttempt, shown: MergeRefusal | None, seen: PullObservation, method: str
+) -> MergeAttempt | None:
+    """Return a refused attempt after a poll that has `shown` an obstacle; None if it is worth another."""
+    if attempt.circumstances != _digest(seen, method):
+        return None
+    if shown is None:
+        return attempt if attempt.is_reply else None
+    # A forge is undecided after each commit of the base.
+    if shown.kind is RefusalKind.UNDECIDED:
+        return attempt
+    if shown.kind is attempt.kind:
+        return replace(attempt, refusal=shown.reason, is_reply=False)
+    return None  # the new obstacle may be the retest's status, which only a turn removes
+
+
+def is_repeat_due(attempt: MergeAttempt, now: int) -> bool:
+    """Return whether to send the same request again, although nothing is seen to have changed."""
+    if not attempt.is_reply:
+        return False
+    lag_end = attempt.first_at + REFUSAL_MS
+    step = REMEDIES[attempt.kind].step
+    if step is RemedyStep.REPEAT:
+        return now >= attempt.last_at + (_RETRY_MS if attempt.last_at < lag_end else _LATE_RETRY_MS)
+    return step is RemedyStep.REPEAT_ONCE and attempt.last_at < lag_end <= now
+
+
+def _digest(seen: PullObservation, method: str) -> int:
+    facts = (seen.checks, seen.required, seen.review, seen.rejecters, seen.is_draft, method)
+    return zlib.crc32(ascii(facts).encode())

@@ -2498,6 +2498,10 @@ components:
               posts: []
               missing_texts: []
               missing_files: []
+        label:
+          description: The label that the issue has to keep; empty on an older log.
+          type: string
+          default: ''
       required:
       - name
       - event

@@ -13,6 +13,7 @@ COMMAND_HELP = (
     "with no other text."
 )
 PASS_ON_ADVICE = "To pass it on, comment `/convoy see above`."
+LATE_STOP = "your stop came too late, since the pull request is merged. To undo the work, revert that merge"
 OUTSIDER_ADVICE = "Ask somebody with write access to repeat the command."
 
 

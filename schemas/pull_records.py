@@ -54,6 +54,18 @@ class CiOutcome(StrEnum):
     """The run waits until a person allows or starts it."""
 
 
+class CiEvidence(StrEnum):
+    """The strongest sign that CI may still report on a head that has no checks."""
+
+    NONE = "none"
+    FILES = "files"
+    """The repository has the configuration of some CI."""
+    BASE = "base"
+    """The tip of the base has checks."""
+    OTHER_PULLS = "other_pulls"
+    THIS_PULL = "this_pull"
+
+
 class SeenCheck(_PullRecord, frozen=True, kw_only=True):
     """A check of one commit. Several may have the same name."""
 
@@ -210,6 +222,8 @@ class PullObservation(_PullRecord, frozen=True, kw_only=True):
     """The forge's report that some rule forbids the merge. A missing approval or check also causes it."""
     dismissed: tuple[PullAcceptance, ...] = ()
     """The writers' approvals that the forge has dismissed for a push. They accept nothing."""
+    hold: str = ""
+    """Names the label that keeps it from being merged."""
 
     @property
     def acceptance_keys(self) -> set[str]:
@@ -306,6 +320,10 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     """Since when the forge blocks the merge for no reason that the fleet can see; 0 if it does not."""
     too_few_approvals: tuple[str, ...] = ()
     """The keys of the approvals that were not enough for the forge even before any further push."""
+    issue_hold: str = ""
+    """The reason why its issue has prevented the merge. While there is one, each look reads the issue."""
+    ci_evidence: CiEvidence | None = None
+    """None if that is unknown. The fleet looks beyond this pull request only with `--merge`."""
 
 
 class PullReport(_PullRecord, frozen=True, kw_only=True):
@@ -320,7 +338,7 @@ class PullReport(_PullRecord, frozen=True, kw_only=True):
     stage: PullStage = PullStage.UNKNOWN
     detail: str = ""
     is_green: bool = False
-    """The observed head has passed CI."""
+    """The observed head has passed CI. With `--merge`, the local check stands in if no CI runs."""
     stopped: str = ""
     """The reason why the upkeep starts no job for work that is left."""
     is_refused: bool = False
@@ -344,6 +362,7 @@ class PullReport(_PullRecord, frozen=True, kw_only=True):
     """The `detail` without its `remedies`; empty if there are none."""
     remedies: tuple[Remedy, ...] = ()
     """The commands in `detail`. Earlier versions have stored only the text."""
+    is_without_ci: bool = False
 
     def explain(self, audience: Audience) -> str:
         """Return the `detail`, with commands that its readers can give."""

@@ -114,3 +114,5 @@ class PullEntry(_QueueRecord, frozen=True, kw_only=True):
     """The start of the update with which it waits."""
     joined_at: int = 0
     """The time when it joined the chain."""
+    conflict_at: int = 0
+    """Since when it has needed an update before its review, with `--merge`."""

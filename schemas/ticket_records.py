@@ -72,3 +72,5 @@ class TicketIssue(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """The comments and files that the goal lacks, each with the reason."""
     progress: IssueProgress = IssueProgress()
     """The event or the comment that has caused this job. One record holds both, so no crash parts them."""
+    label: str = ""
+    """The label that the issue has to keep; empty on an older log."""

@@ -35,7 +35,7 @@ def _choose_queue_status(situation: PullSituation) -> CommitStatus | None:
     if seen.forge_queue:  # a pending status could keep it out of that queue
         text = "left to the forge's merge queue"
         return _make_status(situation, CiOutcome.SUCCEEDED, text) if is_expected else None
-    if situation.merges and not situation.has_passed:
+    if situation.merges and (situation.hold or not situation.has_passed):
         return _make_status(situation, CiOutcome.RUNNING, describe_wait(situation))
     if retest is None or retest.ahead:
         return _make_status(situation, CiOutcome.RUNNING, describe_wait(situation))
@@ -87,10 +87,13 @@ def _name_wait(situation: PullSituation) -> str:
     base = situation.base_name
     if situation.record.running:
         return "the fleet is working on it"
+    if situation.hold:
+        return situation.hold
     if entry and entry.need is QueueNeed.UPDATE:
         return _name_update(situation)
-    if situation.is_merged_by_queue and not situation.may_be_merged:
-        return _name_missing_acceptance(situation)
+    if situation.lacks_acceptance:
+        conflict = f"it conflicts with {base}, and is updated once it is accepted; "
+        return (conflict if situation.seen.has_conflict else "") + _name_missing_acceptance(situation)
     if situation.seen.has_conflict:
         return f"it conflicts with {base}"
     if not situation.is_merged_by_queue:
@@ -115,6 +118,9 @@ def _name_update(situation: PullSituation) -> str:
     elif situation.own_failure:
         cause = "fails the local check on"
     when = "next" if situation.turn.may_update else _name_turn(situation)
+    if situation.lacks_acceptance and not situation.turn.may_update:
+        # With a number in this text, each merge would write to every open pull request.
+        when = "after the approved and the older pull requests. To have it sooner, approve it"
     text = f"it {cause} {situation.base_name}, and will be updated {when}"
     if situation.is_merged_by_queue or situation.turn.may_update:
         return text

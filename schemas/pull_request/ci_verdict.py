@@ -1,6 +1,8 @@
 """Judges the checks of one commit. Green means that CI has really run, and that the forge would accept it.
 
-A check that has not reported is neither green nor red.
+A check that has not reported is neither green nor red. There is one exception, with `--merge`: if no check is
+required and none runs, the local check decides. No forge tells late CI from absent CI, so the wait for it
+grows with the evidence that the repository has CI.
 """
 
 import re
@@ -13,7 +15,14 @@ from msgspec.structs import replace
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.ids import sha256
 from codeconvoy.schemas.job_spec import CiSpec
-from codeconvoy.schemas.pull_records import CiOutcome, OpenRequest, PullMemory, PullObservation, SeenCheck
+from codeconvoy.schemas.pull_records import (
+    CiEvidence,
+    CiOutcome,
+    OpenRequest,
+    PullMemory,
+    PullObservation,
+    SeenCheck,
+)
 
 SETTLE_MS = 60_000
 """If no required checks are named, a late one gets this long to appear after the others have passed."""
@@ -27,7 +36,16 @@ CHECK_KEY = "ci-"
 """Begins the key of the feedback that a failed check gives."""
 REPEAT_MS = 300_000
 """A forge may show the failed run for this long after it has agreed to repeat it."""
+WITHOUT_CI = "no CI has run on it, and none is required, so the local check decides"
+_SILENCE_MS = {
+    CiEvidence.NONE: (SETTLE_MS, READY_MS),
+    CiEvidence.FILES: (USUAL_MS, SETTLE_MS),
+    CiEvidence.BASE: (USUAL_MS, SETTLE_MS),
+    CiEvidence.OTHER_PULLS: (3_600_000, USUAL_MS),
+}
+"""The time that the first check gets to appear: after a push, and after the end of the draft."""
 _NAMED = 5
+VERDICTS = (CiOutcome.SUCCEEDED, CiOutcome.FAILED)
 _NO_VERDICT = (CiOutcome.RUNNING, CiOutcome.CANCELLED, CiOutcome.UNAPPROVED)
 _EXPRESSION = re.compile(r"\$\{\{.*?\}\}")
 
@@ -42,6 +60,7 @@ class CiVerdict:
     now: int
     counts_optional: bool = False
     """A red check counts even if other checks are the required ones."""
+    has_local_check: bool = False
 
     @cached_property
     def counted(self) -> list[SeenCheck]:
@@ -63,7 +82,7 @@ class CiVerdict:
         outcomes = _NO_VERDICT if self._is_expected else (CiOutcome.RUNNING,)
         phrases = [f"{name} is missing" for name in sorted(self._missing)]
         phrases += [f"{check.name} is {check.outcome}" for check in self.counted if check.outcome in outcomes]
-        is_silent = self.ci is not None and not (self._named or self._checks)
+        is_silent = self.ci is not None and not (self._named or self._checks or self._silence_ends_at)
         lacks_rules = self.seen.are_rules_unknown and not self._named
         if self._missing or is_silent or lacks_rules:
             phrases += self.seen.unreadable
@@ -95,6 +114,8 @@ class CiVerdict:
         """The reason to wait for further checks although the forge would accept these; else empty."""
         if self.failed or self.undecided:
             return ""
+        if self.now < self._silence_ends_at:
+            return "no check has run so far; if none appears, the local check decides"
         ready_ms = SETTLE_MS if self.skipped else READY_MS
         if (self.ci or self.skipped) and self.now < self.memory.ready_at + ready_ms:
             return "it is no longer a draft, which may start further checks"
@@ -123,10 +144,17 @@ class CiVerdict:
 
     @property
     def is_green(self) -> bool:
-        return self.is_accepted and self.has_run and not self.may_skip_draft
+        return self.is_accepted and (self.has_run or self.is_without_ci) and not self.may_skip_draft
+
+    @property
+    def is_without_ci(self) -> bool:
+        """Whether the local check decides, since CI has had its time to start."""
+        return self._silence_ends_at > 0 and self.is_accepted
 
     def remarks(self) -> Iterator[str]:
         """Yield what the verdict leaves out, for the person who merges."""
+        if self.is_without_ci:
+            yield WITHOUT_CI
         if self.optional_failures:
             yield f"{first_names(self.optional_failures, _NAMED)} failed (not required)"
         if skipped := set(self.skipped) & {*self._named, *self.memory.usual_checks}:
@@ -135,6 +163,21 @@ class CiVerdict:
             yield f"{self._absent} did not report, unlike on recent pull requests"
         if not self._named:
             yield from (f"judged without the {source}" for source in self.seen.unreadable)
+
+    @cached_property
+    def _silence_ends_at(self) -> int:
+        """The time from which the local check stands in for CI; 0 if it never does."""
+        seen = self.seen
+        memory = self.memory
+        if not self.has_local_check or memory.ci_evidence not in _SILENCE_MS:
+            return 0
+        may_be_hidden = seen.unreadable and memory.ci_evidence is CiEvidence.FILES
+        if self._named or self.has_run or may_be_hidden or (seen.is_ci_held and seen.is_draft):
+            return 0
+        after_push, after_draft = _SILENCE_MS[memory.ci_evidence]
+        if self.skipped:  # CI has seen this head, so it is not late
+            after_push = 0
+        return max(memory.head_at + after_push, memory.ready_at + after_draft)
 
     @cached_property
     def _checks(self) -> list[SeenCheck]:
@@ -234,6 +277,9 @@ def remember(
         memory = replace(memory, head_at=now)  # a run that begins late gets the whole deadline
     if before is not None and before.is_draft and not seen.is_draft:
         memory = replace(memory, ready_at=now)
+    # A job that is queued may still be skipped, and a review bot is no CI.
+    if any(check.outcome in VERDICTS and not check.may_fail for check in seen.checks):
+        memory = replace(memory, ci_evidence=CiEvidence.THIS_PULL)
     return replace(
         memory,
         once_red=_with_failed(memory.once_red, [check for check in seen.checks if not check.may_fail]),

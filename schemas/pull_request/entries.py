@@ -16,6 +16,8 @@ from codeconvoy.schemas.pull_request.steps import PullStep, StartUpdate
 from codeconvoy.schemas.queue_records import PullEntry, QueueNeed
 
 MAX_FILES = 1_000
+EARLY_UPDATES = 3
+"""After this many updates, a conflict waits for an acceptance. A busy base would cause them without end."""
 UNKNOWN_MS = 300_000
 """A pull request that can't be read keeps its turn for this long, since its merge may be under way."""
 
@@ -117,31 +119,37 @@ def _make_entry(situation: PullSituation, paths: Collection[str], fits: Collecti
     is_ready = not why_not_ready(dataclasses.replace(situation, base_tip=""))
     is_large = len(paths) > MAX_FILES
     needs_any_commit = seen.is_only_behind or situation.is_judged_by_ci
-    keeps_place = situation.is_accepted or (last.updated_at > 0 and last.accepted_at > 0)
+    is_accepted = situation.is_accepted and not situation.lacks_acceptance
+    keeps_place = is_accepted or (last.updated_at > 0 and last.accepted_at > 0)
     unpassed = situation.unpassed_retest
+    need = _choose_need(situation, is_ready=is_ready)
+    is_early = need is QueueNeed.UPDATE and situation.lacks_acceptance
     return PullEntry(
         number=record.link.number,
         base=record.link.settings.base,
         head=seen.head,
         ended_jobs=len(record.jobs),
-        need=_choose_need(situation, is_ready=is_ready),
+        need=need,
         is_ready=is_ready,
         files=() if is_large else tuple(sorted(zlib.crc32(ascii(path).encode()) for path in paths)),
         # The forge shows its rule only while the pull request is behind.
         is_related_to_all=is_large or needs_any_commit or (last.is_related_to_all and not seen.is_behind),
         fits=tuple(sorted(fits)),
         failed_behind=tuple(one.number for one in unpassed.ahead) if unpassed else (),
-        accepted_at=memory.first_accepted_at if keeps_place else 0,
+        accepted_at=memory.first_accepted_at if keeps_place and not situation.hold else 0,
         asked_at=memory.asked_at if situation.is_accepted else 0,
-        updated_at=last.updated_at,
+        updated_at=0 if situation.hold else last.updated_at,
         joined_at=last.joined_at if last.head == seen.head else 0,
+        conflict_at=(last.conflict_at or situation.now) if is_early else 0,
     )
 
 
 def _choose_need(situation: PullSituation, *, is_ready: bool) -> QueueNeed:
     seen = situation.seen
-    if situation.is_merged_by_queue and not situation.may_be_merged:
+    if situation.hold:
         return QueueNeed.NOTHING
+    if situation.lacks_acceptance:
+        return QueueNeed.UPDATE if is_ready and _needs_early_update(situation) else QueueNeed.NOTHING
     is_broken = seen.has_conflict or (situation.own_failure is not None and seen.is_behind)
     if (is_broken or (is_ready and situation.is_outdated)) and plan_base_merge(situation).action:
         return QueueNeed.UPDATE
@@ -154,6 +162,15 @@ def _choose_need(situation: PullSituation, *, is_ready: bool) -> QueueNeed:
     if seen.forge_queue:
         return QueueNeed.ENQUEUE
     return QueueNeed.NOTHING if _would_fail_again(situation) else QueueNeed.MERGE
+
+
+def _needs_early_update(situation: PullSituation) -> bool:
+    """Return whether to resolve a conflict before the review. One round is kept for the accepted work."""
+    upkeep = situation.lasting_upkeep
+    if upkeep is None or not situation.seen.has_conflict or not plan_base_merge(situation).action:
+        return False
+    updates = [job for job in situation.record.jobs_of(upkeep) if job.is_update]
+    return len(updates) < EARLY_UPDATES and situation.record.rounds_of(upkeep) + 1 < upkeep.rounds
 
 
 def _would_fail_again(situation: PullSituation) -> bool:

@@ -339,7 +339,7 @@ def _has_no_verdict(situation: PullSituation) -> PullStep | None:
 
 def _has_not_run(situation: PullSituation) -> PullStep | None:
     verdict = situation.verdict
-    if situation.record.ci is None or verdict.has_run or verdict.may_skip_draft:
+    if situation.record.ci is None or verdict.has_run or verdict.is_without_ci or verdict.may_skip_draft:
         return None
     outcomes = _listed(
         f"{check.name} is {check.outcome}" for check in verdict.counted or situation.seen.checks

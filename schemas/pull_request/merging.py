@@ -42,21 +42,22 @@ def is_mergeable(situation: PullSituation) -> bool:
 def is_queued(situation: PullSituation) -> bool:
     """Return whether the queue takes it towards its merge without anybody's help."""
     entry = situation.memory.entry
-    return situation.is_merged_by_queue and entry is not None and entry.need is not QueueNeed.NOTHING
+    has_need = entry is not None and entry.need is not QueueNeed.NOTHING
+    return has_need and situation.is_merged_by_queue and situation.may_be_merged
 
 
 def _show_queue(situation: PullSituation, step: PullStep) -> PullStep:
     entry = situation.memory.entry
     if entry is None or not entry.is_ready or step.stage is PullStage.PERSON:
         return step
-    if is_queued(situation):
+    if situation.lacks_acceptance and step.stage is not PullStage.CONFLICT:
+        return PullStep(PullStage.REVIEW, describe_wait(situation))
+    if is_queued(situation) or situation.hold:
         return PullStep(PullStage.MERGE, describe_wait(situation))
     if entry.need is QueueNeed.UPDATE and (step.stage is PullStage.MERGE or situation.own_failure):
         return PullStep(PullStage.CONFLICT, describe_wait(situation))
     if not situation.is_merged_by_queue or step.stage is PullStage.CONFLICT:
         return step
-    if not situation.may_be_merged:
-        return PullStep(PullStage.REVIEW, describe_wait(situation))
     again = f"To try again, comment {MERGE_COMMAND}" if situation.merges else "Try again"
     if situation.lasting_refusal:
         return _show_refusal(situation, again)

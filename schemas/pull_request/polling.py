@@ -31,6 +31,8 @@ def may_glance(record: PullRecord, now: int) -> bool:
     entry = record.last_report.memory.entry
     if entry and entry.joined_at:  # a forge's queue may remove it without a sign
         return False
+    if record.last_report.memory.issue_hold:
+        return False
     return is_quiet(record, now) and record.report.stage.is_with_reviewers and not record.report.unsent
 
 

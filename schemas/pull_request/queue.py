@@ -14,6 +14,7 @@ store: `plan_turns` derives it from one entry in each record. Two are *related* 
 5. An updated one gives up that turn after a day, or to a later `/convoy merge` while it waits for people.
    If nobody has accepted it, it also gives it up to any accepted one.
 6. Of those that people merge, the first three are each tested on the base alone.
+7. With `--merge`, a conflict is also resolved before the review, but only while no accepted one is under way.
 
 For example, #1, #2 and #3 are approved, and #1 and #2 each add a line to the changelog. #1 and #3 form the
 chain. After the merge of #1, #2 conflicts with the base, and gets its update. Meanwhile #3 is merged.
@@ -30,6 +31,8 @@ TESTED_ALONE = 3
 UNACCEPTED_UPDATES = 3
 TURN_MS = 86_400_000
 """A shorter turn would pass from one to the next all night, and dismiss the approval of each."""
+CONFLICT_MS = 60_000
+"""An update before the review waits this long, so that the polls find the conflicts of older ones first."""
 PLACES_SHOWN = 10
 """Later places are not told apart, or each merge would write to every open pull request."""
 
@@ -123,6 +126,9 @@ class _QueuePlan:
             if rivals[0] in self.chain:  # its turn is near, so later ones must not keep passing it
                 self._next_up.append(entry)
             return _wait_for(rivals[0])
+        if entry.conflict_at and (self.chain or self._now < entry.conflict_at + CONFLICT_MS):
+            self._next_up.append(entry)
+            return QueueTurn()
         unaccepted = [holder for holder in self._holders if not holder.accepted_at]
         if not entry.accepted_at and len(unaccepted) >= UNACCEPTED_UPDATES:
             return QueueTurn()

@@ -69,6 +69,7 @@ class PullJob(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     obstacles: Obstacles = Obstacles()
     labelled_by: str = ""
     has_question: bool = False
+    has_check: bool = False
 
     @property
     def is_stopped(self) -> bool:
@@ -119,6 +120,7 @@ def pull_job_of(job: JobState) -> PullJob | None:
         notes=job.pull,
         budget=spec.renewed_budget,
         labelled_by=spec.issue.labelled_by if spec.issue else "",
+        has_check=bool(spec.check or spec.setup),
     )
     if not job.ended:
         return running

@@ -76,6 +76,17 @@ class PullSituation:
         return self.is_accepted and not (self.seen.lacks_approvals or self.seen.skipped)
 
     @property
+    def hold(self) -> str:
+        """The reason why people keep the queue from merging it, whoever has accepted it."""
+        if self.merges:
+            return self.seen.hold or self.memory.issue_hold
+        return self.seen.hold if self.wish else ""
+
+    @property
+    def lacks_acceptance(self) -> bool:
+        return self.is_merged_by_queue and not self.may_be_merged
+
+    @property
     def follows_base_without_wish(self) -> bool:
         """Whether it is in the queue even if no command waits for it."""
         return self.record.follows_base or self.seen.requires_retest
@@ -195,7 +206,8 @@ class PullSituation:
     def verdict(self) -> CiVerdict:
         # Unless CI is the last check, `convoy pr fix` is a request to fix whatever is red.
         counts_optional = self.record.ci is None and self.record.upkeep is not None
-        return CiVerdict(self.seen, self.memory, self.record.ci, self.now, counts_optional)
+        has_local_check = self.record.jobs[-1].has_check and not self._has_no_check
+        return CiVerdict(self.seen, self.memory, self.record.ci, self.now, counts_optional, has_local_check)
 
     @property
     def lasting_upkeep(self) -> Upkeep | None:

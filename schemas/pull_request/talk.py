@@ -5,6 +5,7 @@
 3. When an accepted pull request needs a person, those who have accepted it are mentioned.
 4. Before an approval, the labeller is warned once that the agent has not read their plain comment.
 5. A ticket's pull request gets a notice if its work was stopped elsewhere, as on its issue.
+6. A pull request gets one notice if the local check stands in for CI.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -13,6 +14,7 @@ from typing import NamedTuple
 from codeconvoy.schemas.advice import FORGE
 from codeconvoy.schemas.comment_commands import (
     COMMAND_HELP,
+    LATE_STOP,
     OUTSIDER_ADVICE,
     PASS_ON_ADVICE,
     Verb,
@@ -20,6 +22,7 @@ from codeconvoy.schemas.comment_commands import (
 )
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.acceptance import is_approved
+from codeconvoy.schemas.pull_request.ci_verdict import WITHOUT_CI
 from codeconvoy.schemas.pull_request.life import advise_fix
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.pull_request.situation import PullSituation
@@ -48,13 +51,16 @@ class PullCommand(NamedTuple):
 def next_message(
     situation: PullSituation, step: PullStep, commands: Sequence[PullCommand], unread_authors: Collection[str]
 ) -> PostNotice | InviteReviewer | None:
-    if step.stage.has_ended:
-        return None
-    due = (
-        *_list_answers(situation, step, commands),
-        *list_calls(situation, step, commands),
-        *_report_unread(situation, unread_authors),
-    )
+    due: Sequence[PostNotice | InviteReviewer] = ()
+    if step.stage is PullStage.MERGED:
+        text = f"Nothing was stopped: {LATE_STOP}."
+        due = [PostNotice(command.answer_key, text) for command in commands if command.stops]
+    elif not step.stage.has_ended:
+        due = (
+            *_list_answers(situation, step, commands),
+            *list_calls(situation, step, commands),
+            *_report_unread(situation, unread_authors),
+        )
     return next((message for message in due if not situation.is_posted(message.key)), None)
 
 
@@ -66,6 +72,8 @@ def list_calls(
     seen = situation.seen
     yield from _report_stop(situation, commands)
     is_ready = step.stage in (PullStage.REVIEW, PullStage.MERGE) and not seen.is_draft
+    if is_ready and situation.verdict.is_without_ci:
+        yield PostNotice("without-ci", f"This pull request is ready: {WITHOUT_CI}.")
     has_reviewer = record.link.settings.reviewers or is_approved(situation.memory, seen)
     if is_ready and record.labelled_by and not has_reviewer:
         action = "approve it to have it merged" if situation.merges else "merge it if it is right"

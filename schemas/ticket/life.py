@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import takewhile
 
-from codeconvoy.schemas.comment_commands import Verb, select_outsiders
+from codeconvoy.schemas.comment_commands import LATE_STOP, Verb, select_outsiders
 from codeconvoy.schemas.group.record import GroupMember
 from codeconvoy.schemas.job.stopped_work import Obstacles
 from codeconvoy.schemas.pull_records import PullRequestState, PullStage
@@ -129,6 +129,7 @@ def next_action(seen: SeenIssue, record: TicketRecord | None) -> TicketAction | 
         return _first_action(seen) or _decline_erased(seen) or show_erasure(seen)
     rules: Sequence[Callable[[SeenIssue, TicketRecord], TicketAction | None]] = (
         _withdraw,
+        _answer_late_stop,
         _decline_late,
         _show_status,
     )
@@ -136,6 +137,7 @@ def next_action(seen: SeenIssue, record: TicketRecord | None) -> TicketAction | 
         rules = (
             _follow_label,
             _stop,
+            _answer_late_stop,
             _release,
             _follow_command,
             _answer_outsider,
@@ -236,6 +238,15 @@ def _decline_late(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
     if _needs_late_answer(seen, last):
         return IssueNotice(NoticeKind.DECLINED, last.id, reason)
     return RecordProgress(IssueProgress(comment=last.id))
+
+
+def _answer_late_stop(seen: SeenIssue, record: TicketRecord) -> IssueNotice | None:
+    if phase_of(record) is not TicketPhase.MERGED or seen.shown_event > record.target.progress.event:
+        return None
+    for command in list_pending(seen, record):
+        if command.verb is Verb.STOP and command.id > seen.last_old_comment and not command.is_bot:
+            return _unless_posted(seen, IssueNotice(NoticeKind.DECLINED, command.id, LATE_STOP))
+    return None
 
 
 def show_erasure(seen: SeenIssue) -> ShowErasure | None:

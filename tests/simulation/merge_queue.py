@@ -17,6 +17,9 @@ MINUTES_OF_A_TICKET = 240
 
 
 class BacklogWorld(QueueWorld):
+    shuns_conflicts = False
+    """The reviewer approves only what has no conflict."""
+
     def __init__(self, seed, tickets, most_open, *, changelog=0.8, clashes=False, kills=0.0, **rules):
         super().__init__(**rules)
         self.random = Random(seed)
@@ -61,6 +64,8 @@ class BacklogWorld(QueueWorld):
     def _approve_some(self):
         """Approve some new ones, and those for which the fleet has asked again."""
         green = [pull for pull in self.open_pulls if pull.has_passed("tests") and not pull.is_draft]
+        if self.shuns_conflicts:
+            green = [pull for pull in green if self.merge_all(self.tip, [pull.head])]
         new = [pull for pull in green if not pull.read]
         again = [pull for pull in green if len(pull.replies) > self._answered.get(pull.name, 0)]
         for pull in (*self.random.sample(new, min(BURST, len(new))), *again):

@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.actions.pull_requests.feedback import OpenFeedback,
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.schemas.pull_records import CiOutcome, OpenRequest, PullObservation, SeenCheck
+from codeconvoy.schemas.pull_request.holds import describe_label_hold
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.pull_request.retest import STATUS_NAME, names_status
 from codeconvoy.schemas.workspace.state import Base
@@ -194,6 +195,7 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
         is_ci_held=tips.conflicts and not forge.runs_ci_despite_conflict,
         block=block,
         dismissed=opinions.dismissed,
+        hold=describe_label_hold(pull.labels),
     )
     return ObservedPull(seen, pull, checks, feedback, inherited, tips.base, lacks_status, tips.paths)
 

@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.actions.tickets.comments import (
 )
 from codeconvoy.schemas.comment_commands import Verb
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.group.record import GroupTarget
 from codeconvoy.schemas.ticket.seen import IssueCommand, Labelling, SeenIssue
 from codeconvoy.workers.git.forge.protocol import Forge, ForgeComment, ForgeIssue
 from codeconvoy.workers.redact import PATTERN_REDACTOR
@@ -72,6 +73,27 @@ async def observe_issue(forge: Forge, issue: ForgeIssue, label: str, users: Trus
         last_comment=last_comment,
         last_remark=last_remark,
     )
+
+
+async def read_issue_hold(forge: Forge, target: GroupTarget, users: TrustedUsers) -> str:
+    """Return why a ticket must not be merged now; else empty. The intake may be a minute behind, or down."""
+    assert target.issue is not None, "the target is a labelled issue"
+    if target.is_dropped or not all(job.status.ended for job in target.jobs):
+        return "its ticket was stopped, or has further work"
+    label = target.issue.label
+    try:
+        issue = await forge.issue(int(target.ticket))
+        seen = await observe_issue(forge, issue, label, users)
+    except BadInput as error:
+        return f"its issue can't be read: {error.reason}. {error.remedy}"
+    if not issue.is_open:
+        return "its issue is closed. To have it merged, reopen that"
+    if label and not seen.is_wanted:
+        return f"its issue has lost the label {label!r}. To have it merged, add that again"
+    wishes = (command for command in seen.commands if command.verb in (Verb.STOP, Verb.TELL, Verb.RETRY))
+    if any(wish.id > target.progress.comment for wish in wishes):
+        return "its issue has a new command, which `convoy tickets` has to follow first"
+    return ""
 
 
 async def read_ticket_goal(forge: Forge, issue: ForgeIssue, users: TrustedUsers) -> IssueGoal:

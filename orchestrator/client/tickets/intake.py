@@ -385,6 +385,7 @@ class _Poll:
             name=visit.name,
             event=action.labelling.event,
             labelled_by=action.labelling.actor,
+            label=self._intake.label,
             digest=digest_of(visit.issue),
             doubt=goal.doubt,
             depends_on=blockers,

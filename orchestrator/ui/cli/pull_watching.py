@@ -91,6 +91,8 @@ def ending_line(state: CiState) -> str:
     link = state.record.link
     if not link.number:
         return "No pull request was opened, so CI has given no verdict"
+    if state.outcome is PullOutcome.GREEN and state.record.report.is_without_ci:
+        return f"{link.url}: {status_of(state.record).phrase}"
     if state.outcome in _ENDINGS:
         detail = state.record.report.explain(current_audience())
         return ": ".join(filter(None, (f"{link.url} {_ENDINGS[state.outcome]}", detail)))

@@ -95,7 +95,7 @@ class PullEnding:
         # Without a turn, an update that the fleet would make is no obstacle.
         situation = PullSituation(record, seen, memory, self.now(), turn=QueueTurn())
         login = await forge.own_login()
-        obstacle = why_not_ready(situation) or await _doubt_access(forge, record, login)
+        obstacle = seen.hold or why_not_ready(situation) or await _doubt_access(forge, record, login)
         # Until the queue has updated it and set its status, the forge may refuse for those reasons.
         has_status = seen.requires_retest or (record.follows_base and memory.status is not None)
         if not obstacle and (seen.lacks_approvals or not (has_status or seen.needs_base)):

@@ -20,6 +20,7 @@ from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome, ou
 from codeconvoy.orchestrator.actions.pull_requests.retesting import plan_retest
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.orchestrator.actions.tickets.news import NewsSource
+from codeconvoy.orchestrator.actions.tickets.reading import read_issue_hold
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
 from codeconvoy.orchestrator.fleet.pools import current_pool, workspace_pool
@@ -27,15 +28,17 @@ from codeconvoy.orchestrator.fleet.presence import running_workers
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
 from codeconvoy.orchestrator.service.submissions import submitted_job
 from codeconvoy.orchestrator.upkeep.pull_requests.polls import PolledFleet
+from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, TooManyJobs
 from codeconvoy.schemas.job.state import RUNNER_ROLE
 from codeconvoy.schemas.job_facts import PullReported, Submission
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.pull_records import PullReport, Retest
+from codeconvoy.schemas.pull_records import CiEvidence, PullReport, Retest
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.queues import queue_name
 from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.git.forge.ci_evidence import find_ci_evidence
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
 from codeconvoy.workers.git.pull_heads import diff_since, merge_in_order
@@ -140,6 +143,18 @@ class FleetPullWork(PolledFleet):
     async def diff_since(self, record: PullRecord, earlier: str, head: str, base: str) -> str | None:
         repo = await self._open_repository(record, base)
         return await asyncio.to_thread(diff_since, repo, earlier, head, base)
+
+    @override
+    async def find_ci_evidence(self, forge: Forge, record: PullRecord, base: str) -> CiEvidence:
+        repo = await self._open_repository(record, base)
+        return await find_ci_evidence(forge, repo, record.link.settings.base, base)
+
+    @override
+    async def read_issue_hold(self, forge: Forge, record: PullRecord) -> str:
+        if not (record.labelled_by and record.ci and record.merges):
+            return ""
+        _, target = await find_job_target(self._fleet, await find_job(self._jobs, record.jobs[-1].job_id))
+        return await read_issue_hold(forge, target, await TrustedUsers.of(forge, record.ci.trust))
 
     @override
     async def outcomes_of(self, fix: PullJob) -> Mapping[str, FixOutcome]:

@@ -20,12 +20,18 @@ async def find_obstacle(forge: Forge, pull: PullRequest, method: str) -> MergeRe
 
 
 async def merge_tested(
-    forge: Forge, pull: PullRequest, base: str, method: str, read_tips: Callable[[], Awaitable[ServerTips]]
+    forge: Forge,
+    pull: PullRequest,
+    base: str,
+    method: str,
+    read_tips: Callable[[], Awaitable[ServerTips | None]],
 ) -> bool:
     """Merge exactly `pull.commit` while its base is at the commit `base`, or add it to the forge's queue.
 
+    `read_tips` is the last look before the merge. It returns None to call that off.
+
     Returns:
-        False if the head or the base has moved.
+        False if the head or the base has moved, or it was called off.
 
     Raises:
         MergeRefusal: the forge refuses.
@@ -34,7 +40,7 @@ async def merge_tested(
     await forge.check_merge(pull, method)
     has_queue = await forge.merge_queue(pull) is not None
     tips = await read_tips()  # last, since no forge merges on the condition that the base has not moved
-    if tips.head != pull.commit or (tips.base != base and not has_queue):
+    if tips is None or tips.head != pull.commit or (tips.base != base and not has_queue):
         return False
     error: BadInput | Unavailable
     try:

@@ -46,7 +46,7 @@ _VISITS_PER_TURN = 10
 """After these, the records are read again, so that a user's request need not wait for all the others."""
 _TURN_MS = 2_000
 """The same happens after this time, or on a slow forge each step of a queue would wait for ten visits."""
-_REQUESTS_PER_MERGE = 7
+_REQUESTS_PER_MERGE = 14
 _SHARE_OF_TURNS = 2
 """One that holds up others is polled as if at most this many were busy."""
 

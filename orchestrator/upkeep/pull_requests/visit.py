@@ -25,11 +25,11 @@ from codeconvoy.orchestrator.actions.pull_requests.observing import (
 )
 from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome, reply_for
 from codeconvoy.orchestrator.actions.pull_requests.threads import key_of
-from codeconvoy.orchestrator.actions.pull_requests.usual_checks import read_usual_checks
 from codeconvoy.orchestrator.actions.tickets.failures import hide_machine
 from codeconvoy.orchestrator.upkeep.pull_requests.merging import find_obstacle, merge_tested
 from codeconvoy.schemas.errors import BadInput, TooManyJobs
 from codeconvoy.schemas.pull_records import (
+    CiEvidence,
     CiOutcome,
     CommitStatus,
     OpenRequest,
@@ -68,6 +68,7 @@ from codeconvoy.schemas.pull_request.steps import (
 from codeconvoy.schemas.pull_request.talk import list_calls, next_message
 from codeconvoy.schemas.queue_records import MergeAttempt
 from codeconvoy.workers.git.forge.api import ForgeRefusal
+from codeconvoy.workers.git.forge.ci_evidence import read_usual_checks
 from codeconvoy.workers.git.forge.markdown import marker, prose_line
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
 from codeconvoy.workers.redact import Redact
@@ -96,6 +97,12 @@ class PullWork(Protocol):
 
     async def diff_since(self, record: PullRecord, earlier: str, head: str, base: str) -> str | None:
         """Return the edits between two heads, without those of the base; None if they are unknown."""
+        ...
+
+    async def find_ci_evidence(self, forge: Forge, record: PullRecord, base: str) -> CiEvidence: ...
+
+    async def read_issue_hold(self, forge: Forge, record: PullRecord) -> str:
+        """Return why its issue forbids the merge; empty if it does not, or there is no such issue."""
         ...
 
     async def outcomes_of(self, fix: PullJob) -> Mapping[str, FixOutcome]:
@@ -152,7 +159,9 @@ class PullVisit:
         self.memory = remember_acceptances(self.memory, record, seen, self._now())
         await self._review_refusal(forge, observed)
         others = list_others(record, records, self._now())
-        await self._learn_usual_checks(forge, observed)
+        await self._learn_about_ci(forge, observed)
+        if self.memory.issue_hold:
+            await self._read_issue(forge)
         self.base_tip = observed.base_tip
         shown = self.memory.status
         while True:
@@ -177,6 +186,9 @@ class PullVisit:
                 case MergeHead():
                     if (after := await self._merge(forge, observed.pull, seen, action.base)) is None:
                         return self._report(situation, step)
+                    if after.state is PullRequestState.MERGED:
+                        observed = await self._observe_merged(forge, observed.pull)
+                        after = observed.seen
                     seen = after
                 case AskRetest():
                     self.retest = await self._work.ask_retest(record, *action)
@@ -258,8 +270,8 @@ class PullVisit:
             return None
         method = self._record.merge_method
         try:
-            if not await merge_tested(forge, pull, base, method, partial(self._work.tips, self._record)):
-                return None
+            if not await merge_tested(forge, pull, base, method, partial(self._look_last, forge, pull)):
+                return seen if self.memory.issue_hold else None
         except MergeRefusal as refusal:
             self._keep_attempt(note_attempt(self.memory.merge_attempt, refusal, seen, method, self._now()))
             return replace(seen, may_stay_behind=False)  # the forge's rule may have changed
@@ -284,6 +296,26 @@ class PullVisit:
         if attempt:
             attempt = replace(attempt, refusal=self._redact(attempt.refusal)[:REASON_CHARS])
         self.memory = replace(self.memory, merge_attempt=attempt)
+
+    async def _look_last(self, forge: Forge, pull: PullRequest) -> ServerTips | None:
+        """Return the tips, unless a person may have changed their mind since the visit began."""
+        await self._read_issue(forge)
+        latest = await forge.pull_request(pull.number)
+        if self.memory.issue_hold or (latest.version, latest.labels) != (pull.version, pull.labels):
+            return None
+        return await self._work.tips(self._record)
+
+    async def _read_issue(self, forge: Forge) -> None:
+        hold = await self._work.read_issue_hold(forge, self._record)
+        self.memory = replace(self.memory, issue_hold=self._redact(hold)[:REASON_CHARS])
+
+    async def _observe_merged(self, forge: Forge, pull: PullRequest) -> ObservedPull:
+        """Read the comments once more, since a stop may have crossed the merge."""
+        feedback = await observe_comments(forge, self._record, pull)
+        seen = PullObservation(
+            state=PullRequestState.MERGED, head=pull.commit, answered=tuple(feedback.answered)
+        )
+        return ObservedPull(seen, pull, feedback=feedback)
 
     async def _ask_again(
         self, forge: Forge, pull: PullRequest, situation: PullSituation, request: AskAgain
@@ -374,12 +406,15 @@ class PullVisit:
                 problem = "the git worker's token may not write commit statuses"
         self.memory = replace(self.memory, status=status, status_refusal=problem)
 
-    async def _learn_usual_checks(self, forge: Forge, observed: ObservedPull) -> None:
-        ci = self._record.ci
-        if ci is None or self.memory.knows_usual_checks:
+    async def _learn_about_ci(self, forge: Forge, observed: ObservedPull) -> None:
+        record = self._record
+        if record.ci is None or record.running or required_names(observed.seen, record.ci):
             return
-        if observed.checks and not required_names(observed.seen, ci):
-            usual = await read_usual_checks(forge, observed.pull)
+        if record.merges and observed.base_tip and self.memory.ci_evidence is None:
+            evidence = await self._work.find_ci_evidence(forge, record, observed.base_tip)
+            self.memory = replace(self.memory, ci_evidence=evidence)
+        if observed.checks and not self.memory.knows_usual_checks:
+            usual = await read_usual_checks(forge, observed.pull.base, observed.pull.number)
             self.memory = replace(self.memory, usual_checks=usual, knows_usual_checks=True)
 
     def _report(self, situation: PullSituation, step: PullStep) -> PullReport:
@@ -403,6 +438,7 @@ class PullVisit:
             remarks=tuple(remark for remark in remarks if remark not in step.detail),
             optional_failures=situation.verdict.optional_failures,
             is_green=situation.verdict.is_green,
+            is_without_ci=situation.verdict.is_without_ci,
             stopped=step.stopped,
             unsent=self._unsent,
             seen=situation.seen,

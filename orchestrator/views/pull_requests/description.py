@@ -135,6 +135,7 @@ class WorkspaceReport:
             merge = (
                 "**If you approve this, codeconvoy tests and merges it,** "
                 f"unless the work was stopped. The check `{STATUS_NAME}` shows the present state. "
+                "To hold it, add the label `hold` or `do-not-merge`, or comment `/convoy stop`. "
             )
         return (
             f"{merge}To ask for a change, comment on a line, or begin a comment with `/convoy`. "
@@ -228,6 +229,8 @@ class WorkspaceReport:
         if self._ci is None:
             return ""
         required = f" Required: {inline(', '.join(self._ci.checks), _LINE_CHARS)}." if self._ci.checks else ""
+        if self._ci.merge and not required:
+            return "CI is the last check. If none runs and none is required, the local check decides.\n\n"
         return f"CI is the last check.{required}\n\n"
 
     def _check(self) -> str:

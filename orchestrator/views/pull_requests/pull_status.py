@@ -68,6 +68,8 @@ class PullStatus(msgspec.Struct, frozen=True, kw_only=True):
     """Its place among the accepted ones of its base, from 1; 0: none. All after the tenth have 11."""
     is_queued: bool = False
     """It is accepted, and waits for nothing but the merge queue."""
+    is_without_ci: bool = False
+    """No CI has run on it, so the local check decides. That needs `--merge`."""
 
     @property
     def further_lines(self) -> tuple[str, ...]:
@@ -82,6 +84,8 @@ class PullStatus(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def phrase(self) -> str:
         verdict = "CI is green; " if self.ci is PullOutcome.GREEN else ""
+        if self.is_without_ci:
+            verdict = "no CI has run; "
         return verdict + ": ".join(filter(None, (_STAGES[self.stage], self.detail)))
 
     def describe(self, now: int) -> str:
@@ -104,6 +108,7 @@ def status_of(record: PullRecord, audience: Audience | None = None) -> PullStatu
         remarks=report.remarks,
         place=report.place,
         is_queued=report.is_queued,
+        is_without_ci=report.is_without_ci,
         reported_at=report.at,
         optional_failures=report.optional_failures,
         ci=outcome if record.ci else None,

@@ -15,7 +15,14 @@ from codeconvoy.schemas.job.branch.pull_notes import with_fact, with_verdict
 from codeconvoy.schemas.job_facts import JobStatus, PullReported, UpkeepEnded
 from codeconvoy.schemas.job_spec import CiSpec, PullRequestSpec, SentFeedback
 from codeconvoy.schemas.job_updates import PullOutcome
-from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState, RetestOutcome, ReviewState, Upkeep
+from codeconvoy.schemas.pull_records import (
+    CiEvidence,
+    CiOutcome,
+    PullRequestState,
+    RetestOutcome,
+    ReviewState,
+    Upkeep,
+)
 from codeconvoy.schemas.pull_request.polling import MIN_SECONDS, REQUESTS_PER_LOOK
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.pull_request.retest import STATUS_NAME
@@ -81,6 +88,10 @@ class ModelPull:
     writers: tuple = ("ann",)
     forge_queue: object = None
     runs_ci_despite_conflict: bool = True
+    labels: tuple = ()
+    issue_hold: str = ""
+    shows_conflict: bool | None = False
+    ci_evidence: CiEvidence = CiEvidence.NONE
     _record: PullRecord | None = None
 
     @property
@@ -167,6 +178,8 @@ class ModelPull:
             version=version,
             base=self.base_name,
             is_blocked=self.is_blocked,
+            labels=self.labels,
+            has_conflict=self.shows_conflict,
         )
         return self.world.answer((self.name, "pull"), pull)
 
@@ -182,7 +195,7 @@ class ModelPull:
     async def pull_versions(self):
         self.world.requests += 1
         pulls = self.world.pulls.values()
-        return {pull.number: f"{len(pull.notes)} {pull.review} {pull.state}" for pull in pulls}
+        return {pull.number: f"{len(pull.notes)} {pull.review} {pull.state} {pull.labels}" for pull in pulls}
 
     async def recent_pull_requests(self):
         return self.recent
@@ -344,6 +357,12 @@ class PullWorld:
         pull.note(UpkeepEnded(upkeeps=tuple(upkeep.id for upkeep in record.open_upkeeps)))
         if record.running:
             pull.end_job(pushes=False, status=JobStatus.CANCELLED)
+
+    async def find_ci_evidence(self, forge, record, base):
+        return forge.ci_evidence
+
+    async def read_issue_hold(self, forge, record):
+        return forge.issue_hold
 
     async def has_runner(self, workspace):
         return False

@@ -85,14 +85,19 @@ class QueuedPull(ModelPull):
         self.read.add(self.work)
         self.accepted_at = self.accepted_at or self.world.now
 
+    def add_job(self, **fields):
+        super().add_job(has_check=self.world.has_check, **fields)
+
     def push_head(self, head):
         world = self.world
         self.push()
         commit = self.head
         world.heads[commit] = head
         world.counts["CI runs"] += 1
-        self.ci(tests="running")
-        world.later(SUITE_SECONDS, lambda: self.ci(commit, tests="succeeded"))
+        self.shows_conflict = False
+        if world.has_ci:
+            self.ci(tests="running")
+            world.later(SUITE_SECONDS, lambda: self.ci(commit, tests="succeeded"))
         if self.approvals and world.dismisses:
             self.dismiss_for_push()
 
@@ -121,7 +126,7 @@ class QueuedPull(ModelPull):
         world = self.world
         assert pull.commit == self.head
         assert self.work in self.read, "nobody has read this work"
-        assert self.has_passed("tests")
+        assert self.has_passed("tests") or (world.has_check and not world.has_ci)
         if self.forge_queue:
             world.counts["enqueued"] += 1
             self.forge_queue = ForgeQueue(has_pull=True)
@@ -148,9 +153,10 @@ class QueuedPull(ModelPull):
 
 
 class QueueWorld(PullWorld):
-    def __init__(self, *, merges=True, dismisses=True, has_check=True):
+    def __init__(self, *, merges=True, dismisses=True, has_check=True, has_ci=True):
         super().__init__()
-        self.ci = CiSpec(checks=("tests",), merge=merges)
+        self.ci = CiSpec(checks=("tests",) if has_ci else (), merge=merges)
+        self.has_ci = has_ci
         self.dismisses = dismisses
         self.has_check = has_check
         self.tip = "start"
@@ -288,3 +294,28 @@ class QueueWorld(PullWorld):
 
         self._waiting.append((1 if is_plain else 3, lambda: True, end))
         await super().start_update(record, cause, usd)
+
+
+LOG = {"line": "CHANGELOG.md"}
+
+
+def offer(*pulls, **rules):
+    """Return a world and its pull requests, once they are green."""
+    world = QueueWorld(**rules)
+    offered = [world.offer(**fields) for fields in pulls]
+    world.wait(600, step=600)
+    wait(world, 2)
+    world.counts.clear()
+    return world, *offered
+
+
+def wait(world, minutes):
+    world.wait(60 * minutes)
+
+
+def approve(*pulls):
+    """Approve one after the other, and have the fleet see each."""
+    for pull in pulls:
+        pull.approve()
+        pull.world.restart()
+        pull.world.wait(1, step=1)

@@ -1,14 +1,19 @@
 """What people write on an issue, and the comments of which they are notified."""
 
+import asyncio
 import dataclasses
 import re
+from unittest.mock import patch
 
 import pytest
 from prometheus_client import CollectorRegistry
 
+from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.orchestrator.actions.tickets.comments import notice_text
+from codeconvoy.orchestrator.actions.tickets.reading import read_issue_hold
 from codeconvoy.orchestrator.service.ticket_metrics import TicketMetrics
 from codeconvoy.schemas.comment_commands import MAX_ANSWERED_OUTSIDERS
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.ticket.status import IssueNotice, NoticeKind
 from tests.support.worlds.ticket_world import OUTSIDER, WRITER, TicketWorld
@@ -254,3 +259,50 @@ def test_the_first_comment_says_whether_the_fleet_merges_and_keeps_the_stop(merg
     world.settle()
     assert ("merges" in versions[0]) is bool(merging)
     assert all("/convoy stop" in version for version in versions)
+
+
+def read_hold(world):
+    users = asyncio.run(TrustedUsers.of(world.shop, ()))
+    return asyncio.run(read_issue_hold(world.shop, world.jobs.records[FIRST].target, users))
+
+
+@pytest.mark.parametrize(
+    ("change_mind", "words"),
+    [
+        (lambda shop: shop.say(1, "/convoy stop"), "new command"),
+        (lambda shop: shop.say(1, "/convoy Use cents"), "new command"),
+        (lambda shop: shop.change(1, is_open=False), "closed"),
+        (lambda shop: shop.change(1, labels=()), "lost the label 'convoy'"),
+    ],
+)
+def test_an_issue_holds_the_merge_before_and_after_the_intake_has_read_it(change_mind, words):
+    world = begin("pull")
+    change_mind(world.shop)
+    assert words in read_hold(world)
+    world.settle()
+    assert read_hold(world) == "its ticket was stopped, or has further work"
+
+
+def test_prose_an_outsider_and_a_followed_command_hold_nothing():
+    world = begin("pull")
+    say(world, "/convoy Use cents")
+    world.jobs.finish(FIRST, "pull")
+    world.shop.say(1, "Please don't merge this")
+    world.shop.say(1, "/convoy help")
+    world.shop.say(1, "/convoy stop", author=OUTSIDER)
+    assert read_hold(world) == ""
+
+
+def test_an_issue_that_cannot_be_read_holds_the_merge():
+    world = begin("pull")
+    with patch.object(world.shop, "issue", side_effect=BadInput("issue", "it is gone", "Ask")):
+        assert read_hold(world) == "its issue can't be read: it is gone. Ask"
+
+
+@pytest.mark.parametrize("is_open", [False, True])
+def test_a_stop_after_the_merge_is_told_once_that_it_came_too_late(is_open):
+    world = begin("pull")
+    world.shop.end_pull(1, PullRequestState.MERGED)
+    world.shop.change(1, is_open=is_open)
+    assert say(world, "/convoy stop") == ["declined"]
+    assert "came too late" in world.shop.posted(1)[-1]

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.job_spec import CiSpec
 from codeconvoy.schemas.pull_records import (
+    CiEvidence,
     CiOutcome,
     PullMemory,
     PullObservation,
@@ -159,4 +160,5 @@ def test_an_obstacle_of_another_check_counts_while_a_required_one_is_missing():
 )
 def test_each_change_restarts_only_its_own_waits(seen, changes):
     memory = PullMemory(repeated=(RED,), unrepeatable=("lint",), red_on_base=("lint",), once_red=("lint",))
+    memory = replace(memory, ci_evidence=CiEvidence.THIS_PULL)
     assert remember(memory, observed(GREEN, is_draft=True), seen, 9, ()) == replace(memory, **changes)

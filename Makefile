@@ -26,7 +26,7 @@ SUITE :=
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help setup demo demo-large quick test test-all test-extended journeys programs services explore mutants agents soak bench picture reference docs check lock clean
+.PHONY: help setup demo demo-large quick test test-all test-extended journeys newest-sdks programs services explore mutants agents soak bench picture reference docs check lock clean
 
 help: ## explain the targets
 	@echo "codeconvoy: many coding agents on one repository, and no work is lost"
@@ -64,6 +64,11 @@ test-extended: programs ## run the tests that `make test` leaves out (SUITE=e2e:
 
 journeys: programs ## run the journeys that CI does not require, the changed ones first, for a limited time (MINUTES=10)
 	$(EXTENDED) --rotate $(or $(ROTATE),$$(git rev-parse HEAD)) --optional --minutes $(or $(MINUTES),10)
+
+newest-sdks: $(VENV)/.dev ## run the providers' tests with the newest anthropic and openai, which a plain install gets
+	rm -rf build/sdks
+	$(BIN)/python -m pip install --quiet --no-warn-conflicts --target build/sdks anthropic openai
+	PYTHONPATH="$(CURDIR)/build/sdks" $(PYTEST) -n $(CORES) tests/unit/workers/llm
 
 # `make test` uses the Valkey of the product's wheels, and `make test-extended` the system's Redis.
 programs: $(VENV)/.dev ## install the outside programs that tests need

@@ -104,7 +104,7 @@ def test_a_careless_agent_leaks_no_shared_secret(world, kafka, redis_server, tmp
 @pytest.mark.agents
 @pytest.mark.parametrize(
     ("role", "program", "model", "api"),
-    [("claude-code", "claude", "claude-sonnet-4-5", ""), ("codex", "codex", "gpt-5.4", "/v1")],
+    [("claude-code", "claude", "claude-sonnet-4-5", ""), ("codex", "codex", "gpt-6.3-astra", "/v1")],
 )
 def test_a_real_agent_leaks_no_secret_and_causes_no_warning(
     kafka, redis_server, tmp_path, role, program, model, api

@@ -96,6 +96,7 @@ def test_commits_take_the_soaks_in_turn_and_one_option_runs_everything(run_ci, p
     done = run_ci("--all")
     suites = [option.replace("SUITE=", "tests/") for option in steps(done, "test-extended")]
     assert sorted(suites) == sorted(pytestconfig.getini("testpaths"))
+    assert "newest-sdks" in steps(done)
     soaks = steps(done, "soak")
     assert len(set(soaks)) == 8
     for number, soak in enumerate(soaks):

@@ -126,12 +126,13 @@ class Server:
                         raise self._no_answer(document)
                     return End.WHOLE
                 if is_last:
-                    await drain(response)
+                    await drain(response, self.sdk.APIConnectionError)
                     return End.CLOSED
-        except httpx2.TransportError as error:
+        except (httpx2.TransportError, self.sdk.APIConnectionError) as error:  # newer SDKs wrap it
             if reader.partial.finish_reason:
                 return End.CUT
-            if isinstance(error, httpx2.TimeoutException) or not response.num_bytes_downloaded:
+            is_timeout = isinstance(error, (httpx2.TimeoutException, self.sdk.APITimeoutError))
+            if is_timeout or not response.num_bytes_downloaded:
                 raise
             cause = "the connection was cut in the middle of the reply"
             raise CallFailed(Failure.INTERRUPTED, cause, server=self.name) from error

@@ -236,12 +236,12 @@ def body_failure(provider: str, body: object, key: str) -> CallFailed:
     return _with_usage_limit(failed, {}, message.replace(key, "[key]") if key else message)
 
 
-async def drain(response: httpx2.Response) -> None:
+async def drain(response: httpx2.Response, sdk_error: type[Exception]) -> None:
     """Read the rest of a response, so that its connection can be reused.
 
     The reply is already complete, so errors don't matter.
     """
-    with suppress(TimeoutError, httpx2.HTTPError, httpx2.StreamError):
+    with suppress(TimeoutError, httpx2.HTTPError, httpx2.StreamError, sdk_error):
         async with asyncio.timeout(DRAIN_SECONDS):
             async for _ in cast(AsyncIterator[bytes], response.stream):
                 pass

@@ -8,7 +8,7 @@ from enum import StrEnum
 
 
 class MergeRule(StrEnum):
-    """A kind of conflict that is resolved without a model. All rules but `MOVES` work on syntax trees.
+    """A kind of conflict that is resolved without a model.
 
     Code is plain if it can't affect the code around it, as a decorator, a subclass or an import with side
     effects can.
@@ -64,6 +64,11 @@ class MergeRule(StrEnum):
     """Both sides add or edit keyword arguments, keys of a literal, or other keys in JSON, TOML or YAML.
 
     That is wrong if, for example, `capture_output` excludes `stdout`.
+    """
+    INSERTIONS = "insertions"
+    """Both sides insert lines at one place of any other text, or one removes the lines beside an insertion.
+
+    That is wrong if, for example, both do one thing in different words.
     """
     MOVES = "moves"
     """One side moves code that the other side edits, in any language.

@@ -25,11 +25,9 @@ def partial_merge(sides: Sides) -> PartialMerge:
     """
     if sides.ours is None or sides.theirs is None:
         raise AgentError("one side deleted the file")
-    texts = (sides.base or b"", sides.ours, sides.theirs)
-    marked = mark_text(Sides(*map(_masked, texts)), "diff3")
-    if marked is None or any(is_binary_to_git(text) for text in texts):
+    if any(is_binary_to_git(side or b"") for side in sides):
         raise AgentError("the file is binary")
-    around, regions = _split(marked.content)
+    around, regions = _trim(split_conflicts(sides))
     if not regions:
         raise AgentError("git merges these sides: there is no conflicting region")
     if len(regions) > MAX_REGIONS:
@@ -48,19 +46,22 @@ def _masked(content: bytes) -> bytes:
     return b"".join(prefixed)
 
 
-def _unmasked(masked: list[bytes]) -> bytes:
-    return b"".join(line[1:] if line.startswith(_ENDED) else line[1:-1] for line in masked)
-
-
-def _split(marked: bytes) -> tuple[tuple[bytes, ...], tuple[Region, ...]]:
-    """Return the texts around the regions of a masked merge, and the regions."""
+def split_conflicts(sides: Sides) -> list[list[bytes]]:
+    """Return the lines of a merge of texts in sections: merged, ours, base, theirs, merged, and so on."""
+    marked = mark_text(Sides(*(_masked(side or b"") for side in sides)), "diff3")
+    assert marked is not None, "the sides are texts"
     sections: list[list[bytes]] = [[]]
-    for line in lines(marked):
+    for line in lines(marked.content):
         if line.startswith((_ENDED, _UNENDED)):
-            sections[-1].append(line)
+            sections[-1].append(line[1:] if line.startswith(_ENDED) else line[1:-1])
         else:
             assert line.startswith((_OPEN, _BASE, _DIVIDER, _CLOSE)), line
             sections.append([])
+    return sections
+
+
+def _trim(sections: list[list[bytes]]) -> tuple[tuple[bytes, ...], tuple[Region, ...]]:
+    """Return the texts around the regions of a merge, and the regions."""
     regions: list[Region] = []
     for start in range(0, len(sections) - 1, 4):
         before, left, base, right, after = sections[start : start + 5]
@@ -71,5 +72,5 @@ def _split(marked: bytes) -> tuple[tuple[bytes, ...], tuple[Region, ...]]:
         while left and left[-1:] == right[-1:]:
             after.insert(0, left.pop())
             del right[-1]
-        regions.append(Region(len(regions) + 1, _unmasked(base), (_unmasked(left), _unmasked(right))))
-    return tuple(map(_unmasked, sections[::4])), tuple(regions)
+        regions.append(Region(len(regions) + 1, b"".join(base), (b"".join(left), b"".join(right))))
+    return tuple(map(b"".join, sections[::4])), tuple(regions)

@@ -20,6 +20,8 @@ _NAMED_ARGUMENT = re.compile(
 _NEUTRAL = re.compile(rb"""none|null|nil|undefined|true|false|~|""|\[\]|\{\}|.*\biota\b.*""", re.IGNORECASE)
 """Values that identify nothing."""
 _NUMBER = re.compile(rb"\(?(\d\w{0,40}?)(?:\.0+|_?[iu](?:\d+|size)|[lLn])?(?:(<<|\*\*)(\d\d?))?\)?")
+_CODE = re.compile(rb'"?[A-Z]*[-_]?\d+"?')
+_WORDS = re.compile(rb'"(?:[A-Z][a-z]+\W*"|.*[ \x80-\xff])')
 _TOKEN = re.compile(rb'"[^"]*"|\S')
 _LABEL = re.compile(rb"(\[[^\]]+\]):|(\.\. [_|\[][^:]+):|(\d+\.) |(\|[^|]*\w[^|]*\|)")
 """The start of a link definition or footnote, an entry of a numbered list, or a table's row."""
@@ -93,12 +95,20 @@ def _value_claims(syntax: Syntax, item: Item, parent: Node) -> Iterator[_Claim]:
     )
     for value in values_of(syntax, item):
         text = _normal(value.text or b"")
+        if _may_repeat(item, text):
+            continue
         if value.type == "argument_list":  # of a member of a Java enumeration
             yield from _argument_claims(b"constructor", (value.text or b"")[1:-1])
         if value.child_by_field_name("arguments") and not (is_enum and not text.endswith(b"()")):
             yield from _call_claims(value)
         elif not _NEUTRAL.fullmatch(text) and (text != b"0" or is_enum or item.name.isupper()):
             yield _Claim(b"value", text)
+
+
+def _may_repeat(item: Item, value: bytes) -> bool:
+    """Return whether a value is mere data, such as a translation. A port or an error code is not."""
+    is_text = item.kind is ItemKind.KEYWORD and bool(_WORDS.match(value))
+    return (is_text or item.kind is ItemKind.ENTRY) and not _CODE.fullmatch(value)
 
 
 def _call_claims(node: Node) -> Iterator[_Claim]:

@@ -3,13 +3,14 @@
 import re
 from codecs import BOM_UTF8
 from collections.abc import Sequence
-from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from codeconvoy.schemas.merge_rules import SAFE_RULES, MergeRule
+from codeconvoy.workers.merge import changelogs
 from codeconvoy.workers.merge.duplicate_names import format_of
 from codeconvoy.workers.merge.lock_files import is_lock_file
 from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.merge.structural.insertions import merge_insertions
 from codeconvoy.workers.merge.structural.items import Unmergeable, pick
 from codeconvoy.workers.merge.structural.languages import SYNTAXES
 from codeconvoy.workers.merge.structural.nodes import MAX_DEPTH, TreeMerge
@@ -17,8 +18,8 @@ from codeconvoy.workers.merge.structural.prose import merge_changelog, merge_pro
 from codeconvoy.workers.merge.validate import objections
 
 MAX_BYTES = 1024 * 1024
-_DOCUMENTS = (".md", ".markdown", ".rst")
-_CHANGELOG = re.compile(r"change|history|news|release", re.IGNORECASE)
+_NEVER_JOINED = (".pbxproj", ".patch", ".diff")
+"""Files whose lines refer to each other by generated ids or by position."""
 _DEEP_YAML = re.compile(rb"^[ ?:-]{%d}" % (2 * MAX_DEPTH), re.MULTILINE)
 
 
@@ -32,7 +33,7 @@ class StructuralMerge(NamedTuple):
 
 
 def is_supported(path: str) -> bool:
-    return (format_of(path) in SYNTAXES or path.lower().endswith(_DOCUMENTS)) and not is_lock_file(path)
+    return not (is_lock_file(path) or path.endswith(_NEVER_JOINED))
 
 
 def merge_structure(path: str, sides: Sides, *, is_checked_later: bool = False) -> StructuralMerge:
@@ -79,6 +80,23 @@ def _merge(path: str, texts: Sequence[bytes]) -> tuple[bytes, set[MergeRule], tu
         return merge.run(), merge.rules or {MergeRule.LAYOUT}, merge.shared
     if not texts[0]:
         raise Unmergeable("both sides wrote the whole text")
-    if _CHANGELOG.search(PurePosixPath(path).name):
-        return merge_changelog(texts, newline), {MergeRule.CHANGELOG}, ()
-    return merge_prose(texts, newline), prose_rules(texts), ()
+    content, rules = _merge_text(path, texts, newline)
+    return content, rules, ()
+
+
+def _merge_text(path: str, texts: Sequence[bytes], newline: bytes) -> tuple[bytes, set[MergeRule]]:
+    is_document = path.lower().endswith(changelogs.DOCUMENTS)
+    if changelogs.is_changelog(path, texts[0]):
+        base, ours, theirs = map(changelogs.published_releases, texts)
+        # Without markup, it is not known where the heading of a release begins and ends.
+        if not is_document and (ours ^ theirs) - base:
+            raise Unmergeable("one side adds a release")
+        return merge_changelog(texts, newline), {MergeRule.CHANGELOG}
+    if is_document:
+        return merge_prose(texts, newline), prose_rules(texts)
+    content = merge_insertions(path, texts, newline)
+    if changelogs.is_named_changelog(path) and (
+        slip := changelogs.find_slipped_entry(content, Sides(*texts))
+    ):
+        raise Unmergeable(slip)
+    return content, {MergeRule.INSERTIONS}

@@ -113,6 +113,8 @@ class ListWriter:
         if item in self._previous:
             return item.gap
         following = self._next.get(item)
+        while following and item.kind is ItemKind.PROSE and following.rank < item.rank:
+            following = self._next.get(following)
         if following and following.kind is item.kind and following.rank == item.rank:
             return following.gap
         if b"\n" in item.gap:

@@ -6,6 +6,7 @@ from dataclasses import replace
 from itertools import pairwise, permutations, takewhile
 
 from codeconvoy.schemas.merge_rules import MergeRule
+from codeconvoy.workers.merge.changelogs import starts_release
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.structural.claims import check_claims
 from codeconvoy.workers.merge.structural.items import (
@@ -41,6 +42,7 @@ _QUOTED = re.compile(rb"([rRuU]?(\"{3}|'{3}))(.*)\2", re.DOTALL)
 _RELEASE = re.compile(rb"\d\.\d|unreleased", re.IGNORECASE)
 _SENTENCE_WORDS = 6
 """The fewest words that count as a sentence. Shorter lines, such as `.. versionadded:: 2.1`, may repeat."""
+_TOP_HEADING = 6
 _SAME_LINE = -1_000
 """The rank of a sentence that continues a line. Lines rank by their indentation, and headings above 0."""
 
@@ -76,6 +78,8 @@ def merge_docstring(texts: Sequence[bytes], line_break: bytes) -> bytes:
 def merge_changelog(texts: Sequence[bytes], line_break: bytes) -> bytes:
     """Merge like `merge_prose`, but only if each new entry stays in the release that its author chose."""
     versions = [_split(text, line_break) for text in texts]
+    for text, version in zip(texts, versions, strict=True):
+        _rank_plain_headings(text, version.items)
     base, ours, theirs = ({item.name for item in version.items if _is_release(item)} for version in versions)
     if ours - base - theirs and theirs - base - ours:
         raise Unmergeable("both sides add a release")
@@ -88,6 +92,16 @@ def merge_changelog(texts: Sequence[bytes], line_break: bytes) -> bytes:
             if not slot.base and (item := slot[side]) and chosen[item] != release:
                 raise Unmergeable(f"{item} would move to another release")
     return _write(versions, slots, line_break)
+
+
+def _rank_plain_headings(text: bytes, items: Sequence[Item]) -> None:
+    """Make headings of lines such as `Version 1.2`, unless the changelog marks its releases."""
+    if any(map(_is_release, items)):
+        return
+    for item in items:
+        if starts_release(text, item.start):
+            item.rank = _TOP_HEADING
+            item.name = item.text
 
 
 def _without_needed_headings(versions: Sequence[ItemList]) -> ItemList:
@@ -124,7 +138,7 @@ def _split(text: bytes, line_break: bytes) -> ItemList:
         lines = (gap if items else line_break + gap).split(b"\n")
         rank = -len(lines[-1]) if len(lines) > 1 else _SAME_LINE
         if piece["underline"]:
-            rank = 6 - b"=-~^".index(piece["underline"])
+            rank = _TOP_HEADING - b"=-~^".index(piece["underline"])
         elif piece["hashes"] and not rank:
             rank = 7 - len(piece["hashes"])
         name = unit if rank > 0 or unit.endswith(b":") else b""

@@ -149,7 +149,7 @@ TRAPS = [
     ("generate it again", "web/package-lock.json", '{"a": 1«¦, "b": 1¦, "c": 1»}\n'),
     ("generate it again", "pnpm-lock.yaml", "a: 1\n«¦b: 1\n¦c: 1\n»"),
     ("generate it again", "Cargo.lock", "a = 1\n«¦b = 1\n¦c = 1\n»"),
-    ("adjacent lines", "a.txt", "a\n«¦b\n¦c\n»"),
+    ("adjacent lines", "a.txt", "a«¦b¦c»\n"),
     ("bytes", "a.py", f"#{'x' * MAX_BYTES}\n«¦import a\n¦import b\n»"),
     ("deeper", "a.json", '{"a":' * 150 + '{«¦"b":1¦"c":1»}' + "}" * 150),
     ("deeper", "a.js", "x = " + "a => " * 5_000 + "[«¦1¦2»]"),

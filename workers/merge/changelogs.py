@@ -1,0 +1,83 @@
+"""Recognises changelogs and the headings of their releases, in any format."""
+
+import re
+from collections.abc import Iterator
+from pathlib import PurePosixPath
+from typing import NamedTuple
+
+from codeconvoy.workers.merge.sides import Sides
+
+DOCUMENTS = (".md", ".markdown", ".rst")
+_PLAIN_TEXT = re.compile(r"|\.(?:te?xt|a(?:scii)?doc|rdoc|org|pod|textile|mdx|log|old|x|\d+)", re.IGNORECASE)
+_DOCUMENT_NAME = re.compile(r"change|history|news|release|whats.?new", re.IGNORECASE)
+_NAME = re.compile(r"\b(?:change.?log|changes|history|news|release.?notes|whats.?new)\b", re.IGNORECASE)
+_VERSION = re.compile(rb"\d{1,9}(?:\.\d+)+(?:[-.]?[a-z]+\.?\d+)?")
+_UNPUBLISHED = re.compile(rb"unreleased|not (?:yet )?released|upcoming|dev|tbd|\?\?|xx", re.IGNORECASE)
+_HEADING = re.compile(
+    rb"""^(?=.{0,200}(?:\d\.\d|unreleased)) (?:
+        [\#=] | h\d\. | [ \t]*<(?:h\d|release)                           # with markup
+      | \w.*\n[=~^*+-]{3}                                                # underlined
+      | (?:\*+[ ]?)? \[? (?:version[ ]|release[ ])? (?:v?\d+\.\d|unreleased)
+      | (?:\*[ ]noteworthy[ ])? changes[ ](?:in|for|with)[ ]
+      | \w[\w.+-]*[ ]\(?v?\d+\.\d\S* (?:\r?$|[ ]+[-(\d]|(?<=\))[ ])       # shop 1.2 (2027-01-03)
+      | [\d?]{2}.{0,8}[\d?]{2}                                           # 03 Jan 2027, shop 1.2
+    )""",
+    re.VERBOSE | re.MULTILINE | re.IGNORECASE,
+)
+_BULLET_BELOW = re.compile(rb".*\n(?:[=~-]{3,})?\s*[-*+] ")
+
+
+class ChangelogRelease(NamedTuple):
+    """A release, however its heading is formatted."""
+
+    version: str = ""
+    is_published: bool = False
+
+
+def is_changelog(path: str, text: bytes) -> bool:
+    """Return whether a file is prose that lists releases. A script with the name `changelog` is not."""
+    file = PurePosixPath(path)
+    if file.suffix.lower() in DOCUMENTS:
+        return bool(_DOCUMENT_NAME.search(file.name))
+    if not _PLAIN_TEXT.fullmatch(file.suffix) or text.startswith(b"#!"):
+        return False
+    return is_named_changelog(path) or any(
+        _BULLET_BELOW.match(text, heading.start()) for heading in _HEADING.finditer(text)
+    )
+
+
+def is_named_changelog(path: str) -> bool:
+    return bool(_NAME.search(PurePosixPath(path).name))
+
+
+def starts_release(text: bytes, at: int) -> bool:
+    return bool(_HEADING.match(text, at))
+
+
+def published_releases(text: bytes) -> set[ChangelogRelease]:
+    return {release for release, _ in _lines_by_release(text) if release.is_published}
+
+
+def find_slipped_entry(merged: bytes, sides: Sides) -> str | None:
+    """Describe a new entry that a merge has put into a published release, although its author did not.
+
+    git does that without a conflict if one side renames "Unreleased" to "1.2", and the other adds below it.
+    """
+    base, ours, theirs = (set(_lines_by_release(side or b"")) for side in sides)
+    written = ours | theirs
+    new = {line for _, line in written if line} - {line for _, line in base}
+    for release, line in _lines_by_release(merged):
+        if release.is_published and line in new and (release, line) not in written:
+            return f"{line[:60].decode(errors='replace')!r} would move to another release, {release.version}"
+    return None
+
+
+def _lines_by_release(text: bytes) -> Iterator[tuple[ChangelogRelease, bytes]]:
+    release = ChangelogRelease()
+    for line in re.finditer(rb".+", text):
+        if starts_release(text, line.start()):
+            version = _VERSION.search(line[0])
+            release = ChangelogRelease(
+                version[0].decode() if version else "", not _UNPUBLISHED.search(line[0])
+            )
+        yield release, line[0].strip()

@@ -24,7 +24,7 @@ def next_queue_step(situation: PullSituation) -> PullStep:
     if step.action or step.stage.has_ended or situation.record.running:
         return step
     step = _show_queue(situation, step)
-    if not is_queued(situation):  # otherwise the attempt to merge shows it
+    if not (is_queued(situation) or situation.hold):  # otherwise the attempt to merge shows it
         step = show_block(situation, step)
     action = _due_merge(situation) or _due_request(situation) or _due_notice(situation)
     return replace(step, action=action)

@@ -17,10 +17,18 @@ MINUTES_OF_A_TICKET = 240
 
 
 class BacklogWorld(QueueWorld):
-    shuns_conflicts = False
-    """The reviewer approves only what has no conflict."""
-
-    def __init__(self, seed, tickets, most_open, *, changelog=0.8, clashes=False, kills=0.0, **rules):
+    def __init__(
+        self,
+        seed,
+        tickets,
+        most_open,
+        *,
+        changelog=0.8,
+        clashes=False,
+        kills=0.0,
+        shuns_conflicts=False,
+        **rules,
+    ):
         super().__init__(**rules)
         self.random = Random(seed)
         self.tickets = tickets
@@ -28,6 +36,8 @@ class BacklogWorld(QueueWorld):
         self.changelog = changelog
         self.clashes = clashes
         self.kills = kills
+        self.shuns_conflicts = shuns_conflicts
+        """The reviewer leaves a conflict to the fleet, unless that asks for the approval first."""
         self._answered = {}
 
     def after_effect(self):
@@ -48,7 +58,7 @@ class BacklogWorld(QueueWorld):
             if not self.open_pulls:
                 return
             if minute % burst_minutes == 0:
-                self._approve_some()
+                self.attend()
             if colleague_minutes and self.random.random() < 1 / colleague_minutes:
                 self.commit(Work(f"colleague {minute}"))
             if not self.ci.merge and (green := [pull for pull in self.open_pulls if pull.looks_mergeable]):
@@ -61,16 +71,21 @@ class BacklogWorld(QueueWorld):
             is_clashing = self.clashes and len(self.pulls) % 10 == 3 and self.open_pulls
             self.offer(line, self.open_pulls[-1].name if is_clashing else "")
 
-    def _approve_some(self):
+    def attend(self):
         """Approve some new ones, and those for which the fleet has asked again."""
-        green = [pull for pull in self.open_pulls if pull.has_passed("tests") and not pull.is_draft]
-        if self.shuns_conflicts:
-            green = [pull for pull in green if self.merge_all(self.tip, [pull.head])]
+        green = [pull for pull in self.open_pulls if self._is_reviewable(pull)]
         new = [pull for pull in green if not pull.read]
-        again = [pull for pull in green if len(pull.replies) > self._answered.get(pull.name, 0)]
+        again = [pull for pull in green if _count_requests(pull) > self._answered.get(pull.name, 0)]
         for pull in (*self.random.sample(new, min(BURST, len(new))), *again):
-            self._answered[pull.name] = len(pull.replies)
+            self._answered[pull.name] = _count_requests(pull)
             pull.approve()
+
+    def _is_reviewable(self, pull):
+        if pull.is_draft or (self.has_ci and not pull.has_passed("tests")):
+            return False
+        if self.shuns_conflicts and self.merge_all(self.tip, [pull.head]) is None:
+            return "is updated once it is accepted" in pull.report.detail
+        return True
 
     @property
     def minutes_to_merge(self):
@@ -91,21 +106,44 @@ class BacklogWorld(QueueWorld):
         return mean(waits) / 60_000
 
 
+def _count_requests(pull):
+    return len([reply for reply in pull.replies if "convoy:reply again-" in reply])
+
+
 def print_table():
     names = ("checks", "CI runs", "dismissed approvals", "statuses")
-    print("--merge", "changelog", "dismisses", "open", *names, "minutes", "serial minutes", sep=" | ")
-    for merges, changelog, dismisses in (
-        (True, 0, True),
-        (True, 0.8, False),
-        (True, 0.8, True),
-        (False, 0.8, True),
+    print(
+        "--merge",
+        "changelog",
+        "dismisses",
+        "shuns conflicts",
+        "open",
+        *names,
+        "minutes",
+        "serial minutes",
+        sep=" | ",
+    )
+    for merges, changelog, dismisses, shuns in (
+        (True, 0, True, False),
+        (True, 0.8, False, False),
+        (True, 0.8, True, False),
+        (True, 0.8, True, True),
+        (False, 0.8, True, False),
     ):
         for most_open in (5, 20, 50):
-            world = BacklogWorld(1, 60, most_open, merges=merges, changelog=changelog, dismisses=dismisses)
+            world = BacklogWorld(
+                1,
+                60,
+                most_open,
+                merges=merges,
+                changelog=changelog,
+                dismisses=dismisses,
+                shuns_conflicts=shuns,
+            )
             each = world.drain(burst_minutes=30, colleague_minutes=240)
             counts = (f"{each.get(name, 0):.2f}" for name in names)
             times = (round(world.minutes_to_merge), round(world.serial_minutes))
-            print(merges, changelog, dismisses, most_open, *counts, *times, sep=" | ", flush=True)
+            print(merges, changelog, dismisses, shuns, most_open, *counts, *times, sep=" | ", flush=True)
 
 
 if __name__ == "__main__":

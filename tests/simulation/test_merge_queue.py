@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from tests.simulation.merge_queue import BacklogWorld
+from tests.simulation.team_rules import TeamWorld
 from tests.support.extended import rotated
 from tests.support.seeds import seeds
 
@@ -57,3 +58,19 @@ def test_every_ticket_reaches_a_green_main_despite_clashes_colleagues_and_kills(
     for pull in world.pulls.values():
         markers = [reply.splitlines()[-1] for reply in pull.replies]
         assert len(markers) == len(set(markers))
+
+
+@pytest.mark.extended
+def test_a_reviewer_who_shuns_conflicts_costs_at_most_a_tenth_more_runs():
+    eager, careful = (BacklogWorld(1, 12, 6, shuns_conflicts=shuns).drain(15) for shuns in (False, True))
+    assert careful["checks"] <= 1.1 * eager["checks"]
+    assert careful["dismissed approvals"] < eager["dismissed approvals"]
+
+
+@pytest.mark.seeded
+@pytest.mark.extended
+@pytest.mark.parametrize("seed", rotated(seeds(60), 3))
+def test_under_any_rules_each_is_merged_or_names_a_step_that_leads_to_its_merge(seed):
+    world = TeamWorld(seed)
+    world.drain(burst_minutes=10, colleague_minutes=240)
+    assert world.counts["interventions"]

@@ -153,6 +153,8 @@ class QueuedPull(ModelPull):
 
 
 class QueueWorld(PullWorld):
+    pull_type = QueuedPull
+
     def __init__(self, *, merges=True, dismisses=True, has_check=True, has_ci=True):
         super().__init__()
         self.ci = CiSpec(checks=("tests",) if has_ci else (), merge=merges)
@@ -186,7 +188,7 @@ class QueueWorld(PullWorld):
         """Open the pull request of a job that has passed on the present base."""
         number = len(self.pulls) + 1
         paths = frozenset(filter(None, (f"own/{number}", line, *files)))
-        pull = QueuedPull(self, f"w{number}", number=number, paths=paths, **fields)
+        pull = self.pull_type(self, f"w{number}", number=number, paths=paths, **fields)
         self.pulls[pull.name] = pull
         pull.add_job()
         pull.push_head(Head(Work(pull.name, line, clashes_with, repairs), self.main))
@@ -292,7 +294,8 @@ class QueueWorld(PullWorld):
             pull.push_head(head)
             pull.end_job(pushes=False, is_plain_merge=is_plain)
 
-        self._waiting.append((1 if is_plain else 3, lambda: True, end))
+        index = len(pull.jobs)
+        self._waiting.append((1 if is_plain else 3, lambda: not pull.jobs[index].status.ended, end))
         await super().start_update(record, cause, usd)
 
 

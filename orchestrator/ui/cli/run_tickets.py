@@ -36,6 +36,8 @@ from codeconvoy.schemas.group.command import ci_of
 from codeconvoy.schemas.group.record import NAME
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.schemas.options.table import JobOptions
+from codeconvoy.workers.git.forge.ci_evidence import require_ci
+from codeconvoy.workers.git.source import open_source
 
 LOOK_SECONDS = 2.0
 _REMEMBERED_LINES = 10_000
@@ -62,7 +64,7 @@ class TicketsCommand:
         self._plan = plan_intake(self._control, repositories, group, options, is_dry_run=is_dry_run)
         self._news = LRUCache[str, str](_REMEMBERED_LINES)
         self._problems: Mapping[str, str] = {}
-        asyncio.run(self._check_labels())
+        asyncio.run(self._check_repositories())
 
     def rehearse(self) -> None:
         async def poll(fleet: Fleet | None) -> PollReport:
@@ -139,10 +141,14 @@ class TicketsCommand:
         prefix = "" if owner == current_owner() else f"{owner}/"
         return shlex.quote(prefix + self._plan.group.name)
 
-    async def _check_labels(self) -> None:
+    async def _check_repositories(self) -> None:
         async with OpenForges(self._plan.host) as forges:
-            for repository in self._plan.previews:
+            for repository, preview in self._plan.previews.items():
                 await forges.check_label(repository, self._label)
+                spec = preview.spec
+                if (wanted := spec.pull_request) and not spec.check:
+                    source = open_source(spec.repository, preview.commit, self._control.settings.cache)
+                    await require_ci(await forges.get(repository), source, wanted.base, wanted.ci)
 
     def _steering(self, fleet: Fleet) -> GroupSteering:
         return GroupSteering(fleet, self._plan.owner, self._plan.group.name)

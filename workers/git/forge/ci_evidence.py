@@ -7,12 +7,14 @@ import pygit2
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.job_spec import CiSpec
 from codeconvoy.schemas.pull_records import CiEvidence, PullRequestState
 from codeconvoy.schemas.pull_request.ci_verdict import VERDICTS
 from codeconvoy.schemas.pull_request.retest import STATUS_NAME
 from codeconvoy.workers.git.forge.api import ForgeRefusal
 from codeconvoy.workers.git.forge.protocol import Forge
 from codeconvoy.workers.git.outgoing import CI_GLOBS
+from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trees import files_of
 
 _COMPARED = 3
@@ -47,9 +49,11 @@ async def find_ci_evidence(forge: Forge, repo: pygit2.Repository, base: str, tip
     return CiEvidence.FILES if has_files else CiEvidence.NONE
 
 
-async def require_ci(forge: Forge, repo: pygit2.Repository, base: str, tip: str) -> None:
-    """Raise `BadInput` for a job with `--merge` and no local check, if there is no sign of CI."""
-    evidence = await find_ci_evidence(forge, repo, base, tip)
+async def require_ci(forge: Forge, source: Source, base: str, ci: CiSpec | None) -> None:
+    """Refuse `--merge` for a job without a local check, if there is no sign of CI at `source` either."""
+    if ci is None or not ci.merge or ci.checks:
+        return
+    evidence = await find_ci_evidence(forge, source.repo, base, source.commit)
     if evidence is CiEvidence.NONE and not await forge.required_checks(base, (), []):
         reason = f"{forge.url} shows no CI, and there is no local check, so nothing would test the work"
         remedy = "Set `check` in convoy.toml, name a check of CI with --ci-check, or leave out --merge"

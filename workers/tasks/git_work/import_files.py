@@ -19,6 +19,7 @@ from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.attributes import Attributes
 from codeconvoy.workers.git.contents import is_in_git, read_blob
+from codeconvoy.workers.git.forge.ci_evidence import require_ci
 from codeconvoy.workers.git.identity import read_identity
 from codeconvoy.workers.git.new_commits import describe_behind
 from codeconvoy.workers.git.pruned import borrow, protect
@@ -50,7 +51,7 @@ from codeconvoy.workers.tasks.git_work.moving.open_reset import has_open_reset, 
 from codeconvoy.workers.tasks.git_work.moving.plan import add_carry_plan
 from codeconvoy.workers.tasks.git_work.ownership import add_shared_check
 from codeconvoy.workers.tasks.git_work.pull_request_remote import link_of, open_remote
-from codeconvoy.workers.tasks.git_work.read_settings import SettledImport, read_settings
+from codeconvoy.workers.tasks.git_work.read_settings import SettledImport, read_own_spec, read_settings
 from codeconvoy.workers.tasks.git_work.result_checks import add_result_checks
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess, files_after
 
@@ -221,6 +222,10 @@ async def _enter(
                 open_remote(access, source, ref, wanted, environment, is_for_group=bool(task.terms.group))
             )
         settled = await read_settings(access, task, work, source, ref, remote)
+        if remote and remote.forge and remote.wanted.ci and not (settled.work.check or work.is_again):
+            spec = await read_own_spec(access, task)
+            if not (spec.setup or spec.purpose.is_continuation):  # a set-up writes the check
+                await require_ci(remote.forge, remote.base_source, remote.target.base, remote.wanted.ci)
         asked = await _new_base(access, settled.task, settled.work, source, ref, branch)
         asked = await with_included(source, settled.work, asked, included)
         if remote is not None:

@@ -630,3 +630,13 @@ def test_no_branch_is_pushed_for_a_moved_base_alone(jobs, github, server, monkey
     assert texts_of(server, branch) == {"a.txt": "one", "b.txt": "b", "theirs.txt": "theirs"}
     assert len(github.pulls) == 1
     assert jobs.audit().clean
+
+
+def test_merging_with_neither_ci_nor_a_check_is_refused_before_any_work(jobs, github, server):
+    wanted = PullRequestSpec(ci=CiSpec(merge=True))
+    refused = jobs.end_of(jobs.submit("a.txt", "one", pull_request=wanted))
+    assert "nothing would test the work" in refused.reason
+    assert not refused.units
+    push_as_a_person(server, "main", {".github/workflows/test.yml": b"on: pull_request"})
+    jobs.run("a.txt", "two", pull_request=wanted)
+    assert len(github.pulls) == 1

@@ -18,9 +18,8 @@ from codeconvoy.schemas.errors import UnreadableFinder
 from codeconvoy.workers.campaigns.census import Census
 from codeconvoy.workers.campaigns.dropped_problems import syntax_words, unparsed_files
 from codeconvoy.workers.campaigns.shell import has_pipe
-from codeconvoy.workers.merge.duplicate_names import format_of
-from codeconvoy.workers.merge.structural.languages import SYNTAXES
-from codeconvoy.workers.merge.structural.syntax import parse
+from codeconvoy.workers.merge.languages import detect_language, is_data, load_syntax
+from codeconvoy.workers.merge.languages.parsing import parse
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
 
@@ -72,7 +71,8 @@ def needs_proof(before: Census, after: Census, changed: Collection[str]) -> bool
 
 
 def has_parser(path: str) -> bool:
-    return format_of(path) in SYNTAXES
+    language = detect_language(path)
+    return bool(language) and not load_syntax(language).is_approximate
 
 
 def broken_files(old: SnapshotTree, new: SnapshotTree, paths: Iterable[str]) -> list[str]:
@@ -82,7 +82,7 @@ def broken_files(old: SnapshotTree, new: SnapshotTree, paths: Iterable[str]) -> 
         # A new file of data may be a template or a fixture.
         if path in old.files:
             return _parses(old, path)
-        return not SYNTAXES[format_of(path)].is_data
+        return not is_data(detect_language(path))
 
     return [
         path for path in sorted(paths) if path in new.files and not _parses(new, path) and was_sound(path)
@@ -126,8 +126,8 @@ def with_appended(tree: SnapshotTree, texts: Mapping[str, bytes]) -> SnapshotTre
 
 def _parses(tree: SnapshotTree, path: str) -> bool:
     content = tree.contents.read(tree.files[path].blob)
-    if (language := format_of(path)) != "python":
-        return parse(SYNTAXES[language], content) is not None
+    if (language := detect_language(path)) != "python":
+        return parse(load_syntax(language), content) is not None
     try:
         python_tree(content)
     except NOT_PYTHON:

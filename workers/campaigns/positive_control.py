@@ -22,8 +22,15 @@ from typing import NamedTuple
 
 from codeconvoy.schemas.errors import UnreadableFinder
 from codeconvoy.workers.campaigns.census import Census, Counted
-from codeconvoy.workers.campaigns.early_stops import SYNTAX_ERROR, Count, CountedTree, with_appended
-from codeconvoy.workers.merge.duplicate_names import format_of
+from codeconvoy.workers.campaigns.early_stops import (
+    SYNTAX_ERROR,
+    Count,
+    CountedTree,
+    has_parser,
+    with_appended,
+)
+from codeconvoy.workers.merge.duplicate_names import MARKDOWN
+from codeconvoy.workers.merge.languages import detect_language
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 MAX_PLANTED = 100
@@ -133,7 +140,9 @@ def _can_be_planted(listed: Counted) -> bool:
 
 def _language(path: str) -> str:
     """Return a name that is the same for files which one tool usually reads together."""
-    return format_of(path).replace("tsx", "typescript")
+    if has_parser(path):
+        return detect_language(path).replace("tsx", "typescript")
+    return "markdown" if path.lower().endswith(MARKDOWN) else ""
 
 
 def _in_language(census: Census, language: str) -> list[Counted]:

@@ -4,15 +4,15 @@ git merges two additions at different places cleanly. The second definition of a
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterator
 from functools import partial
 from importlib import import_module
-from pathlib import PurePosixPath
-from types import MappingProxyType
 from typing import NamedTuple
 
+from codeconvoy.workers.merge.languages import detect_language, is_data
 from codeconvoy.workers.merge.sides import Sides
 
+MARKDOWN = (".md", ".markdown", ".mdx")
 MAX_BYTES = 2 * 1024 * 1024
 """The largest file that is searched for names. Each of its four versions takes up to a second."""
 
@@ -20,9 +20,8 @@ MAX_BYTES = 2 * 1024 * 1024
 class Name(NamedTuple):
     """A name that a file gives to something."""
 
-    scope: int
-    """A number for the block, object or document in which the name should be unique. It is unique within one
-    file."""
+    scope: Hashable
+    """Identifies the block, object or document in which the name should be unique."""
     label: str
     """The qualified name, such as `Box.size`, with what distinguishes legal duplicates, such as the
     parameters of an overload."""
@@ -61,21 +60,8 @@ def names_in(path: str, content: bytes) -> frozenset[str]:
     return frozenset(name.label for name in _found(read, content))
 
 
-def format_of(path: str) -> str:
-    return _FORMATS.get(PurePosixPath(path).suffix.lower(), ("", ""))[1]
-
-
-def compiled_language(path: str) -> str:
-    """Return the language of a program whose names a compiler looks up; empty for all others. Python has
-    ruff."""
-    module, name = _FORMATS.get(PurePosixPath(path).suffix.lower(), ("", ""))
-    if module == "code_names" and name != "python":
-        return name
-    return ""
-
-
 def _doubles(read: Read, content: bytes) -> Counter[str]:
-    counts: Counter[tuple[int, str]] = Counter()
+    counts: Counter[tuple[Hashable, str]] = Counter()
     for name, count in Counter(_found(read, content)).items():
         counts[name.scope, name.label] += 1 if name.source else count
     doubles: Counter[str] = Counter()
@@ -94,30 +80,10 @@ def _found(read: Read, content: bytes) -> list[Name]:
 
 def _reader(path: str) -> Read | None:
     """Return the reader for this kind of file. Its module and grammar are imported only now."""
-    suffix = PurePosixPath(path).suffix.lower()
-    if suffix not in _FORMATS:
+    if language := detect_language(path):
+        module = "data_names" if is_data(language) else "code_names"
+    elif path.lower().endswith(MARKDOWN):
+        module = "markdown_names"
+    else:
         return None
-    module, name = _FORMATS[suffix]
-    read = import_module(f"codeconvoy.workers.merge.{module}").read_names
-    return partial(read, name)
-
-
-def _by_suffix(*formats: tuple[str, str, str]) -> Mapping[str, tuple[str, str]]:
-    return MappingProxyType(
-        {suffix: (module, name) for module, name, suffixes in formats for suffix in suffixes.split()}
-    )
-
-
-_FORMATS = _by_suffix(
-    ("code_names", "python", ".py .pyi .pyw"),
-    ("code_names", "typescript", ".ts .mts .cts"),
-    ("code_names", "tsx", ".tsx .js .jsx .mjs .cjs"),
-    ("code_names", "go", ".go"),
-    ("code_names", "java", ".java"),
-    ("code_names", "rust", ".rs"),
-    ("data_names", "json", ".json .jsonc .json5 .ipynb .webmanifest"),
-    ("data_names", "yaml", ".yaml .yml"),
-    ("data_names", "toml", ".toml"),
-    ("markdown_names", "markdown", ".md .markdown .mdx"),
-)
-"""For each file suffix, the module of this package that reads it, and the name of the format."""
+    return partial(import_module(f"codeconvoy.workers.merge.{module}").read_names, language)

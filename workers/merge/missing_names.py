@@ -8,10 +8,9 @@ import re
 
 from codeconvoy.workers.merge.code_names import read_names, read_uses
 from codeconvoy.workers.merge.duplicate_names import MAX_BYTES
+from codeconvoy.workers.merge.languages import load_syntax
 from codeconvoy.workers.merge.sides import Sides
 
-_OWN = {"go": ("import_spec",), "java": ("import_declaration",)}
-"""The node types whose names apply to one file, by language. Other names may come from the whole package."""
 _OUTERMOST = re.compile(r"(?:(?:type|use|macro|namespace) )?([\w$]+)(?:#.*)?")
 """Matches the label of a top-level name."""
 _WORD = re.compile(r"[\w$]+")
@@ -19,7 +18,7 @@ _WORD = re.compile(r"[\w$]+")
 
 def missing_names(language: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
     """Return the names that the merged file uses, and that one side has removed with all their uses."""
-    if len(merged) > MAX_BYTES:
+    if len(merged) > MAX_BYTES or load_syntax(language).file_names == frozenset():
         return ()
     base, ours, theirs = (side or b"" for side in sides)
     removed_names = outermost_names(language, base) - outermost_names(language, merged)
@@ -40,5 +39,5 @@ def missing_names(language: str, merged: bytes, sides: Sides) -> tuple[str, ...]
 
 def outermost_names(language: str, content: bytes) -> set[str]:
     """Return the names that can be used everywhere in a file, and in no other one without an import."""
-    names = read_names(language, content, _OWN.get(language, ()), is_deep=False)
+    names = read_names(language, content, load_syntax(language).file_names, is_deep=False)
     return {match[1] for name in names if (match := _OUTERMOST.fullmatch(name.label))}

@@ -14,7 +14,8 @@ from types import MappingProxyType
 
 from codeconvoy.schemas.errors import NotStarted
 from codeconvoy.workers.merge.changelogs import find_slipped_entry, is_changelog
-from codeconvoy.workers.merge.duplicate_names import compiled_language, doubled_names
+from codeconvoy.workers.merge.duplicate_names import doubled_names
+from codeconvoy.workers.merge.languages import detect_language, is_data
 from codeconvoy.workers.merge.markers import new_marker
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.run_program import ProgramTimeout
@@ -61,7 +62,8 @@ def objections(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
         return (slip,)
     if doubled := doubled_names(path, merged, sides):
         return tuple(f"both sides add {name}" for name in doubled)
-    if language := compiled_language(path):
+    language = detect_language(path)
+    if language not in ("", "python") and not is_data(language):  # Python has ruff
         from codeconvoy.workers.merge.missing_names import missing_names
 
         if missing := missing_names(language, merged, sides):

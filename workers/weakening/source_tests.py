@@ -8,12 +8,12 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from posixpath import basename, splitext
 
-from tree_sitter import Language, Node, Parser
+from tree_sitter import Node
 
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.ids import sha256
 from codeconvoy.schemas.job_spec import TEST_GLOBS
-from codeconvoy.workers.merge.grammars import GRAMMARS
+from codeconvoy.workers.merge.languages import load_syntax
 
 MAX_PARSED_BYTES = 1_000_000
 """A larger test file counts as one test."""
@@ -140,7 +140,7 @@ def tokens_of(*nodes: Node | None, with_strings: bool = True) -> Tokens:
 
 
 def parse_source(language: str, content: bytes) -> Node:
-    return Parser(Language(GRAMMARS[language].load())).parse(content).root_node
+    return load_syntax(language).create_parser().parse(content).root_node
 
 
 @dataclass(frozen=True, slots=True)

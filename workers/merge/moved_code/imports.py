@@ -8,9 +8,8 @@ from codeconvoy.workers.merge.code_names import read_uses
 from codeconvoy.workers.merge.concurrent.balance import strip_lines
 from codeconvoy.workers.merge.concurrent.renames import find_renamed_names, rename
 from codeconvoy.workers.merge.concurrent.work import TextChange
-from codeconvoy.workers.merge.duplicate_names import format_of
 from codeconvoy.workers.merge.file_history import split_lines
-from codeconvoy.workers.merge.grammars import GRAMMARS
+from codeconvoy.workers.merge.languages import detect_language, is_data, load_syntax
 from codeconvoy.workers.merge.missing_names import outermost_names
 from codeconvoy.workers.merge.moved_code.import_lines import Import, add_import, read_imports, remove_import
 from codeconvoy.workers.merge.moved_code.lines import Lines
@@ -25,8 +24,8 @@ def follow_renames(
     source: str, paths: Collection[str], sides: Sequence[dict[str, Lines]], uncut: tuple[Lines, Lines]
 ) -> None:
     """Give the mover's new imports and exports the names that the editor has changed in `source`."""
-    language = format_of(source)
-    if language not in GRAMMARS:
+    language = detect_language(source)
+    if not _has_imports(language):
         return
     change = TextChange(source, *map(b"".join, uncut))
     before, after = (outermost_names(language, text) for text in (change.before, change.after))
@@ -68,19 +67,19 @@ def follow_imports(
         editor: the files with the moves and the edits. They are updated.
         uncut: the base's and the editor's version of `source` before the moves.
     """
-    language = format_of(source)
-    if language not in GRAMMARS or not targets:
+    language = detect_language(source)
+    if not _has_imports(language) or not targets:
         return {}
     before, after = (read_imports(_decode(lines)).keys() for lines in uncut)
     available = _find_bound(language, uncut[1])
     followed = set[Import]()
     flaws = {}
     for path in (*sorted(targets), source):
-        if path not in mover or format_of(path) not in GRAMMARS:
+        if path not in mover or not _has_imports(detect_language(path)):
             continue
-        used = _find_uses(format_of(path), editor[path])
-        missing = used & available - _find_uses(format_of(path), mover[path]) - _find_uses(
-            format_of(path), base[path]
+        used = _find_uses(detect_language(path), editor[path])
+        missing = used & available - _find_uses(detect_language(path), mover[path]) - _find_uses(
+            detect_language(path), base[path]
         )
         if missing:
             bound = _find_bound(language, editor[path]) | _find_bound(language, mover[path])
@@ -106,6 +105,11 @@ def follow_imports(
     if before != after and _filled(editor[source]) == _filled(_edit(base[source], dropped)):
         editor[source] = base[source]
     return flaws
+
+
+def _has_imports(language: str) -> bool:
+    """Return whether the names that a file binds and uses can be read reliably."""
+    return bool(language) and not is_data(language) and not load_syntax(language).is_approximate
 
 
 def _edit(lines: Lines, removed: Set[Import], added: Set[Import] = frozenset()) -> Lines:

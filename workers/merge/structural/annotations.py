@@ -6,11 +6,11 @@ from typing import NamedTuple
 
 from tree_sitter import Node
 
+from codeconvoy.workers.merge.languages.table import Syntax
 from codeconvoy.workers.merge.structural.classify import core, field
-from codeconvoy.workers.merge.structural.languages import Syntax
 
-_TYPES = frozenset({"decorator", "attribute_item", "annotation", "marker_annotation"})
-_PARTS = re.compile(rb"(?:@|#\[)\s*([\w.:$]*)\s*[(=]?(.*?)\)?\]?", re.DOTALL)
+_GROUPS = frozenset({"modifiers", "attribute_list", "attribute_group"})
+_PARTS = re.compile(rb"(?:@|#\[)?\s*([\w.:$\\]*)\s*[(=]?(.*?)\)?\]?", re.DOTALL)
 _TAG = re.compile(rb'(\w+):"([^"]*)"')
 _INERT = re.compile(
     rb"""(?:functools\.|typing\.|abc\.|contextlib\.|dataclasses\.)?
@@ -19,6 +19,8 @@ _INERT = re.compile(
     | (?:pytest\.)?mark\.\w+ | (?:unittest\.)?(?:skip\w*|(?:mock\.)?patch(?:\.\w+)?) | given | settings
     | (?:\w+::)?test | cfg | derive | inline | must_use | allow | expect | doc | should_panic | ignore
     | Test | ParameterizedTest | ValueSource | Override | Deprecated | SuppressWarnings | Nullable | NonNull
+    | Fact | Theory | InlineData | TestCase | TestMethod | Obsolete | DataProvider | Suppress | JvmStatic
+    | available | discardableResult | testable | MainActor
     """,
     re.VERBOSE,
 )
@@ -42,7 +44,7 @@ def annotations_of(syntax: Syntax, node: Node) -> Iterator[Annotation]:
         identifier = parts[1] if name == b"protobuf" and len(parts) > 1 else parts[0]
         yield Annotation(name, b'"%s"' % identifier)
     for attached in _attached(syntax, node):
-        if attached.type in _TYPES and (match := _PARTS.fullmatch(attached.text or b"")):
+        if attached.type in syntax.annotations and (match := _PARTS.fullmatch(attached.text or b"")):
             yield Annotation(match[1], match[2].strip())
 
 
@@ -51,6 +53,8 @@ def _attached(syntax: Syntax, node: Node) -> Iterator[Node]:
     while before is not None and (before.type in syntax.attributes or before.type.endswith("comment")):
         yield before
         before = before.prev_named_sibling
-    for owner in {node, core(syntax, node)}:
-        for child in owner.named_children:
-            yield from child.named_children if child.type == "modifiers" else (child,)
+    pending = list({node, core(syntax, node)})
+    while pending:
+        children = pending.pop().named_children
+        yield from children
+        pending += (child for child in children if child.type in _GROUPS)

@@ -7,17 +7,20 @@ from typing import NamedTuple
 
 from tree_sitter import Node
 
+from codeconvoy.workers.merge.languages.table import Syntax
 from codeconvoy.workers.merge.structural.annotations import annotations_of
 from codeconvoy.workers.merge.structural.classify import class_header, core, field, is_dependency, values_of
 from codeconvoy.workers.merge.structural.items import OURS, THEIRS, Item, ItemKind, Slot, Unmergeable
-from codeconvoy.workers.merge.structural.languages import Syntax
 
-_LITERAL = rb"""(?:"[^"]+"|'[^']+'|`[^`]+`|-?\d\w*)"""
+_LITERAL = rb"""(?:"[^"]+"|'[^']+'|`[^`]+`|:\w+|-?\d\w*)"""
 _FIRST_ARGUMENT = re.compile(rb"\s*(?:(?:value|path)\s*=\s*)?\{?(%s)\s*(?:[,}]|\Z)" % _LITERAL)
 _NAMED_ARGUMENT = re.compile(
     rb"\b(tag|name|rename|alias|id|key|index|number|path|url|short|long|db_column)\s*[=:]\s*(%s)" % _LITERAL
 )
-_NEUTRAL = re.compile(rb"""none|null|nil|undefined|true|false|~|""|\[\]|\{\}|.*\biota\b.*""", re.IGNORECASE)
+_CALL = re.compile(rb"([\w.]+)\(([^()]*)\)")
+_NEUTRAL = re.compile(
+    rb"""none|null|nullptr|nil|undefined|true|false|~|""|\[\]|\{\}|.*\biota\b.*""", re.IGNORECASE
+)
 """Values that identify nothing."""
 _NUMBER = re.compile(rb"\(?(\d\w{0,40}?)(?:\.0+|_?[iu](?:\d+|size)|[lLn])?(?:(<<|\*\*)(\d\d?))?\)?")
 _CODE = re.compile(rb'"?[A-Z]*[-_]?\d+"?')
@@ -88,16 +91,18 @@ def _claims(syntax: Syntax | None, item: Item) -> Iterator[_Claim]:
 
 
 def _value_claims(syntax: Syntax, item: Item, parent: Node) -> Iterator[_Claim]:
-    if parent.type.endswith("parameters"):  # a default identifies nothing
+    if "parameter" in parent.type or (
+        item.node and item.node.type == "parameter"
+    ):  # a default identifies nothing
         return
-    is_enum = parent.type.startswith(("enum_", "const_")) or re.search(
+    is_enum = parent.type.startswith(("enum", "const_")) or re.search(
         rb"Enum|Flag|Choices", class_header(parent)
     )
     for value in values_of(syntax, item):
         text = _normal(value.text or b"")
         if _may_repeat(item, text):
             continue
-        if value.type == "argument_list":  # of a member of a Java enumeration
+        if value.type in ("argument_list", "value_arguments"):  # of a member of an enumeration
             yield from _argument_claims(b"constructor", (value.text or b"")[1:-1])
         if value.child_by_field_name("arguments") and not (is_enum and not text.endswith(b"()")):
             yield from _call_claims(value)
@@ -114,7 +119,10 @@ def _may_repeat(item: Item, value: bytes) -> bool:
 def _call_claims(node: Node) -> Iterator[_Claim]:
     """Yield the claims of a call such as `router.get("/up", up)` or `Column("email")`."""
     if arguments := field(node, "arguments"):
-        yield from _argument_claims(field(node, "function", "name", "constructor", "type"), arguments[1:-1])
+        callee = field(node, "function", "name", "constructor", "type", "method")
+        yield from _argument_claims(callee, arguments.removeprefix(b"(").removesuffix(b")"))
+    elif node.type == "call_expression" and (call := _CALL.match(node.text or b"")):  # it has no fields
+        yield from _argument_claims(*call.groups())
 
 
 def _argument_claims(callee: bytes, arguments: bytes) -> Iterator[_Claim]:

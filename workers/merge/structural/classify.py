@@ -2,12 +2,13 @@
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import takewhile
+from itertools import pairwise, takewhile
 
 from tree_sitter import Node
 
-from codeconvoy.workers.merge.structural.items import Item, ItemKind
-from codeconvoy.workers.merge.structural.languages import Syntax
+from codeconvoy.workers.merge.languages.labels import child_text
+from codeconvoy.workers.merge.languages.table import Syntax
+from codeconvoy.workers.merge.structural.items import OWN_ATTRIBUTE, Item, ItemKind
 
 _ORDERED_CLASS = re.compile(rb"dataclass|NamedTuple|Struct\b|@(?:attrs?\.|define|frozen)")
 _DEPENDENCIES = re.compile(rb"dependenc|require|^(?:deps|extras|features|members|workspaces)$", re.IGNORECASE)
@@ -17,13 +18,19 @@ _PACKAGE_TABLES = re.compile(
 _PACKAGE_LISTS = (b"requires", b"deps", b"members", b"workspaces")
 _PACKAGE = re.compile(rb"""(?:- +)?["']?(@?\w[\w./-]*+)(?!:)""")
 _TEST = re.compile(rb"""(?:it|test|describe)(?:\.\w+)?\(\s*(["'`]).*?\1""")
-_OWN_ATTRIBUTE = re.compile(rb"(?:self|this)\.#?\w+")
-_RANKS = {"future_import_statement": -2, "table": 1, "table_array_element": 1, "enum_body_declarations": 1}
+_RANKS = {
+    "future_import_statement": -2,
+    "table": 1,
+    "table_array_element": 1,
+    "enum_body_declarations": 1,
+    "keyword_parameter": 1,
+    "block_parameter": 3,
+}
 _NAME_FIELDS = ("alias", "name", "key", "left", "pattern", "field")
 
 
-def classify(syntax: Syntax, parent: Node, items: Sequence[Item]) -> None:
-    default = _default_kind(syntax, parent)
+def classify(syntax: Syntax, parent: Node, list_type: str, items: Sequence[Item]) -> None:
+    default = _default_kind(syntax, parent, list_type)
     assigned = _assigned_kind(syntax, parent) if default is ItemKind.STATEMENT else default
     for item in items:
         if item.node is None:
@@ -32,11 +39,18 @@ def classify(syntax: Syntax, parent: Node, items: Sequence[Item]) -> None:
         if default is ItemKind.PART and node.type not in ("jsx_attribute", "decorator"):
             item.name = item.type.encode() if item.type in syntax.lists else b""
             continue
-        item.kind = syntax.members.get(node.type, default)
-        if item.kind is ItemKind.STATEMENT:
+        refined = syntax.refine(node)
+        item.is_section = refined in syntax.sections
+        if item.is_section or node.type == ";":
+            continue
+        item.is_overload = node.type in syntax.overloads
+        item.kind = syntax.members.get(refined, default)
+        if has_key(syntax, node):
+            item.kind = ItemKind.KEYWORD
+        elif item.kind is ItemKind.STATEMENT:
             item.kind = _statement_kind(syntax, item, node, assigned)
         elif item.kind is ItemKind.POSITIONAL:
-            item.kind = _argument_kind(item, node, parent)
+            item.kind = _argument_kind(item, node, list_type)
         elif node.type == "const_spec" and (b"iota" in item.words or not field(node, "value")):
             item.kind = ItemKind.PARAMETER
         item.name = _data_name(item, node) if syntax.is_data else _name(syntax, item, node)
@@ -59,6 +73,10 @@ def field(node: Node, *names: str) -> bytes:
     return b""
 
 
+def has_key(syntax: Syntax, node: Node) -> bool:
+    return node.type in syntax.pairs and node.child_count > 2 and node.children[1].type in ("=", "=>", ":")
+
+
 def ancestors(node: Node) -> Iterator[Node]:
     """Yield the nodes around a node, the innermost first."""
     while node.parent is not None:
@@ -73,8 +91,10 @@ def class_header(body: Node) -> bytes:
     return b" ".join((*decorators, field(owner, "superclasses")))
 
 
-def target(node: Node) -> bytes:
+def target(syntax: Syntax, node: Node) -> bytes:
     """Return the name that a node defines or assigns, or else its first part."""
+    if find := syntax.targets.get(node.type):
+        return find(node).encode()
     return field(node, *_NAME_FIELDS) or (node.named_children or [node])[0].text or b""
 
 
@@ -92,6 +112,15 @@ def values_of(syntax: Syntax, item: Item) -> list[Node]:
             values.append(value)
         elif node.type in ("pair", "jsx_attribute"):
             values += [child for child in node.named_children[1:] if not child.is_extra]
+        elif declarator := node.child_by_field_name("declarator"):
+            pending.append(declarator)
+        else:
+            parts = item.parts or node.children
+            values += [
+                part
+                for sign, part in pairwise(parts)
+                if sign.type in ("=", "=>") or part.type == "value_arguments"
+            ]
     return [_unwrapped(value) for value in values]
 
 
@@ -117,8 +146,8 @@ def _unwrapped(value: Node) -> Node:
     return value
 
 
-def _default_kind(syntax: Syntax, parent: Node) -> ItemKind:
-    kind = syntax.lists.get(parent.type) or syntax.comma_lists.get(parent.type, ItemKind.PART)
+def _default_kind(syntax: Syntax, parent: Node, list_type: str) -> ItemKind:
+    kind = syntax.lists.get(list_type) or syntax.comma_lists.get(list_type, ItemKind.PART)
     if syntax.is_data and kind is ItemKind.ELEMENT:
         if any(map(_DEPENDENCIES.search, _keys(ancestors(parent))[:2])):
             return ItemKind.ENTRY
@@ -131,9 +160,12 @@ def _default_kind(syntax: Syntax, parent: Node) -> ItemKind:
 
 
 def _assigned_kind(syntax: Syntax, block: Node) -> ItemKind:
-    if _ORDERED_CLASS.search(class_header(block)):
+    is_struct = block.parent is not None and child_text(block.parent, "struct")
+    if is_struct or _ORDERED_CLASS.search(class_header(block)):
         return ItemKind.PARAMETER
-    is_local = any(ancestor.type in syntax.functions for ancestor in ancestors(block))
+    is_local = any(
+        node.type in syntax.functions or node.type == "do_block" for node in (block, *ancestors(block))
+    )
     if is_local:
         return ItemKind.STATEMENT
     return ItemKind.FIELD
@@ -149,20 +181,21 @@ def _statement_kind(syntax: Syntax, item: Item, node: Node, assigned: ItemKind) 
     is_update = field(node, "operator") not in (b"", b"=") or node.type.startswith(("update", "inc", "dec"))
     if node.type not in syntax.assignments or is_update:
         return ItemKind.STATEMENT
-    if _OWN_ATTRIBUTE.fullmatch(target(node)):
+    if OWN_ATTRIBUTE.fullmatch(target(syntax, node)):
         return ItemKind.FIELD
     if item.text.endswith(b"auto()"):
         return ItemKind.PARAMETER
-    if re.fullmatch(rb"[\w$]+", target(node)):
+    if re.fullmatch(rb"[\w$]+", target(syntax, node)):
         return assigned
     return ItemKind.STATEMENT
 
 
-def _argument_kind(item: Item, node: Node, parent: Node) -> ItemKind:
-    if parent.type.endswith("parameters") and (field(node, "value") or item.text.startswith(b"**")):
+def _argument_kind(item: Item, node: Node, list_type: str) -> ItemKind:
+    has_default = any(part.type == "=" for part in item.parts or node.children)
+    if "parameter" in list_type and (has_default or item.text.startswith(b"**")):
         return ItemKind.PARAMETER
-    # A tuple or a Go literal with one value on each line is a table rather than a record.
-    if parent.type in ("tuple", "literal_value") and b"\n" in item.gap:
+    # A tuple or a literal of Go or C with one value on each line is a table rather than a record.
+    if list_type in ("tuple", "literal_value", "initializer_list") and b"\n" in item.gap:
         return ItemKind.ELEMENT
     return ItemKind.POSITIONAL
 
@@ -173,17 +206,21 @@ def _name(syntax: Syntax, item: Item, node: Node) -> bytes:
             return field(item.node or node, "module_name", "source").strip(b"'\"")
         case ItemKind.DEFINITION if test := _TEST.match(item.text):
             return test[0]
+        case ItemKind.DEFINITION if node.type in syntax.targets:
+            return target(syntax, node)
         case ItemKind.DEFINITION:
             owner = field(node, "receiver", "trait").split()[-1:]
             return b" ".join((*owner, field(node, "name", "type")))
         case ItemKind.FIELD if node.type in syntax.lists:
             return b""
+        case ItemKind.KEYWORD if item.parts:
+            return node.text or b""
         case ItemKind.FIELD | ItemKind.KEYWORD | ItemKind.PARAMETER:
-            return (item.text if node.type == "string" else target(node)).strip(b"'\"")
-        case ItemKind.ELEMENT if re.search("case|match_arm|switch_", node.type):
+            return (item.text if node.type == "string" else target(syntax, node)).strip(b"'\"")
+        case ItemKind.ELEMENT if re.search("case|^match_.*(?:arm|expression)|switch_|when", node.type):
             if item.text.startswith(b"default"):
                 return b"default"
-            return target(node)
+            return target(syntax, node)
         case _:
             if item.kind is ItemKind.PART:
                 return item.type.encode()
@@ -200,7 +237,7 @@ def _data_name(item: Item, node: Node) -> bytes:
 
 
 def _key(node: Node) -> bytes:
-    return target(node).strip(b"'\"")
+    return (field(node, "key") or (node.named_children or [node])[0].text or b"").strip(b"'\"")
 
 
 def _rank(item: Item) -> int:

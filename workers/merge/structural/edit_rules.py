@@ -8,10 +8,10 @@ from itertools import product
 from typing import NamedTuple
 
 from codeconvoy.schemas.merge_rules import MergeRule
+from codeconvoy.workers.merge.languages.table import Syntax
 from codeconvoy.workers.merge.structural.hazards import check_independent
 from codeconvoy.workers.merge.structural.independence import are_related, is_independent
 from codeconvoy.workers.merge.structural.items import Item, ItemKind, ItemList, Unmergeable
-from codeconvoy.workers.merge.structural.languages import Syntax
 from codeconvoy.workers.merge.structural.matching import ItemHunk, Matching
 from codeconvoy.workers.merge.structural.sequences import are_equal
 from codeconvoy.workers.merge.structural.syntax import ATTRIBUTE, is_reformatted

@@ -7,12 +7,11 @@ from typing import NamedTuple
 
 from codeconvoy.schemas.merge_rules import SAFE_RULES, MergeRule
 from codeconvoy.workers.merge import changelogs
-from codeconvoy.workers.merge.duplicate_names import format_of
+from codeconvoy.workers.merge.languages import detect_language, load_syntax
 from codeconvoy.workers.merge.lock_files import is_lock_file
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.structural.insertions import merge_insertions
 from codeconvoy.workers.merge.structural.items import Unmergeable, pick
-from codeconvoy.workers.merge.structural.languages import SYNTAXES
 from codeconvoy.workers.merge.structural.nodes import MAX_DEPTH, TreeMerge
 from codeconvoy.workers.merge.structural.prose import merge_changelog, merge_prose, prose_rules
 from codeconvoy.workers.merge.validate import objections
@@ -70,12 +69,12 @@ def _merge(path: str, texts: Sequence[bytes]) -> tuple[bytes, set[MergeRule], tu
     if len(is_crlf) > 1:
         raise Unmergeable("one side changes the line ends")
     newline = b"\r\n" if any(is_crlf) else b"\n"
-    language = format_of(path)
+    language = detect_language(path)
     # The YAML grammar keeps its open blocks in a buffer of fixed size.
     if language == "yaml" and any(map(_DEEP_YAML.search, texts)):
         raise Unmergeable(f"it is nested deeper than {MAX_DEPTH} levels")
-    if language in SYNTAXES:
-        merge = TreeMerge(SYNTAXES[language], texts, newline)
+    if language:
+        merge = TreeMerge(load_syntax(language), texts, newline)
         # If no edits touch as items, only the division into lines has made git fail.
         return merge.run(), merge.rules or {MergeRule.LAYOUT}, merge.shared
     if not texts[0]:

@@ -2,10 +2,12 @@
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import product
 
 from tree_sitter import Node
 
-from codeconvoy.workers.merge.structural.classify import ancestors, field, target
+from codeconvoy.workers.merge.languages.table import Syntax
+from codeconvoy.workers.merge.structural.classify import ancestors, core, field, has_key, target
 from codeconvoy.workers.merge.structural.items import (
     OURS,
     THEIRS,
@@ -16,12 +18,12 @@ from codeconvoy.workers.merge.structural.items import (
     Unmergeable,
     count_words,
 )
-from codeconvoy.workers.merge.structural.languages import Syntax
 from codeconvoy.workers.merge.structural.matching import similarity
 
-_EXIT = re.compile(r"(?:return|break|continue|goto)_(?:statement|expression)")
-_RAISES = ("raise_statement", "throw_statement")
-_MEMBER = re.compile(rb"\b(?:def |fn |self\.|this\.)(\w+)")
+_EXIT = re.compile(r"(?:return|break|continue|goto|next|control_transfer)(?:_statement|_expression)?")
+_RAISES = ("raise_statement", "throw_statement", "throw_expression")
+_MEMBER = re.compile(rb"\b(?:def |fn |func? |function |self\.|this\.)(\w+)")
+_REPEATED_LINES = 3
 
 
 def check_independent(syntax: Syntax, ours: Sequence[Item], theirs: Sequence[Item]) -> None:
@@ -37,8 +39,10 @@ def check_independent(syntax: Syntax, ours: Sequence[Item], theirs: Sequence[Ite
     ]
     for side, other in (runs, runs[::-1]) if all(runs) else ():
         nodes = list(_walk(syntax, (item.node for item in side)))
-        raises = any(item.type in _RAISES for item in side)
-        if raises or any(_EXIT.fullmatch(node.type) for node in nodes):
+        raises = any(item.node and core(syntax, item.node).type in _RAISES for item in side)
+        if raises or any(
+            _EXIT.fullmatch(node.type) or node.text in (b"break", b"continue") for node in nodes
+        ):
             raise Unmergeable(f"one side adds an exit that could skip {other[0]}")
         used = {node.text for node in _walk(syntax, (item.node for item in other)) if not _is_label(node)}
         if names := _assignments(syntax, nodes).keys() & used:
@@ -53,7 +57,9 @@ def check_variables(syntax: Syntax, functions: Sequence[Node]) -> None:
             raise Unmergeable(f"both sides add the variable {_shown(name)}")
 
 
-def check_callers(parents: Sequence[Node], versions: Sequence[ItemList], slots: Sequence[Slot]) -> None:
+def check_callers(
+    syntax: Syntax, parents: Sequence[Node], versions: Sequence[ItemList], slots: Sequence[Slot]
+) -> None:
     """Refuse to shift a new parameter that its side passes by position in this file."""
     kinds = (ItemKind.PARAMETER, ItemKind.POSITIONAL)
     merged = [slot for slot in slots if slot.item.kind in kinds]
@@ -65,9 +71,45 @@ def check_callers(parents: Sequence[Node], versions: Sequence[ItemList], slots: 
                 before = own.index(item)
                 if own[0].text in (b"self", b"cls"):
                     before -= 1
-                if any(count > before for count in _argument_counts(parents[side])):
+                if any(count > before for count in _argument_counts(syntax, parents[side])):
                     raise Unmergeable(f"a call passes {item} by a position that the merge would change")
                 break
+
+
+def check_repeated_work(slots: Sequence[Slot]) -> None:
+    """Refuse two new overloads or comments that are versions of one text. No name reveals those."""
+    added = [
+        slot
+        for slot in slots
+        if not (slot.ours and slot.theirs) and (slot.item.is_overload or not slot.item.node)
+    ]
+    ours, theirs = ([slot.item for slot in added if slot[side]] for side in (OURS, THEIRS))
+    for left, right in product(ours, theirs):
+        if left.name == right.name and left.kind is right.kind:
+            common = set(left.text.splitlines()) & set(right.text.splitlines())
+            if len(list(filter(count_words, common))) >= _REPEATED_LINES:
+                raise Unmergeable(f"both sides add a version of {left}")
+
+
+def check_sections(versions: Sequence[ItemList], slots: Sequence[Slot]) -> None:
+    """Refuse to put a new member under another `private` or `#if` than its side has chosen."""
+    merged = list(_sections(slot.item for slot in slots))
+    for side in (OURS, THEIRS):
+        own = dict(zip(versions[side].items, _sections(versions[side].items), strict=True))
+        for slot, section in zip(slots, merged, strict=True):
+            if not slot.base and (item := slot[side]) and own[item] != section:
+                raise Unmergeable(
+                    f"one side adds {item}, and the other changes {_shown(section or own[item])}"
+                )
+
+
+def _sections(items: Iterable[Item]) -> Iterator[bytes]:
+    """Yield for each item the line that opens its section."""
+    section = b""
+    for item in items:
+        if item.is_section:
+            section = b"" if item.compact == b"#endif" else item.text.partition(b"\n")[0]
+        yield section
 
 
 def check_not_wrapped(base: Item, side: Item) -> None:
@@ -91,7 +133,7 @@ def check_not_wrapped(base: Item, side: Item) -> None:
 
 def check_members(sources: Sequence[bytes], merged: bytes) -> None:
     """Refuse a use of a method or attribute that one side has removed or renamed. Linters don't see those."""
-    used = set(_MEMBER.findall(sources[0])) & set(re.findall(rb"\b(?:self|this)\.(\w+)", merged))
+    used = set(_MEMBER.findall(sources[0])) & set(re.findall(rb"\b(?:self\.|this\.|this->)(\w+)", merged))
     for side in sources[1:]:
         if removed := used - count_words(side).keys():
             raise Unmergeable(f"one side removes {_shown(min(removed))}, and the other uses it")
@@ -111,15 +153,15 @@ def _is_label(node: Node) -> bool:
     previous = node.prev_sibling
     parent = node.parent
     if previous:
-        return previous.type == "."
+        return previous.type in (".", "->", "$")
     return bool(parent and parent.type == "keyword_argument")
 
 
 def _assignments(syntax: Syntax, nodes: Iterable[Node]) -> dict[bytes, set[bytes | None]]:
     assignments: dict[bytes, set[bytes | None]] = {}
     for node in nodes:
-        if node.type in syntax.assignments and not _prepares_error(node):
-            names = target(node)
+        if node.type in syntax.assignments and not _prepares_error(syntax, node):
+            names = target(syntax, node)
             if names.startswith((b"(", b"[", b"{")):
                 names = names[1:-1]
             for name in {name.strip() for name in names.split(b",")} - {b"", b"_"}:
@@ -127,36 +169,35 @@ def _assignments(syntax: Syntax, nodes: Iterable[Node]) -> dict[bytes, set[bytes
     return assignments
 
 
-def _prepares_error(assignment: Node) -> bool:
+def _prepares_error(syntax: Syntax, assignment: Node) -> bool:
     """Return whether the next statement raises the assigned value, as in `message = …; raise
     Error(message)`."""
     following = assignment.parent.next_named_sibling if assignment.parent else None
     return (
         following is not None
         and following.type in _RAISES
-        and target(assignment) in count_words(following.text or b"")
+        and target(syntax, assignment) in count_words(following.text or b"")
     )
 
 
-def _argument_counts(parameters: Node) -> Iterator[int]:
+def _argument_counts(syntax: Syntax, parameters: Node) -> Iterator[int]:
     """Yield the number of positional arguments of each call to the owner of some parameters."""
     around = [parameters, *ancestors(parameters)]
-    names = (field(node, "name") for node in around)
-    name = next((name for name in names if name not in (b"", b"__init__", b"constructor")), b"")
+    names = (field(node, "name", "declarator") for node in around)
+    name = next(
+        (name for name in names if name not in (b"", b"__init__", b"constructor", b"__construct", b"init")),
+        b"",
+    )
     root = around[-1]
     for call in re.finditer(rb"\b%s\(" % re.escape(name), root.text or b"") if name else ():
         end = root.start_byte + call.end()
         node = root.named_descendant_for_byte_range(end - 1, end)
-        if (
-            node
-            and node.type.startswith("argument")
-            and node.parent
-            and node.parent.type != "class_definition"
-        ):
+        if node and "argument" in node.type and node.parent and node.parent.type != "class_definition":
             yield sum(
                 1
                 for child in node.named_children
-                if child.type not in ("keyword_argument", "dictionary_splat", "comment")
+                if child.type not in ("keyword_argument", "dictionary_splat", "comment", "pair")
+                and not has_key(syntax, child)
             )
 
 

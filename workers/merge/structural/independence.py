@@ -10,12 +10,14 @@ from itertools import product
 
 from tree_sitter import Node
 
+from codeconvoy.workers.merge.languages.table import Syntax, types
 from codeconvoy.workers.merge.structural.annotations import annotations_of
 from codeconvoy.workers.merge.structural.classify import core, field, is_dependency, values_of
-from codeconvoy.workers.merge.structural.items import Item, ItemKind
-from codeconvoy.workers.merge.structural.languages import Syntax
+from codeconvoy.workers.merge.structural.items import OWN_ATTRIBUTE, Item, ItemKind
 
-_UNNAMED_IMPORT = re.compile(rb"""\*(?! as )|^import\s*["'][^"']*["']\s*;?$|(?:^|\s)[_.] +"|\bas _\b""")
+_UNNAMED_IMPORT = re.compile(
+    rb"""\*(?! as )|^import\s*["'][^"']*["']\s*;?$|(?:^|\s)[_.] +"|\bas _\b|^\#|^require"""
+)
 """An import of all names, or for its side effects."""
 _LITERAL = re.compile(
     rb"""-?(?:0|[1-9][\d_]*)(?:\.\d+)? | 0[xb][\da-fA-F_]+ | 1\ ?<<\ ?\d+ | "[^"]*" | '[^']*'
@@ -24,10 +26,16 @@ _LITERAL = re.compile(
 )
 """Values that run no code, and that `claims` can compare."""
 _PLAIN_TEST = re.compile(rb"(?:it|test|describe)(?:\.skip|\.todo)?\(")
-_HOOK = re.compile(rb"__\w+__|(?i:set_?up|tear_?down)\w*|pytest_\w+|init|TestMain|equals|hashCode|compareTo")
+_HOOK = re.compile(
+    rb"__\w+|(?i:set_?up|tear_?down)\w*|pytest_\w+|init|TestMain"
+    rb"|(?i:equals|(?:get)?hashCode|compareTo)|initialize|method_missing|included|inherited"
+)
 """The names of functions that are called without being named."""
 _TEST_CLASS = re.compile(rb"\((?:\w+\.)*\w*TestCase\)")
 _ERROR_CLASS = re.compile(rb"[(\s](?:\w*(?:Error|Exception|Warning))\)?")
+_HERITAGE = types(
+    "class_heritage base_list base_clause base_class_clause delegation_specifiers inheritance_specifier"
+)
 _ORDERING = re.compile(rb"Ord\b|Encode|Borsh|Pod\b")
 """Derived traits for which the order of fields has a meaning."""
 
@@ -59,7 +67,8 @@ def is_independent(syntax: Syntax, item: Item) -> bool:
 def are_related(ours: Sequence[Item], theirs: Sequence[Item]) -> bool:
     """Return whether two sides add names that differ only in spelling, or one defines what the other uses."""
     for left, right in product(ours, theirs):
-        if left.name == right.name or ItemKind.PROSE in (left.kind, right.kind):
+        is_same = left.name == right.name and (not left.is_overload or left.text == right.text)
+        if is_same or ItemKind.PROSE in (left.kind, right.kind):
             continue
         if left.kind is right.kind is not ItemKind.IMPORT and _folded(left.name) == _folded(right.name):
             return True
@@ -87,8 +96,8 @@ def _is_plain_definition(item: Item, node: Node) -> bool:
 
 def _is_plain_field(syntax: Syntax, item: Item, node: Node) -> bool:
     values = [value.text or b"" for value in values_of(syntax, item) if value.type not in syntax.functions]
-    if item.name.startswith((b"self.", b"this.")):
-        return all(_LITERAL.fullmatch(value) or re.fullmatch(rb"\w+", value) for value in values)
+    if OWN_ATTRIBUTE.match(item.name):
+        return all(_LITERAL.fullmatch(value) or re.fullmatch(rb"\$?\w+", value) for value in values)
     if not all(map(_LITERAL.fullmatch, values)):
         return False
     if node.type == "field_declaration" and not field(node, "name"):  # Go promotes what it embeds
@@ -116,5 +125,5 @@ def _is_plain_owner(syntax: Syntax, owner: Node) -> bool:
 
 
 def _bases(node: Node) -> bytes:
-    heritage = (child.text or b"" for child in node.children if child.type == "class_heritage")
+    heritage = (child.text or b"" for child in node.children if child.type in _HERITAGE)
     return field(node, "superclasses", "superclass") or b"".join(heritage)

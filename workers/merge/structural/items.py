@@ -2,14 +2,17 @@
 
 import re
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass
-from enum import Enum, auto
 from functools import cached_property
 from typing import NamedTuple
 
 from tree_sitter import Node
 
+from codeconvoy.workers.merge.languages.table import ItemKind as ItemKind
+
 BASE, OURS, THEIRS = range(3)
+OWN_ATTRIBUTE = re.compile(rb"(?:self\.|this\.|\$?this->|@)#?\w+")
 
 
 class Unmergeable(Exception):
@@ -20,24 +23,6 @@ class Unmergeable(Exception):
         if self.args:
             return f"{reason}: {self}"
         return reason
-
-
-class ItemKind(Enum):
-    """The kind of an item, which selects the rules for it."""
-
-    IMPORT = auto()
-    DEFINITION = auto()
-    FIELD = auto()
-    KEYWORD = auto()
-    ENTRY = auto()
-    PROSE = auto()
-    PARAMETER = auto()
-    """Has a name, but callers or stored values may rely on its position."""
-    STATEMENT = auto()
-    ELEMENT = auto()
-    POSITIONAL = auto()
-    PART = auto()
-    """A child of a node that is not a list, such as the condition of an `if`."""
 
 
 @dataclass(eq=False)
@@ -58,10 +43,17 @@ class Item:
     name: bytes = b""
     rank: int = 0
     """Among insertions at one place, lower ranks come first. An item owns the lower ones that follow it."""
+    parts: Sequence[Node] = ()
+    """Its nodes, if the grammar has no single one for it. `node` is then the one with its name."""
+    is_overload: bool = False
+    """Other members may have its name."""
+    is_section: bool = False
 
     @property
     def type(self) -> str:
         """The type of its syntax node; empty for prose."""
+        if self.parts:
+            return "parameters" if self.parts[0].type == "(" else "group"
         if self.node:
             return self.node.type
         return ""

@@ -92,6 +92,8 @@ def _score(old: Item, new: Item) -> float:
         return 0  # two imports from one package share most of their words
     has_grown = old.node is not None and old.words <= new.words
     has_same_start = b"\n" in old.text and old.text.partition(b"\n")[0] == new.text.partition(b"\n")[0]
+    if old.is_overload and has_same_start:  # even if a new overload has taken over its body
+        return 1 + score
     is_likely = (
         old.name or old.kind is ItemKind.PART or has_grown or (has_same_start and old.text[:1].isalpha())
     )

@@ -8,6 +8,8 @@ from dataclasses import replace
 from tree_sitter import Node
 
 from codeconvoy.schemas.merge_rules import MergeRule, needs_check
+from codeconvoy.workers.merge.languages.parsing import parse
+from codeconvoy.workers.merge.languages.table import Syntax
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.structural import hazards
 from codeconvoy.workers.merge.structural.claims import check_claims
@@ -23,7 +25,6 @@ from codeconvoy.workers.merge.structural.items import (
     Unmergeable,
     pick,
 )
-from codeconvoy.workers.merge.structural.languages import Syntax
 from codeconvoy.workers.merge.structural.layout import ListWriter
 from codeconvoy.workers.merge.structural.matching import match
 from codeconvoy.workers.merge.structural.prose import merge_docstring, merge_prose, prose_rules
@@ -34,7 +35,6 @@ from codeconvoy.workers.merge.structural.syntax import (
     detach_moved_comments,
     is_leaf,
     is_reformatted,
-    parse,
     split,
 )
 from codeconvoy.workers.merge.text_merge import merge_text
@@ -44,8 +44,11 @@ MAX_NODES = 2_000
 """The most nodes that both sides may have changed in one merge."""
 
 _FORMULA = re.compile(
-    r"_operator$|^(?:binary|unary|ternary|conditional|range|slice|index|update)_expression$|^(?:augmented|compound)_"
+    r"_operator$|^(?:binary|unary|ternary|conditional|range|slice|index|update)_expression$"
+    r"|^(?:augmented|compound)_assignment"
     r"|^(?:slice|subscript|for_clause|token_tree|concatenated_string|dotted_name|dotted_key)$"
+    r"|^(?:additive|multiplicative|comparison|equality|[cd]\w+junction|infix|subscript|\w+_unary)_expression$"
+    r"|^(?:binary|unary|conditional|range|operator_assignment|bitwise_operation|qualified_\w+)$"
 )
 """Nodes whose parts only make sense together. Two edits of one are often two fixes of one bug."""
 _GROUPS = {
@@ -187,7 +190,7 @@ class TreeMerge:
             hazards.check_variables(syntax, nodes)
         ours, theirs = (match(versions[BASE].items, side.items) for side in versions[1:])
         slots = combine(versions, ours, theirs)
-        if _FORMULA.search(nodes[OURS].type):
+        if _FORMULA.search(items[OURS].type):
             changed = sum(1 for slot in slots if len({item.text for item in slot if item}) > 1)
             if ours.hunks or theirs.hunks or changed > 1:
                 raise Unmergeable(f"both sides change the expression {items[BASE]}")
@@ -195,8 +198,10 @@ class TreeMerge:
         if len({version.head.translate(None, b"( ") for version in versions[1:]}) > 1:
             self.rules.add(MergeRule.PARTS)
         check_claims(syntax, versions[BASE].items, slots)
-        hazards.check_callers(nodes, versions, slots)
-        has_commas = nodes[OURS].type in syntax.comma_lists
+        hazards.check_callers(syntax, nodes, versions, slots)
+        hazards.check_sections(versions, slots)
+        hazards.check_repeated_work(slots)
+        has_commas = items[OURS].type in syntax.comma_lists
         has_lines = any(node.type in syntax.lists or node.type == "decorated_definition" for node in nodes)
         fallback = self._line_break(items[OURS], OURS) if has_lines else b" "
         merged = [self._merge_slot(slot, depth + 1) for slot in slots]
@@ -210,7 +215,7 @@ class TreeMerge:
             if (
                 ours.type != theirs.type
                 or ours.type not in (base.type, "scoped_use_list")
-                or is_leaf(nodes[OURS])
+                or (is_leaf(nodes[OURS]) and not ours.parts)
             ):
                 raise Unmergeable(f"both sides change {base}")
             if base.type not in self._syntax.lists and not base.name:
@@ -226,7 +231,21 @@ class TreeMerge:
 
         sides = list(map(version, self._sources[OURS:], items[OURS:]))
         before = version(self._sources[BASE], base) if base.text else sides[0]._replace(items=[])
+        # An empty body without brackets has no node, so its first members count as those of its owner.
+        if not self._syntax.is_indented and not any(
+            item.type in self._syntax.blocks for item in before.items
+        ):
+            sides = list(map(self._open_blocks, self._sources[OURS:], sides))
         return detach_moved_comments([before, *sides])
+
+    def _open_blocks(self, source: bytes, listing: ItemList) -> ItemList:
+        items = list[Item]()
+        for item in listing.items:
+            first, *rest = (
+                split(self._syntax, source, item).items if item.type in self._syntax.blocks else [item]
+            )
+            items += (replace(first, gap=item.gap), *rest)
+        return listing._replace(items=items)
 
     def _check_indentation(self, items: Sequence[Item]) -> None:
         """Refuse to mix lines of a block that one side has indented differently."""

@@ -5,7 +5,14 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from itertools import product
 
-from codeconvoy.workers.merge.structural.items import Item, ItemKind, ItemList, Slot, Unmergeable
+from codeconvoy.workers.merge.structural.items import (
+    OWN_ATTRIBUTE,
+    Item,
+    ItemKind,
+    ItemList,
+    Slot,
+    Unmergeable,
+)
 from codeconvoy.workers.merge.structural.matching import ItemHunk, Matching
 
 _UNORDERED = frozenset(
@@ -50,9 +57,7 @@ def _check_overlap(base: Sequence[Item], left: ItemHunk, right: ItemHunk) -> Non
     shared = base[max(left.start, right.start) : min(left.end, right.end)]
     if not shared:
         inserted = (left if left.start == left.end else right).items
-        if not all(
-            item.kind in _UNORDERED and not item.name.startswith((b"self.", b"this.")) for item in inserted
-        ):
+        if not all(item.kind in _UNORDERED and not OWN_ATTRIBUTE.match(item.name) for item in inserted):
             raise Unmergeable(f"one side adds {inserted[0]} to a passage that the other removed or moved")
         return
     kinds = {item.kind for item in (*left.items, *right.items)}
@@ -155,7 +160,7 @@ def _without_doubles(slots: Sequence[Slot]) -> Iterator[Slot]:
             continue
         own, others = seen if slot.ours else seen[::-1]
         is_import = item.kind is ItemKind.IMPORT
-        key = (b"" if is_import else item.name) or item.compact.replace(b"'", b'"')
+        key = (b"" if is_import or item.is_overload else item.name) or item.compact.replace(b"'", b'"')
         if key not in others:
             own.setdefault(key, []).append(item)
             yield slot

@@ -7,8 +7,8 @@ from itertools import zip_longest
 
 from tree_sitter import Node
 
+from codeconvoy.workers.merge.languages.table import Syntax
 from codeconvoy.workers.merge.structural.items import Item, ItemKind
-from codeconvoy.workers.merge.structural.languages import Syntax
 from codeconvoy.workers.merge.structural.matching import match
 
 _TOKEN = re.compile(rb"\w+|[^\s,]")

@@ -4,47 +4,28 @@ Grammars disagree about the parent of a comment. So comments are read from the t
 """
 
 import re
-import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from tree_sitter import Language, Node, Parser
+from tree_sitter import Node
 
+from codeconvoy.workers.merge.languages.table import Syntax
 from codeconvoy.workers.merge.structural.classify import classify
 from codeconvoy.workers.merge.structural.items import Item, ItemKind, ItemList, Unmergeable
-from codeconvoy.workers.merge.structural.languages import Syntax
 
 MAX_ITEMS = 20_000
-MAX_PARSE_SECONDS = 2
-"""Limit on CPU time. Valid code of the largest size takes a fraction of it."""
 ATTRIBUTE = re.compile(rb"^\s*(?:#!?\[|@|//go:|// \+build)", re.MULTILINE)
 """Matches the lines among an item's comments that a compiler reads."""
 
-_SMALL_BYTES = 64 * 1024
-_CHUNK_BYTES = 4096
-_LITERAL = re.compile(r"^(?:template_)?string$|string_literal$|_scalar$|^(?:quoted_key|regex)$|comment$")
+_LITERAL = re.compile(
+    r"^(?:template_|encapsed_|bare_)?string$|string_(?:literal|expression)$|_scalar$|comment$"
+    r"|^(?:quoted_key|regex|heredoc|heredoc_body|nowdoc|subshell|text|\w+_symbol|char\w*_literal)$"
+)
 _OPENERS = frozenset({"(", "[", "{", "import", "const"})
+_CLOSERS = frozenset({")", "]", "}", "end", "#endif"})
 _TOML_TABLES = frozenset({"table", "table_array_element"})
 _TAIL = re.compile(rb"[ \t]*(?:(?:#(?!\[)|//)[^\r\n]*|/\*[^\r\n]*\*/(?=[ \t]*\r?\n))")
 _PARAGRAPHS = re.compile(rb".*\S(?=[ \t\r]*\n[ \t\r]*\n)", re.DOTALL)
-
-
-def parse(syntax: Syntax, source: bytes) -> Node | None:
-    parser = Parser(Language(syntax.load()))
-    deadline = time.thread_time() + MAX_PARSE_SECONDS
-
-    def read(offset: int, _: object) -> bytes:
-        if time.thread_time() < deadline:
-            return source[offset : offset + _CHUNK_BYTES]
-        return b""
-
-    # Error recovery can be very slow, so a large file is first tried with input that ends at the deadline.
-    if len(source) > _SMALL_BYTES and (parser.parse(read).root_node.has_error or not read(0, None)):
-        return None
-    root = parser.parse(source).root_node
-    if root.has_error:
-        return None
-    return root
 
 
 def is_leaf(node: Node) -> bool:
@@ -63,31 +44,30 @@ def split(syntax: Syntax, source: bytes, parent: Item) -> ItemList:
     assert node is not None, "prose has no syntax"
     if node.named_child_count > MAX_ITEMS:
         raise Unmergeable(f"a list has more than {MAX_ITEMS} members")
-    children = [child for child in node.children if _is_code(child)]
-    is_list = node.type in syntax.lists or node.type in syntax.comma_lists
+    children = list(parent.parts or filter(_is_code, node.children))
+    is_list = parent.type in syntax.lists or parent.type in syntax.comma_lists
     at = parent.start
     if is_list:
-        if opened := _head_length(node, children):
-            at = _after_tail(source, children[opened - 1].end_byte, end)
+        if opened := _head_length(syntax, node, children):
+            at = _after_tail(syntax, source, children[opened - 1].end_byte, end)
         children = [child for child in children[opened:] if child.type not in syntax.attributes]
-        if children and children[-1].type in (")", "]", "}"):
+        if children and children[-1].type in _CLOSERS:
             end = children.pop().start_byte
     head = source[parent.start : at]
     items = list[Item]()
-    for child in children:
-        if is_list and items and child.type in (",", ";"):
+    for member in [[child] for child in children] if parent.type == "group" else _group(syntax, children):
+        stop = _end(syntax, source, member[-1])
+        if is_list and items and len(member) == 1 and member[0].type in (",", ";"):
             item = items[-1]
-            stop = child.end_byte
             item.separator += item.tail + source[at:stop]
         else:
-            stop = _end(syntax, source, child)
-            items += _items(syntax, source, child, at, stop)
+            items += _items(syntax, source, member, at, stop)
             item = items[-1]
-        at = _after_tail(source, stop, end)
+        at = _after_tail(syntax, source, stop, end)
         item.tail = source[stop:at]
     if rest := source[at:end].rstrip():
         items.append(_comment(rest, at))
-    classify(syntax, node, items)
+    classify(syntax, node, parent.type, items)
     return ItemList(head, items, parent.text[at + len(rest) - parent.start :])
 
 
@@ -121,7 +101,11 @@ def is_reformatted(syntax: Syntax, before: Item, after: Item) -> bool:
         return True
     if before.compact.translate(None, b",'\"") != after.compact.translate(None, b",'\""):
         return False
-    return not (before.node and after.node) or _shape(syntax, before.node) == _shape(syntax, after.node)
+    if not (before.node and after.node):
+        return True
+    old = before.parts or [before.node]
+    new = after.parts or [after.node]
+    return [_shape(syntax, node) for node in old] == [_shape(syntax, node) for node in new]
 
 
 def _shape(syntax: Syntax, node: Node) -> object:
@@ -137,16 +121,33 @@ def _is_code(node: Node) -> bool:
     return not node.type.endswith("comment") and node.type != "\n" and node.end_byte > node.start_byte
 
 
-def _head_length(node: Node, children: Sequence[Node]) -> int:
+def _group(syntax: Syntax, children: Sequence[Node]) -> list[list[Node]]:
+    """Return the nodes of each member."""
+    members: list[list[Node]] = []
+    for child in children:
+        if members and (
+            syntax.refine(members[-1][-1]) in syntax.prefixes or syntax.continues(members[-1], child)
+        ):
+            members[-1].append(child)
+        else:
+            members.append([child])
+    return members
+
+
+def _head_length(syntax: Syntax, node: Node, children: Sequence[Node]) -> int:
     """Return how many children precede the members of a list."""
-    if node.type in _TOML_TABLES:
-        return 3
-    return max((count for count, child in enumerate(children, 1) if child.type in _OPENERS), default=0)
+    head = syntax.heads.get(node.type)
+    if head and (last := node.child_by_field_name(head)):
+        return children.index(last) + 1
+    tokens = ["" if child.is_named else child.type for child in children]
+    if head and head in tokens:
+        return tokens.index(head) + 1
+    return max((count for count, token in enumerate(tokens, 1) if token in _OPENERS), default=0)
 
 
-def _after_tail(source: bytes, at: int, end: int) -> int:
+def _after_tail(syntax: Syntax, source: bytes, at: int, end: int) -> int:
     tail = _TAIL.match(source, at, end)
-    if tail:
+    if tail and not (syntax.has_preprocessor and tail[0].lstrip().startswith(b"#")):
         return tail.end()
     return at
 
@@ -159,15 +160,16 @@ def _end(syntax: Syntax, source: bytes, node: Node) -> int:
     end = _end(syntax, source, last)
     is_open = node.type in syntax.blocks or node.type in _TOML_TABLES
     if is_open:
-        return _after_tail(source, end, len(source))
+        return _after_tail(syntax, source, end, len(source))
     return end
 
 
-def _items(syntax: Syntax, source: bytes, node: Node, at: int, end: int) -> Iterator[Item]:
-    """Yield the item of a node, after one for the comments that a blank line separates from it."""
+def _items(syntax: Syntax, source: bytes, member: Sequence[Node], at: int, end: int) -> Iterator[Item]:
+    """Yield the item of a member, after one for the comments that a blank line separates from it."""
+    node = member[0]
     while node.type in syntax.wrappers and len(inner := list(filter(_is_code, node.children))) == 1:
         node = inner[0]
-    start = node.start_byte
+    start = node.end_byte - len(source[node.start_byte : node.end_byte].lstrip())
     if node.type in syntax.blocks:
         start -= len(source[at:start].lstrip())
     elif match := _PARAGRAPHS.match(source, at, start):
@@ -176,9 +178,10 @@ def _items(syntax: Syntax, source: bytes, node: Node, at: int, end: int) -> Iter
             yield _comment(text, at)
             at = match.end()
     comments = source[at:start].lstrip()
-    yield Item(
-        ItemKind.PART, source[at : start - len(comments)], source[start:end], start, comments, node=node
-    )
+    gap = source[at : start - len(comments)]
+    parts = member if len(member) > 1 else ()
+    node = next((part for part in parts if syntax.refine(part) not in syntax.prefixes), node)
+    yield Item(ItemKind.PART, gap, source[start:end], start, comments, node=node, parts=parts)
 
 
 def _comment(text: bytes, at: int) -> Item:

@@ -173,6 +173,8 @@ class TargetPlanner:
                 async with open_servers(source, spec.ref, wanted, os.environ, follows_user=True) as servers:
                     has_token = servers.forge is not None
                     await servers.check_rights(branch)
+                    if self.control.starts_workers:
+                        await servers.check_merging(self.control.settings.own_identity)
             check_push(source, branch)
         except BadInput as error:
             if has_token or self.control.starts_workers:

@@ -4,6 +4,7 @@ Only the entry point reads them; workers get theirs from `Settings.for_workers`.
 a message or a traceback.
 """
 
+import dataclasses
 import os
 import re
 import tempfile
@@ -375,6 +376,11 @@ class Settings(BaseSettings):
             signing_format=self.git_signing_format,
             follows_user=self.own_machine,
         )
+
+    @property
+    def own_identity(self) -> IdentitySettings:
+        """The `identity` of a fleet that this command would start."""
+        return dataclasses.replace(self.identity, follows_user=True)
 
     @property
     def sandbox(self) -> SandboxSettings:

@@ -45,12 +45,12 @@ class MergeRemedy(NamedTuple):
 
 REMEDIES: Mapping[RefusalKind, MergeRemedy] = {
     RefusalKind.UNDECIDED: MergeRemedy(RemedyStep.REPEAT, "Wait until the forge is ready"),
-    RefusalKind.METHOD: MergeRemedy(RemedyStep.OTHER_METHOD, "Allow squashing, or change --merge-method"),
+    RefusalKind.METHOD: MergeRemedy(RemedyStep.OTHER_METHOD, "Allow that method, or change --merge-method"),
     RefusalKind.OUTDATED: MergeRemedy(RemedyStep.UPDATE, "Merge the base into its branch"),
     RefusalKind.APPROVAL: MergeRemedy(RemedyStep.ASK_REVIEWERS, "Have its latest commit approved"),
     RefusalKind.THREADS: MergeRemedy(RemedyStep.ASK_PERSON, "Resolve the open threads"),
     RefusalKind.SIGNATURES: MergeRemedy(RemedyStep.ASK_PERSON, "Have an administrator lift that rule for it"),
-    RefusalKind.RIGHTS: MergeRemedy(RemedyStep.ASK_PERSON, "Give the token and its user the right to merge"),
+    RefusalKind.RIGHTS: MergeRemedy(RemedyStep.ASK_PERSON, "Let the token merge, or have a person do it"),
     RefusalKind.UNKNOWN: MergeRemedy(RemedyStep.REPEAT_ONCE, "Supply what its page shows as missing"),
 }
 
@@ -90,7 +90,8 @@ def review_attempt(
     # A forge is undecided after each commit of the base.
     if shown.kind is RefusalKind.UNDECIDED:
         return attempt
-    if shown.kind is attempt.kind:
+    is_same_kind = shown.kind is attempt.kind and shown.kind is not RefusalKind.UNKNOWN
+    if is_same_kind or shown.reason == attempt.refusal:
         return replace(attempt, refusal=shown.reason, is_reply=False)
     return None  # the new obstacle may be the retest's status, which only a turn removes
 

@@ -8,6 +8,7 @@
 6. A pull request gets one notice if the local check stands in for CI.
 """
 
+import zlib
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
@@ -86,7 +87,8 @@ def list_calls(
     if attempt and situation.lasting_refusal:
         text = f"This pull request is accepted, but {step.explain(FORGE)}."
         # Each cause is reported once, and again to a person who has asked for another try.
-        cause = f"{attempt.kind}-{seen.head[:12]}-{situation.memory.asked_at}"
+        name = zlib.crc32(attempt.refusal.encode()) if attempt.is_reply else attempt.kind
+        cause = f"{name}-{seen.head[:12]}-{situation.memory.asked_at}"
         yield PostNotice(f"refused-{cause if attempt.refusal else attempt.first_at}", text, accepters)
     elif situation.merges and accepters:
         text = f"This pull request needs your help before the fleet can merge it: {step.explain(FORGE)}."

@@ -9,6 +9,7 @@ import pytest
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.pull_records import CiOutcome, CommitStatus
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
+from codeconvoy.workers.git.forge.merge_rules import classify_reply
 from codeconvoy.workers.git.forge.protocol import RepositoryName
 from tests.support.processes.fleets import until
 from tests.support.samples.git_repos import git
@@ -72,11 +73,11 @@ class Shop:
         self.admin.request("DELETE", f"{self.api}/branch_protections/main")
         self.admin("POST", f"{self.api}/branch_protections", rule_name="main", **rules)
 
-    def merge(self):
+    def merge(self, method=""):
         """Merge, check the tree and the issue, and return the title of the base's new tip."""
         tested = git(self.folder, "merge-tree", "--write-tree", "main", BRANCH)
-        assert not self.ask("merge_obstacle", self.pull)
-        self.ask("merge", self.pull)
+        self.ask("check_merge", self.pull)
+        self.ask("merge", self.pull, method)
         tip = self.ask("branch_tip", "main")
         git(self.folder, "fetch")
         assert git(self.folder, "rev-parse", f"{tip}^{{tree}}") == tested
@@ -99,20 +100,23 @@ def shop(people, tmp_path, monkeypatch):
 
 def test_an_administrator_bypasses_no_rule(shop):
     shop.review("REQUEST_CHANGES")
+    kinds = []
     for reason, rules in {
         "approvals": {"required_approvals": 1},
         "status checks": {"enable_status_check": True, "status_check_contexts": ["tests"]},
         "requested changes": {"block_on_rejected_reviews": True},
         "behind": {"block_on_outdated_branch": True},
         "not allowed": {"enable_merge_whitelist": True, "merge_whitelist_usernames": ["ann"]},
+        "sign": {"require_signed_commits": True},
     }.items():
         shop.protect(**rules)
-        with pytest.raises(BadInput, match=reason):
+        with pytest.raises(BadInput, match=reason) as raised:
             shop.ask("merge", shop.pull)
+        kinds.append(classify_reply(raised.value.status, raised.value.reason))
+    assert kinds == ["approval", "unknown", "unknown", "outdated", "rights", "signatures"]
     shop.protect(required_approvals=1)
     shop.review("APPROVED")
     assert "Add ours" in shop.merge()
-    assert shop.ask("branch_tip", BRANCH) == shop.pull.commit
 
 
 @pytest.mark.parametrize("dismisses", [False, True])
@@ -163,23 +167,40 @@ def test_a_push_also_dismisses_an_approval_of_its_own_head(shop):
 
 def test_merge_commits_are_not_rebased_and_the_branch_is_deleted(shop):
     shop.configure(default_merge_style="rebase", allow_fast_forward_only_merge=False, **NO_PLAIN_METHOD)
-    assert not shop.ask("merge_obstacle", shop.pull)
+    shop.ask("check_merge", shop.pull)
     shop.update()
-    with pytest.raises(BadInput, match="only a rebase"):
+    with pytest.raises(BadInput, match="only a squash"):
         shop.ask("merge", shop.pull)
-    shop.configure(allow_squash_merge=True, default_delete_branch_after_merge=True)
+    shop.configure(allow_squash_merge=True)
     assert shop.merge() == "Add ours (#2)"
     assert shop.ask("branch_tip", BRANCH) == ""
 
 
-def test_a_fast_forward_demands_the_base(shop):
-    shop.configure(
-        allow_fast_forward_only_merge=True, allow_rebase=False, allow_rebase_explicit=False, **NO_PLAIN_METHOD
-    )
-    assert shop.ask("demands_base", shop.pull)
+def test_a_merge_commit_is_not_fast_forwarded(shop):
+    shop.configure(allow_fast_forward_only_merge=True, default_merge_style="fast-forward-only")
     shop.update()
-    shop.merge()
-    assert shop.ask("branch_tip", "main") == shop.pull.commit
+    assert shop.merge() == "Add ours (#2)"
+
+
+def test_the_chosen_method_is_used_and_a_stacked_pull_request_stays_open(shop):
+    git(shop.folder, "switch", "-c", "stacked")
+    shop.commit("more")
+    git(shop.folder, "push", "origin", "stacked")
+    shop.ann("POST", f"{shop.api}/pulls", title="More", head="stacked", base=BRANCH)
+    assert shop.merge("squash") == "Add ours (#2)"
+    until(lambda: shop.ask("pull_request", 3).base == "main", "it has a new base")
+    assert shop.ask("pull_request", 3).state == "open"
+
+
+def test_what_can_never_be_merged_shows_at_the_start(shop):
+    shop.ask("merge_rules", "main").check_start("", signs=False)
+    for reason, rules in {
+        "may not merge": {"enable_merge_whitelist": True, "merge_whitelist_usernames": ["ann"]},
+        "signed commits": {"require_signed_commits": True},
+    }.items():
+        shop.protect(**rules)
+        with pytest.raises(BadInput, match=reason):
+            shop.ask("merge_rules", "main").check_start("", signs=False)
 
 
 def test_a_status_becomes_pending_again_and_changes_its_text(shop):

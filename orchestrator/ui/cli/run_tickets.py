@@ -37,6 +37,7 @@ from codeconvoy.schemas.group.record import NAME
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.schemas.options.table import JobOptions
 from codeconvoy.workers.git.forge.ci_evidence import require_ci
+from codeconvoy.workers.git.identity import read_identity
 from codeconvoy.workers.git.source import open_source
 
 LOOK_SECONDS = 2.0
@@ -142,13 +143,20 @@ class TicketsCommand:
         return shlex.quote(prefix + self._plan.group.name)
 
     async def _check_repositories(self) -> None:
+        settings = self._control.settings
         async with OpenForges(self._plan.host) as forges:
             for repository, preview in self._plan.previews.items():
                 await forges.check_label(repository, self._label)
                 spec = preview.spec
-                if (wanted := spec.pull_request) and not spec.check:
-                    source = open_source(spec.repository, preview.commit, self._control.settings.cache)
-                    await require_ci(await forges.get(repository), source, wanted.base, wanted.ci)
+                if (wanted := spec.pull_request) and wanted.ci and wanted.ci.merge:
+                    forge = await forges.get(repository)
+                    source = open_source(spec.repository, preview.commit, settings.cache)
+                    if not spec.check:
+                        await require_ci(forge, source, wanted.base, wanted.ci)
+                    if self._control.starts_workers:  # a standing fleet has its own token and key
+                        signs = bool(read_identity(settings.own_identity, source).signing)
+                        rules = await forge.merge_rules(wanted.base)
+                        rules.check_start(wanted.ci.merge_method, signs=signs)
 
     def _steering(self, fleet: Fleet) -> GroupSteering:
         return GroupSteering(fleet, self._plan.owner, self._plan.group.name)

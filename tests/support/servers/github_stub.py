@@ -15,6 +15,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 from tests.support.samples.git_repos import git
 from tests.support.servers.forge_stub import LOGIN, TOKEN, ForgeStub, Reply, serving
 from tests.support.servers.github_description import descriptions
+from tests.support.servers.github_rules import METHODS, BranchRules
 
 REPO = "/repos/{owner}/{repo}"
 PULL = f"{REPO}/pulls/{{pull_number}}"
@@ -43,11 +44,19 @@ class GitHubStub(ForgeStub):
     protection: dict[str, Any] = field(default_factory=dict)
     rules: list[dict[str, Any]] = field(default_factory=list)
     review_decision: str | None = None
+    hides_decision: bool = False
+    """GitHub may give no decision if only a ruleset requires reviews."""
     review_requests: int = 0
     labels: list[str] = field(default_factory=list)
     requested: list[str] = field(default_factory=list)
     """The logins, and the teams as `/SLUG`, whose review is requested."""
-    merge_state: str = "CLEAN"
+    merge_state: str = ""
+    """Replaces the state that follows from the rules, as `review_decision` does for the decision."""
+    methods: tuple[str, ...] = METHODS
+    is_signed: bool = False
+    is_behind: bool = False
+    enqueue_refusal: str = ""
+    deleted: list[str] = field(default_factory=list)
     has_merge_queue: bool = False
     queued: list[int] = field(default_factory=list)
     removals: list[str | None] = field(default_factory=list)
@@ -91,7 +100,7 @@ class GitHubStub(ForgeStub):
         if path == "/api/graphql":
             return Reply(200, {"data": self._graphql(body["query"], body["variables"])})
         for (known, template), handle in self._routes().items():
-            pattern = template.replace("/ref/{ref}", "/ref/(?P<ref>.+)")
+            pattern = re.sub(r"(/git/refs?/)\{ref\}", r"\1(?P<ref>.+)", template)
             found = re.fullmatch("/api/v3" + re.sub(r"\{(\w+)\}", r"(?P<\1>[^/]+)", pattern), path)
             if known == method and found:
                 for description in descriptions():
@@ -123,12 +132,9 @@ class GitHubStub(ForgeStub):
             ),
             ("PATCH", f"{REPO}/issues/comments/{{comment_id}}"): self._edit_comment,
             ("DELETE", f"{REPO}/issues/comments/{{comment_id}}"): self._delete_comment,
-            ("GET", f"{REPO}/pulls"): lambda asked: Reply(
-                200,
-                [self._shown(one) for one in self.pulls if asked.get("head") in (None, one["head"]["label"])],
-            ),
+            ("GET", f"{REPO}/pulls"): self._list_pulls,
             ("POST", f"{REPO}/pulls"): self._create,
-            ("GET", PULL): lambda asked: Reply(200, self._shown(self.pulls[int(asked["pull_number"]) - 1])),
+            ("GET", PULL): self._pull,
             ("PATCH", PULL): self._edit,
             ("PUT", f"{PULL}/merge"): self._merge,
             ("POST", f"{REPO}/issues/{{issue_number}}/labels"): self._label,
@@ -159,13 +165,88 @@ class GitHubStub(ForgeStub):
             ),
             ("POST", f"{REPO}/actions/runs/{{run_id}}/rerun-failed-jobs"): lambda _: Reply(201, {}),
             ("GET", f"{REPO}/branches/{{branch}}"): lambda _: Reply(200, {"protection": self.protection}),
-            ("GET", f"{REPO}/branches/{{branch}}/protection"): lambda _: Reply(200, self.protection),
+            ("GET", f"{REPO}/branches/{{branch}}/protection"): self._protection,
+            ("DELETE", f"{REPO}/git/refs/{{ref}}"): self._delete_ref,
             ("GET", f"{REPO}/git/ref/{{ref}}"): self._ref,
             ("GET", f"{REPO}/rules/branches/{{branch}}"): lambda _: Reply(200, self.rules),
             ("GET", f"{REPO}/actions/jobs/{{job_id}}/logs"): lambda _: Reply(
                 302, None, {"Location": self.log_url}
             ),
         }
+
+    @property
+    def _base_rules(self) -> BranchRules:
+        return BranchRules(self.protection, self.rules)
+
+    @property
+    def _is_admin(self) -> bool:
+        return self.permissions.get(LOGIN) == "admin"
+
+    def _protection(self, asked: dict[str, Any]) -> Reply:
+        return Reply(200, self.protection) if self._is_admin else Reply(404, {"message": "Not Found"})
+
+    def _decide_reviews(self, head: str) -> str | None:
+        rules = self._base_rules
+        if self.review_decision or not rules.approvals:
+            return self.review_decision
+        opinions = [one for one in self.reviews if one["state"] not in ("COMMENTED", "PENDING")]
+        latest = {one["user"]["login"]: one for one in opinions}.values()
+        if any(one["state"] == "CHANGES_REQUESTED" for one in latest):
+            return "CHANGES_REQUESTED"
+        approved = [one.get("commit_id", head) for one in latest if one["state"] == "APPROVED"]
+        is_stale = rules.needs_last_push_approved and head not in approved
+        return "REVIEW_REQUIRED" if is_stale or len(approved) < rules.approvals else "APPROVED"
+
+    def _list_violations(self, head: str) -> list[str]:
+        rules = self._base_rules
+        passed = {one["context"] for one in self.statuses.get(head, ()) if one["state"] == "success"}
+        runs = self.check_runs.get(head, ())
+        passed |= {one["name"] for one in runs if one.get("conclusion") in ("success", "skipped", "neutral")}
+        threads = {one["id"] for one in self.line_comments if "in_reply_to_id" not in one}
+        found = rules.list_violations(
+            passed=passed, has_open_thread=bool(threads - self.resolved), is_signed=self.is_signed
+        )
+        if self._decide_reviews(head) not in (None, "APPROVED"):
+            found.append(
+                f"At least {rules.approvals} approving review is required by reviewers with write access."
+            )
+        if not rules.may_push(LOGIN):
+            found.append("You're not authorized to push to this branch.")
+        return found
+
+    def _decide_state(self, head: str) -> str:
+        if self.merge_state:
+            return self.merge_state
+        if self.is_behind and self._base_rules.is_strict:
+            return "BEHIND"
+        return "BLOCKED" if self._list_violations(head) else "CLEAN"
+
+    def _show_settings(self) -> dict[str, Any]:
+        classic = None if self._is_admin else self._base_rules.show_classic(LOGIN)
+        return {
+            "viewerPermission": self.permissions[LOGIN].upper(),
+            "viewerDefaultMergeMethod": self.default_method,
+            "mergeCommitAllowed": "merge" in self.methods,
+            "squashMergeAllowed": "squash" in self.methods,
+            "rebaseMergeAllowed": "rebase" in self.methods,
+            "ref": {"refUpdateRule": classic},
+        }
+
+    def _pull(self, asked: dict[str, Any]) -> Reply:
+        shown = self._shown(self.pulls[int(asked["pull_number"]) - 1])
+        return Reply(200, {"mergeable_state": self._decide_state(shown["head"]["sha"]).lower(), **shown})
+
+    def _list_pulls(self, asked: dict[str, Any]) -> Reply:
+        pulls = [one for one in self.pulls if asked.get("head") in (None, one["head"]["label"])]
+        return Reply(
+            200, [self._shown(one) for one in pulls if asked.get("base") in (None, one["base"]["ref"])]
+        )
+
+    def _delete_ref(self, asked: dict[str, Any]) -> Reply:
+        self.deleted.append(unquote(asked["ref"]))
+        if (bare := self.root / f"{_name(asked)}.git").exists():
+            git(bare, "update-ref", "-d", f"refs/{self.deleted[-1]}")
+        return Reply(204)
 
     def _ref(self, asked: dict[str, Any]) -> Reply:
         ref = f"refs/{unquote(asked['ref'])}"
@@ -216,7 +297,7 @@ class GitHubStub(ForgeStub):
         number = len(self.pulls) + 1
         head = {"label": label, "ref": branch, "repo": {"full_name": f"{owner}/{asked['repo']}"}}
         own = {name: asked[name] for name in ("title", "draft")} | {"state": "open", "head": head}
-        own["base"] = {"ref": asked["base"]}
+        own["base"] = {"ref": asked["base"], "repo": {"full_name": _name(asked)}}
         page = f"{self.url}/{_name(asked)}/pull/{number}"
         self.pulls.append(self.post(LOGIN, asked["body"], number=number, html_url=page, **own))
         return Reply(201, self._shown(self.pulls[-1]))
@@ -233,11 +314,22 @@ class GitHubStub(ForgeStub):
         return Reply(201, status)
 
     def _merge(self, asked: dict[str, Any]) -> Reply:
-        """Merge as for an administrator, whatever the rules are."""
+        """Merge if the rules allow it. An administrator bypasses them without a warning."""
         pull = self.pulls[int(asked["pull_number"]) - 1]
         if asked["sha"] != self._shown(pull)["head"]["sha"]:
             return Reply(409, {"message": "Head branch was modified"})
+        refusals = self._list_violations(asked["sha"])
+        if self._decide_state(asked["sha"]) == "BEHIND":
+            refusals.append("The head branch is not up to date with the base branch.")
+        if self.has_merge_queue:
+            refusals.append("Changes must be made through the merge queue")
+        if refusal := self._base_rules.refuse_method(asked["merge_method"], self.methods):
+            refusals.append(refusal)
+        if refusals and not self._is_admin:
+            heading = ["Repository rule violations found"] if self.rules else []
+            return Reply(405, {"message": "\n\n".join(heading + refusals)})
         pull.update(state="closed", merged_at=_NOW)
+        pull["head"]["sha"] = asked["sha"]  # it outlasts the branch
         self.merged_by = asked["merge_method"]
         return Reply(200, {"merged": True})
 
@@ -246,6 +338,8 @@ class GitHubStub(ForgeStub):
         [pull] = [one for one in self.pulls if one["node_id"] == variables["id"]]
         if variables["head"] != self._shown(pull)["head"]["sha"]:
             return Reply(200, {"errors": [{"type": "UNPROCESSABLE", "message": "Head branch was modified"}]})
+        if refusal := self.enqueue_refusal or " ".join(self._list_violations(variables["head"])):
+            return Reply(200, {"errors": [{"type": "UNPROCESSABLE", "message": refusal}]})
         self.queued.append(pull["number"])
         return Reply(200, {"data": {"enqueuePullRequest": {"clientMutationId": None}}})
 
@@ -269,12 +363,13 @@ class GitHubStub(ForgeStub):
     def _shown(self, pull: dict[str, Any]) -> dict[str, Any]:
         head = pull["head"]
         bare = self.root / f"{head['repo']['full_name']}.git"
+        sha = head.get("sha") or (git(bare, "rev-parse", head["ref"]) if bare.exists() else "1" * 40)
         return {
             **pull,
             "labels": [{"name": name} for name in self.labels],
             "requested_reviewers": [{"login": name} for name in self.requested if "/" not in name],
             "updated_at": str(len([*self.comments, *self.line_comments, *self.reviews])),
-            "head": {**head, "sha": git(bare, "rev-parse", head["ref"]) if bare.exists() else "1" * 40},
+            "head": {**head, "sha": sha},
         }
 
     def _reply_in_thread(self, asked: dict[str, Any]) -> Reply:
@@ -298,6 +393,8 @@ class GitHubStub(ForgeStub):
         if "userContentEdits" in query:
             edits = {"nodes": [{"editor": editor} for editor in self.editors]}
             return {"repository": {"issue": {"userContentEdits": edits}}}
+        if "qualifiedName" in query:
+            return {"repository": self._show_settings()}
         if "ClosedEvent" in query:
             kind = self.closers.get(variables["number"])
             events = [{"closer": {"__typename": kind} if kind else None}]
@@ -307,19 +404,25 @@ class GitHubStub(ForgeStub):
         if mutation := re.search("convertPullRequestToDraft|markPullRequestReadyForReview", query):
             pull["draft"] = mutation[0] == "convertPullRequestToDraft"
             return {mutation[0]: {"pullRequest": {"isDraft": pull["draft"]}}}
+        head = self._shown(pull)["head"]["sha"]
         shared = {
-            "reviewDecision": self.review_decision,
+            "reviewDecision": None if self.hides_decision else self._decide_reviews(head),
             "isMergeQueueEnabled": self.has_merge_queue,
             "isInMergeQueue": pull["number"] in self.queued,
         }
         if "mergeStateStatus" in query:
-            methods = {"mergeCommitAllowed": True, "squashMergeAllowed": True, "rebaseMergeAllowed": True}
-            commits = [{"commit": {"parents": {"totalCount": count}}} for count in self.parent_counts]
+            settings = self._show_settings()
+            signature = {"isValid": True} if self.is_signed else None
+            commits = [
+                {"commit": {"parents": {"totalCount": count}, "signature": signature}}
+                for count in self.parent_counts
+            ]
             node = {
                 **shared,
-                "mergeStateStatus": self.merge_state,
+                "mergeStateStatus": self._decide_state(head),
                 "commits": {"nodes": commits},
-                "repository": {"viewerDefaultMergeMethod": self.default_method, **methods},
+                "baseRef": settings.pop("ref"),
+                "repository": settings,
             }
             return {"node": node}
         if "reviewDecision" in query:

@@ -51,6 +51,9 @@ class GitLabStub(ForgeStub):
     """Further fields of the project."""
     train: list[Json] = field(default_factory=list)
     """The requests that have added merge requests to the merge train."""
+    mergers: list[Json] = field(default_factory=list)
+    """Who may merge into the base; empty if it is not protected."""
+    push_rule: Json | None = None
     may_retry: bool = False
     approvals: Json = field(default_factory=lambda: {"approved_by": []})
     reviewers: list[Json] = field(default_factory=list)
@@ -162,6 +165,17 @@ class GitLabStub(ForgeStub):
             ("GET", f"{_PIPELINE}/jobs"): lambda asked: self._jobs(asked, are_triggers=False),
             ("GET", f"{_PIPELINE}/bridges"): lambda asked: self._jobs(asked, are_triggers=True),
             ("GET", "/projects/{id}/jobs/{job_id}/trace"): lambda asked: self.logs[int(asked["job_id"])],
+            ("GET", "/projects/{id}/push_rule"): lambda _: Reply(200, self.push_rule),
+            ("GET", "/projects/{id}/protected_branches"): lambda _: Reply(
+                200, [{"merge_access_levels": self.mergers}]
+            ),
+            ("GET", "/projects/{id}/repository/branches/{branch}"): lambda _: Reply(
+                200,
+                {"can_push": not self.mergers, "developers_can_merge": {"access_level": 30} in self.mergers},
+            ),
+            ("GET", "/projects/{id}/repository/commits"): lambda _: Reply(
+                200, [{"id": sha, "parent_ids": parents} for sha, parents in self.parents.items()]
+            ),
             ("GET", "/projects/{id}/repository/commits/{sha}"): self._commit,
             ("GET", "/projects/{id}/repository/commits/{sha}/statuses"): self._statuses,
             ("POST", "/projects/{id}/statuses/{sha}"): self._set_status,
@@ -232,6 +246,7 @@ class GitLabStub(ForgeStub):
             )
         number = len(self.merge_requests) + 1
         own = {"iid": number, "state": "opened", "author": _user(LOGIN), "head_pipeline": None, **source}
+        own["target_project_id"] = asked["target_project_id"]
         own["force_remove_source_branch"] = asked.get("remove_source_branch", False)
         self.merge_requests.append({**own, "web_url": f"{self.url}/{PROJECT}/-/merge_requests/{number}"})
         return self._edit({**asked, "merge_request_iid": number})._replace(status=201)
@@ -253,6 +268,7 @@ class GitLabStub(ForgeStub):
         if asked["sha"] != self._shown(request)["sha"]:
             return Reply(409, {"message": "SHA does not match HEAD of source branch"})
         request.update(state="merged", squash=asked["squash"])
+        request["should_remove_source_branch"] = asked.get("should_remove_source_branch")
         return Reply(200, self._shown(request))
 
     def _on_train(self, asked: Json) -> Reply:

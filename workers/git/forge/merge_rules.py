@@ -52,7 +52,8 @@ class MergeRules:
         methods = [method for method in self.methods if method in names or not wanted]
         if not methods:
             allowed = " or ".join(self.methods) or "no method"
-            raise MergeRefusal(RefusalKind.METHOD, f"{self.base} takes pull requests by {allowed}")
+            reason = f"{self.base} does not allow the method {wanted or 'squash'!r}; it allows {allowed}"
+            raise MergeRefusal(RefusalKind.METHOD, reason)
         if wanted == "rebase" and "squash" in self.methods:
             methods.append("squash")
         # A rebase drops merge commits, with the repairs in them, and a fast-forward adds them to the base.
@@ -61,9 +62,7 @@ class MergeRules:
         if is_behind:
             methods = [method for method in methods if method != FAST_FORWARD]
         if not methods:
-            reason = (
-                f"{self.base} allows only a rebase or a fast-forward, and this branch needs a merge commit"
-            )
+            reason = f"it needs a merge commit, which only a squash keeps out of the history of {self.base}"
             raise MergeRefusal(RefusalKind.METHOD, reason)
         return methods
 

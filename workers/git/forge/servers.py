@@ -10,6 +10,8 @@ from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.workers.git.forge.connect import open_forge
 from codeconvoy.workers.git.forge.hosts import find_host
 from codeconvoy.workers.git.forge.protocol import Forge, RepositoryName
+from codeconvoy.workers.git.identity import read_identity
+from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.git.remote_access import read_transport
 from codeconvoy.workers.git.remotes import PullRequestTarget, find_target, without_login
 from codeconvoy.workers.git.source import Local, Source
@@ -61,6 +63,14 @@ class PullRequestServers:
         if self.forge is not None and self.head is not None:
             await self.forge.check_head(self.head)
             await self.forge.check_access(self.target.base)
+
+    async def check_merging(self, identity: IdentitySettings) -> None:
+        """Raise `BadInput` if the job has `--merge`, and its base would refuse whatever the agents write."""
+        ci = self.wanted.ci
+        if ci and ci.merge and self.forge:
+            rules = await self.forge.merge_rules(self.target.base)
+            committer = await asyncio.to_thread(read_identity, identity, self.source)
+            rules.check_start(ci.merge_method, signs=bool(committer.signing))
 
 
 @asynccontextmanager

@@ -90,6 +90,8 @@ async def enter_for_pull_request(
     else:
         entered = await _enter_named(remote, task, work, asked)
     view = entered.view
+    if not view.has_pull_request:  # an open one still gets its fixes, since a person can merge it
+        await remote.check_merging(remote.access.identity)
     await remote.pull(view)  # the remote may have a branch of that name with other commits
     _, tip = await read_branch(remote.access, view.name, remote.source)
     for commit in dict.fromkeys(filter(None, (entered.commit, tip))):

@@ -92,3 +92,11 @@ def test_a_forbidden_merge_stops_only_new_work():
     check_merge_allowed(replace(MERGE, retry=Retry(follow_up="key")), allows_merge=False)
     with pytest.raises(BadInput, match="CONVOY_ALLOW_MERGE"):
         check_merge_allowed(MERGE, allows_merge=False)
+
+
+def test_another_method_reaches_an_open_pull_request_without_a_job():
+    world = begun(MERGE)
+    squash = with_merge_switch(MERGE, CiSpec(merge=True, merge_method="squash"))
+    world.say(*switch_merging(GroupTarget([member_of(world.state)]), squash).values())
+    assert record_of(world).merge_method == "squash"
+    assert asks_for_same(MERGE, squash, has_changes=True)

@@ -117,6 +117,16 @@ def test_variables_go_before_settings_and_names_stay_on_their_line():
     assert (identity.author, identity.committer.email) == (("Zoë x parent 1", "author@x"), "committer@x")
 
 
+@pytest.mark.parametrize(
+    ("email", "key", "used"),
+    [("", "", "anns"), ("Ann@x", "", "anns"), ("bot@x", "", None), ("bot@x", "bots", "bots")],
+)
+def test_a_persons_key_signs_only_under_their_address(email, key, used):
+    config = {"user.email": "ann@x", "user.signingkey": "anns", "commit.gpgsign": "true"}
+    identity = choose_identity(IdentitySettings(email=email, signing_key=key), config, {})
+    assert identity.signing.get("user.signingkey") == used
+
+
 def test_commits_from_before_an_identity_was_set_keep_their_ids(repo):
     world = published(repo, follows_user=False)
     old = log(repo, "%H")

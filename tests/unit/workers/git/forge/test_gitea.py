@@ -222,8 +222,8 @@ def test_a_verdict_lasts_until_the_next_one_or_its_dismissal(login, states, keys
     ("setting", "parents", "obstacle"),
     [
         ("allow_rebase", 1, ""),
-        ("allow_rebase", 2, "only a rebase"),
-        ("allow_rebase_explicit", 2, "only a rebase"),
+        ("allow_rebase", 2, "only a squash"),
+        ("allow_rebase_explicit", 2, "only a squash"),
         ("allow_squash_merge", 2, ""),
         ("allow_fast_forward_only_merge", 1, "needs a merge commit"),
     ],

@@ -641,6 +641,7 @@ def test_required_checks_come_from_protection_and_rulesets(stub):
 def test_the_state_of_reviews(stub, decision, requests, required, review, expected):
     pull = opened(stub)
     stub.review_decision = decision
+    stub.hides_decision = decision is None
     stub.review_requests = requests
     stub.rules = [{"type": "pull_request", "parameters": {"required_approving_review_count": required}}]
     stub.reviews = [stub.post("ann", "", state=review)]
@@ -723,6 +724,7 @@ def test_an_approval_names_the_commit_only_if_a_person_has_seen_it(stub):
 def test_only_required_approvals_are_lacking(stub, decision, required, lacks):
     pull = opened(stub)
     stub.review_decision = decision
+    stub.hides_decision = decision is None
     stub.review_requests = 1
     stub.rules = [{"type": "pull_request", "parameters": {"required_approving_review_count": required}}]
     assert ask(stub, lambda forge: forge.reviews(pull)).lacks_approvals is lacks
@@ -772,7 +774,7 @@ def test_a_merge_queue_gets_the_expected_head_once(stub):
 )
 def test_a_merge_does_not_rely_on_github_to_stop_an_administrator(stub, waits, state):
     pull = opened(stub)
-    vars(stub).update(state)
+    vars(stub).update(state, permissions={"bot": "admin"})
     assert ask(stub, lambda forge: find_obstacle(forge, pull, ""))
     assert bool(waits) == (stub.merge_state == "UNKNOWN")
     waits.clear()

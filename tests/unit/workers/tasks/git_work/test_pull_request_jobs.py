@@ -640,3 +640,14 @@ def test_merging_with_neither_ci_nor_a_check_is_refused_before_any_work(jobs, gi
     push_as_a_person(server, "main", {".github/workflows/test.yml": b"on: pull_request"})
     jobs.run("a.txt", "two", pull_request=wanted)
     assert len(github.pulls) == 1
+
+
+def test_required_signatures_stop_a_job_before_its_agent_but_not_an_open_pull_request(jobs, github):
+    merging = PullRequestSpec(ci=CiSpec(checks=("test",), merge=True), joins=False)
+    first = jobs.end_of(jobs.submit("a.txt", "one", pull_request=merging))
+    github.rules = [{"type": "required_signatures"}]
+    with patch.object(jobs, "write") as agent:
+        refused = jobs.end_of(jobs.submit("b.txt", "two", pull_request=merging))
+    assert (refused.status, agent.called) == (JobStatus.FAILED, False)
+    assert "CONVOY_GIT_SIGNING_KEY" in refused.reason
+    jobs.run("c.txt", "three", workspace=first.spec.workspace, pull_request=merging)

@@ -41,9 +41,8 @@ def _declared_name(node: Node) -> str:
         return ""
     if node.type == "function_definition" and outer[-1].type == "parenthesized_declarator":  # `SETUP(box) {}`
         return by_field("type")(node) + text_of(outer[-1])
-    if node.type == "function_definition" and text_of(name).isupper():  # `TEST(Box, IsEmpty) {}`
-        return text_of(outer[-1])
-    if name.type == "abstract_function_declarator":  # `operator bool()`
+    is_macro = node.type == "function_definition" and text_of(name).isupper()  # `TEST(Box, IsEmpty) {}`
+    if is_macro or outer[-1].type == "operator_cast":
         return text_of(outer[-1])
     return text_of(name)
 

@@ -8,6 +8,7 @@ from codeconvoy.workers.merge.languages.table import Syntax, each, kinds, types
 _CALLS = {
     **each("require require_relative", "require"),
     **each("it specify test scenario describe context", "example"),
+    **each("raise fail", "raise_statement"),
     **each("sig desc", "preface"),
 }
 _VISIBILITIES = types("private protected public module_function")
@@ -39,7 +40,9 @@ RUBY = Syntax(
     package="tree_sitter_ruby",
     is_approximate=True,
     lists=kinds(
-        STATEMENT=f"program {_BLOCKS} then else begin ensure", ELEMENT="case string_array symbol_array"
+        STATEMENT=f"program {_BLOCKS} then else begin ensure",
+        ELEMENT="case symbol_array",
+        POSITIONAL="string_array",  # often a command line, as in `%w[git log -n 1]`
     ),
     comma_lists=kinds(POSITIONAL="method_parameters argument_list hash", ELEMENT="array"),
     members=kinds(

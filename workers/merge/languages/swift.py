@@ -24,9 +24,16 @@ def _prefix(node: Node) -> str:
 
 
 def _function(node: Node) -> str:
-    """Label a function with its whole header: even the result, `async` or a constraint makes an overload."""
-    skipped = ("modifiers", "func", "function_body", "computed_property")
-    return _prefix(node) + "".join(text_of(child) for child in node.children if child.type not in skipped)
+    """Label a function with its header: even the result, `async` or a constraint makes an overload."""
+    skipped = ("modifiers", "func", "=", "function_body", "computed_property")
+    defaults = node.children_by_field_name("default_value")
+    parts = []
+    for child in node.children:
+        if child.type == "parameter":  # callers don't see its second name
+            parts.append(f"{text_of(child.children[0])}:{text_of(child).partition(':')[2]}")
+        elif child.type not in skipped and child not in defaults:
+            parts.append(text_of(child))
+    return _prefix(node) + "".join(parts)
 
 
 def _property(node: Node) -> str:

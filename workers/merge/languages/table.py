@@ -75,7 +75,7 @@ class Syntax(NamedTuple):
     targets: Mapping[str, Callable[[Node], str]] = MappingProxyType({})
     """Finds the name of each node that has it in none of the usual fields."""
     refine: Callable[[Node], str] = lambda node: node.type
-    """Gives a type for `members`, `prefixes` and `sections` if the grammar's is too general."""
+    """Gives a member a type of our own if the grammar's is too general: `require "a"` is just a call."""
     continues: Callable[[Sequence[Node], Node], bool] = lambda member, node: False
     """Whether a node belongs to the member before it: some grammars have no node for `size = 1`."""
 

@@ -194,8 +194,8 @@ def _argument_kind(item: Item, node: Node, list_type: str) -> ItemKind:
     has_default = any(part.type == "=" for part in item.parts or node.children)
     if "parameter" in list_type and (has_default or item.text.startswith(b"**")):
         return ItemKind.PARAMETER
-    # A tuple or a literal of Go or C with one value on each line is a table rather than a record.
-    if list_type in ("tuple", "literal_value", "initializer_list") and b"\n" in item.gap:
+    # A tuple or a similar literal with one value on each line is a table rather than a record.
+    if list_type in ("tuple", "literal_value", "initializer_list", "string_array") and b"\n" in item.gap:
         return ItemKind.ELEMENT
     return ItemKind.POSITIONAL
 

@@ -39,7 +39,7 @@ def check_independent(syntax: Syntax, ours: Sequence[Item], theirs: Sequence[Ite
     ]
     for side, other in (runs, runs[::-1]) if all(runs) else ():
         nodes = list(_walk(syntax, (item.node for item in side)))
-        raises = any(item.node and core(syntax, item.node).type in _RAISES for item in side)
+        raises = any(item.node and syntax.refine(core(syntax, item.node)) in _RAISES for item in side)
         if raises or any(
             _EXIT.fullmatch(node.type) or node.text in (b"break", b"continue") for node in nodes
         ):

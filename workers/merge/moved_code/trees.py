@@ -37,8 +37,15 @@ def may_follow_moves(terms: Terms) -> bool:
 
 def may_miss_moves(tree: MergedTree) -> bool:
     """Return whether a merge conflicts, or has lines that both sides remove: one may only have moved them."""
+    if MergeRule.INSERTIONS in tree.rules and any(map(_removes_lines, tree.shared)):
+        return True
     is_reformatted = MergeRule.LAYOUT in tree.rules
     return bool(tree.clashes) or (not is_reformatted and any(map(_both_remove_lines, tree.shared)))
+
+
+def _removes_lines(sides: Sides) -> bool:
+    base, *changed = (split_lines(text or b"") for text in sides)
+    return any(hunk.old for side in changed for hunk in diff_lines(base, side))
 
 
 def _both_remove_lines(sides: Sides) -> bool:

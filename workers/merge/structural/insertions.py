@@ -19,6 +19,8 @@ from codeconvoy.workers.merge.structural.items import Unmergeable, count_words, 
 _SECTION = re.compile(rb"\[[^\]]+\]+\s*$|FROM \S+(?: (?i:AS) \S+)?\s*$")
 _NOT_AN_ENTRY = re.compile(rb"""\#[\s:,.|]|//|/?\*[*/]|/\*|<!--|</|msgstr|msgctxt|msgid ""|\.PHONY""")
 _BLOCK_WORD = re.compile(rb"\W*(?:end\w*|else|fi|do|done|then|esac|begin|go|<\w+>)\W*$", re.IGNORECASE)
+_LEADS_IN = re.compile(rb"\s*(?:@(?!end|include)[^;{}]*$|(?:\#|//+|--|/?\*+/?)\s)")
+"""An annotation or a comment, which belongs to the line below it."""
 _KEY = re.compile(
     rb"""
       (<[\w:.-]+)[^>]*?[\s:](?:name|id|key|Include|Update)=["']([^"']+)
@@ -64,6 +66,8 @@ def merge_insertions(path: str, texts: Sequence[bytes], newline: bytes) -> bytes
         ours, before, theirs, after = rest[at : at + 4]
         if before:
             merged += _keep_beside_removal(path, before, ours, theirs)
+        elif after and _LEADS_IN.match(ours[-1]) and not _LEADS_IN.match(theirs[-1]):
+            raise Unmergeable("one side annotates the line above which the other inserts")
         else:
             left, right = _read_whole_blocks(path, merged, ours, theirs)
             _check_repeats(left, right, known)

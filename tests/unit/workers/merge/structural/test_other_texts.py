@@ -61,6 +61,7 @@ DATA = [
 ]
 TRAPS = [
     ("seem to add 'do x'", "a.sh", "a\n«¦do x\ndo y\n¦do x\ndo y\nb\nc\nd\n»"),
+    ("annotates the line", "a.dart", "«¦@override\n¦void b() {}\n»void a() {}\n"),
     ("seem to add 'pay'", "a.sh", "a\n«¦pay\n¦log\npay\n»"),
     ("seem to add 'pay now'", "a.sh", "pay now\na\n«¦pay now\n¦log\npay now\n»"),
     ("seem to add", "a.css", "a {}\n«¦.b {\n  top: 0;\n}\n¦.b {\n  left: 0;\n}\n»"),

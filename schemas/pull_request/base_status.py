@@ -92,7 +92,8 @@ def _name_wait(situation: PullSituation) -> str:
     if entry and entry.need is QueueNeed.UPDATE:
         return _name_update(situation)
     if situation.lacks_acceptance:
-        conflict = f"it conflicts with {base}, and is updated once it is accepted; "
+        when = "once it is accepted" if entry and entry.is_ready else "in its turn"
+        conflict = f"it conflicts with {base}, and is updated {when}; "
         return (conflict if situation.seen.has_conflict else "") + _name_missing_acceptance(situation)
     if situation.seen.has_conflict:
         return f"it conflicts with {base}"

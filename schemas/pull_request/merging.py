@@ -9,6 +9,7 @@ from dataclasses import replace
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.acceptance import select_valid
 from codeconvoy.schemas.pull_request.base_status import MERGE_COMMAND, describe_wait
+from codeconvoy.schemas.pull_request.ci_verdict import WITHOUT_CI
 from codeconvoy.schemas.pull_request.forge_block import show_block
 from codeconvoy.schemas.pull_request.life import next_step
 from codeconvoy.schemas.pull_request.refusals import REMEDIES, RemedyStep
@@ -27,7 +28,7 @@ def next_queue_step(situation: PullSituation) -> PullStep:
     if not (is_queued(situation) or situation.hold):  # otherwise the attempt to merge shows it
         step = show_block(situation, step)
     action = _due_merge(situation) or _due_request(situation) or _due_notice(situation)
-    return replace(step, action=action)
+    return replace(step, action=_due_ci_notice(situation) or action)
 
 
 def is_mergeable(situation: PullSituation) -> bool:
@@ -84,6 +85,12 @@ def _show_refusal(situation: PullSituation, again: str) -> PullStep:
         again = "The fleet then tries again"
     advice = REMEDIES[attempt.kind].advice
     return PullStep(PullStage.PERSON, f"{problem}. {advice}. {again}")
+
+
+def _due_ci_notice(situation: PullSituation) -> PostNotice | None:
+    notice = PostNotice("without-ci", f"A note on this pull request: {WITHOUT_CI}.")
+    is_due = situation.verdict.is_without_ci and not situation.seen.is_draft
+    return notice if is_due and not situation.is_posted(notice.key) else None
 
 
 def _due_merge(situation: PullSituation) -> MergeHead | None:

@@ -206,7 +206,7 @@ class PullSituation:
     def verdict(self) -> CiVerdict:
         # Unless CI is the last check, `convoy pr fix` is a request to fix whatever is red.
         counts_optional = self.record.ci is None and self.record.upkeep is not None
-        has_local_check = self.record.jobs[-1].has_check and not self._has_no_check
+        has_local_check = any(job.has_check for job in self.record.jobs) and not self._has_no_check
         return CiVerdict(self.seen, self.memory, self.record.ci, self.now, counts_optional, has_local_check)
 
     @property

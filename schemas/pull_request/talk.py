@@ -5,7 +5,6 @@
 3. When an accepted pull request needs a person, those who have accepted it are mentioned.
 4. Before an approval, the labeller is warned once that the agent has not read their plain comment.
 5. A ticket's pull request gets a notice if its work was stopped elsewhere, as on its issue.
-6. A pull request gets one notice if the local check stands in for CI.
 """
 
 import zlib
@@ -23,7 +22,6 @@ from codeconvoy.schemas.comment_commands import (
 )
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.acceptance import is_approved
-from codeconvoy.schemas.pull_request.ci_verdict import WITHOUT_CI
 from codeconvoy.schemas.pull_request.life import advise_fix
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.pull_request.situation import PullSituation
@@ -73,8 +71,6 @@ def list_calls(
     seen = situation.seen
     yield from _report_stop(situation, commands)
     is_ready = step.stage in (PullStage.REVIEW, PullStage.MERGE) and not seen.is_draft
-    if is_ready and situation.verdict.is_without_ci:
-        yield PostNotice("without-ci", f"This pull request is ready: {WITHOUT_CI}.")
     has_reviewer = record.link.settings.reviewers or is_approved(situation.memory, seen)
     if is_ready and record.labelled_by and not has_reviewer:
         action = "approve it to have it merged" if situation.merges else "merge it if it is right"

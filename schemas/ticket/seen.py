@@ -52,6 +52,7 @@ class TicketMerging(StrEnum):
     BY_PEOPLE = "by_people"
     ON_APPROVAL = "on_approval"
     QUEUED = "queued"
+    HELD = "held"
 
 
 class BlockerState(StrEnum):

@@ -76,6 +76,8 @@ def _add_pull(record: TicketRecord, pull: PullRecord) -> TicketRecord:
 def _choose_merging(pull: PullRecord) -> TicketMerging:
     if pull.report.is_queued:
         return TicketMerging.QUEUED
+    if pull.merges and pull.report.seen and pull.report.seen.hold:
+        return TicketMerging.HELD
     return TicketMerging.ON_APPROVAL if pull.merges else TicketMerging.BY_PEOPLE
 
 

@@ -79,3 +79,14 @@ def test_the_submitter_learns_that_a_fleet_has_to_run(ci, is_own_fleet):
     report_merging(spec(pull_request=PullRequestSpec(ci=ci)), notes.append, is_own_fleet=is_own_fleet)
     assert bool(notes) is (ci is MERGING)
     assert (UNSEEN_APPROVALS in notes) is (ci is MERGING and is_own_fleet)
+
+
+def test_a_label_makes_it_the_turn_of_people_again():
+    pull = opened(is_approved=True)
+    pull.labels = ("hold",)
+    pull.world.wait(60)
+    backlog = TicketBacklog(JobGroup([TICKET]), {"url": pull.record})
+    [ticket] = backlog.records.values()
+    assert (status_of(pull.record).turn, ticket.merging) == ("user", "held")
+    assert "the label 'hold' holds it" in ticket.pull_phrase
+    assert not backlog.is_busy(pull.world.now)

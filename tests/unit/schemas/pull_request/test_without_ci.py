@@ -23,8 +23,9 @@ def test_the_wait_grows_with_the_evidence_of_ci(evidence, minutes):
     world, pull = offer(ci_evidence=evidence)
     world.wait(60 * minutes)
     assert pull.report.stage is PullStage.CI
-    world.wait(120)
+    world.wait(180)
     assert world.merged == [1]
+    assert "the local check decides" in pull.replies[0]
 
 
 def test_the_pull_request_says_once_that_the_local_check_decides():

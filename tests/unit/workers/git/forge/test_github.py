@@ -535,8 +535,10 @@ def test_a_merge_takes_a_method_that_all_rulesets_allow(stub):
 def test_a_pull_request_needs_its_base_after_a_conflict_or_by_a_rule(stub, mergeable, state, needs_update):
     pull = opened(stub)
     stub.pulls[0].update(mergeable=mergeable, mergeable_state=state)
+    ask(stub, lambda forge: forge.add_label(pull, "hold"))
     now = ask(stub, lambda forge: forge.pull_request(pull.number))
     assert (now.needs_update, now.must_be_current) == (needs_update, state == "behind")
+    assert (now.labels, now.has_conflict) == (("hold",), None if mergeable is None else not mergeable)
 
 
 @pytest.mark.parametrize(

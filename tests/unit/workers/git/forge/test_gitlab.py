@@ -314,9 +314,10 @@ def test_a_bot_that_is_a_member_starts_work_only_if_it_is_named(stub):
 )
 def test_a_request_needs_its_target_after_a_conflict_or_by_a_rule(stub, has_conflicts, status, needs_update):
     pull = opened(stub)
-    stub.merge_requests[0].update(has_conflicts=has_conflicts, detailed_merge_status=status)
+    stub.merge_requests[0].update(has_conflicts=has_conflicts, detailed_merge_status=status, labels=["hold"])
     now = ask(stub, lambda forge: forge.pull_request(pull.number))
     assert (now.needs_update, now.must_be_current) == (needs_update, status == "need_rebase")
+    assert (now.labels, now.has_conflict) == (("hold",), has_conflicts)
 
 
 def test_a_failed_job_is_retried_and_a_manual_one_is_not_started(stub):

@@ -41,13 +41,15 @@ def is_changelog(path: str, text: bytes) -> bool:
         return bool(_DOCUMENT_NAME.search(file.name))
     if not _PLAIN_TEXT.fullmatch(file.suffix) or text.startswith(b"#!"):
         return False
-    return is_named_changelog(path) or any(
+    return bool(_NAME.search(file.name)) or any(
         _BULLET_BELOW.match(text, heading.start()) for heading in _HEADING.finditer(text)
     )
 
 
-def is_named_changelog(path: str) -> bool:
-    return bool(_NAME.search(PurePosixPath(path).name))
+def lists_releases(path: str, text: bytes) -> bool:
+    """Return whether a file is a changelog, in prose or in markup."""
+    file = PurePosixPath(path)
+    return is_changelog(path, text) or bool(file.suffix in (".html", ".xml") and _NAME.search(file.name))
 
 
 def starts_release(text: bytes, at: int) -> bool:

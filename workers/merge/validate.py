@@ -13,7 +13,7 @@ from pathlib import PurePosixPath
 from types import MappingProxyType
 
 from codeconvoy.schemas.errors import NotStarted
-from codeconvoy.workers.merge.changelogs import find_slipped_entry, is_changelog
+from codeconvoy.workers.merge.changelogs import find_slipped_entry, lists_releases
 from codeconvoy.workers.merge.duplicate_names import doubled_names
 from codeconvoy.workers.merge.languages import detect_language, is_data
 from codeconvoy.workers.merge.markers import new_marker
@@ -58,7 +58,7 @@ def objections(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
     held = tuple(side for side in (sides.ours, sides.theirs) if side is not None)
     if merged in held:
         return ()
-    if is_changelog(path, merged) and (slip := find_slipped_entry(merged, sides)):
+    if lists_releases(path, merged) and (slip := find_slipped_entry(merged, sides)):
         return (slip,)
     if doubled := doubled_names(path, merged, sides):
         return tuple(f"both sides add {name}" for name in doubled)

@@ -45,7 +45,7 @@ def _function(node: Node) -> str:
 def _import(node: Node) -> str:
     """Label the import of a class. Those of functions may share a name."""
     name = text_of(node.named_children[-1]).rpartition(".")[2]
-    return f"{name}{SOURCE}import" if name[:1].isupper() and not child_text(node, "*") else ""
+    return f"{name}{SOURCE}{text_of(node)}" if name[:1].isupper() and not child_text(node, "*") else ""
 
 
 def _refine(node: Node) -> str:
@@ -95,6 +95,7 @@ KOTLIN = Syntax(
         **each("class_declaration object_declaration", named("class ")),
         **each(_FUNCTIONS, labelled(_function)),
         **each("property_declaration class_parameter enum_entry", labelled(_variable)),
+        "companion_object": labelled(lambda node: "companion object"),
         "import": labelled(_import),
     },
     scopes=types("class_body enum_class_body class_parameters block lambda_literal"),

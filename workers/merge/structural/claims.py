@@ -23,8 +23,9 @@ _NEUTRAL = re.compile(
 )
 """Values that identify nothing."""
 _NUMBER = re.compile(rb"\(?(\d\w{0,40}?)(?:\.0+|_?[iu](?:\d+|size)|[lLn])?(?:(<<|\*\*)(\d\d?))?\)?")
-_CODE = re.compile(rb'"?[A-Z]*[-_]?\d+"?')
-_WORDS = re.compile(rb'"(?:[A-Z][a-z]+\W*"|.*[ \x80-\xff])')
+_CODE = re.compile(rb'"?(?:[A-Z]*[-_]?\d+|\w+(?:\+\w+)+|/[\w/:-]*)"?')
+"""A value that identifies something: a port, an error code, a keyboard shortcut or a route."""
+_PACKAGE_VERSION = re.compile(rb':\d+\.[\w.+-]+(?="$)')
 _TOKEN = re.compile(rb'"[^"]*"|\S')
 _LABEL = re.compile(rb"(\[[^\]]+\]):|(\.\. [_|\[][^:]+):|(\d+\.) |(\|[^|]*\w[^|]*\|)")
 """The start of a link definition or footnote, an entry of a numbered list, or a table's row."""
@@ -91,9 +92,8 @@ def _claims(syntax: Syntax | None, item: Item) -> Iterator[_Claim]:
 
 
 def _value_claims(syntax: Syntax, item: Item, parent: Node) -> Iterator[_Claim]:
-    if "parameter" in parent.type or (
-        item.node and item.node.type == "parameter"
-    ):  # a default identifies nothing
+    is_parameter = item.node is not None and item.node.type == "parameter"
+    if is_parameter or "parameter" in parent.type:  # a default identifies nothing
         return
     is_enum = parent.type.startswith(("enum", "const_")) or re.search(
         rb"Enum|Flag|Choices", class_header(parent)
@@ -111,8 +111,8 @@ def _value_claims(syntax: Syntax, item: Item, parent: Node) -> Iterator[_Claim]:
 
 
 def _may_repeat(item: Item, value: bytes) -> bool:
-    """Return whether a value is mere data, such as a translation. A port or an error code is not."""
-    is_text = item.kind is ItemKind.KEYWORD and bool(_WORDS.match(value))
+    """Return whether a value is mere data, such as a translation."""
+    is_text = item.kind is ItemKind.KEYWORD and value.startswith(b'"')
     return (is_text or item.kind is ItemKind.ENTRY) and not _CODE.fullmatch(value)
 
 
@@ -127,7 +127,7 @@ def _call_claims(node: Node) -> Iterator[_Claim]:
 
 def _argument_claims(callee: bytes, arguments: bytes) -> Iterator[_Claim]:
     if first := _FIRST_ARGUMENT.match(arguments):
-        yield _Claim(callee + b" argument", _normal(first[1]))
+        yield _Claim(callee + b" argument", _PACKAGE_VERSION.sub(b"", _normal(first[1])))
     for name, value in _NAMED_ARGUMENT.findall(arguments):
         yield _Claim(b"%s %s" % (callee, name), _normal(value))
 

@@ -93,9 +93,4 @@ def _merge_text(path: str, texts: Sequence[bytes], newline: bytes) -> tuple[byte
         return merge_changelog(texts, newline), {MergeRule.CHANGELOG}
     if is_document:
         return merge_prose(texts, newline), prose_rules(texts)
-    content = merge_insertions(path, texts, newline)
-    if changelogs.is_named_changelog(path) and (
-        slip := changelogs.find_slipped_entry(content, Sides(*texts))
-    ):
-        raise Unmergeable(slip)
-    return content, {MergeRule.INSERTIONS}
+    return merge_insertions(path, texts, newline), {MergeRule.INSERTIONS}

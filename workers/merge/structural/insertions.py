@@ -17,10 +17,22 @@ from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.structural.items import Unmergeable, count_words, pick
 
 _SECTION = re.compile(rb"\[[^\]]+\]+\s*$|FROM \S+(?: (?i:AS) \S+)?\s*$")
-_NOT_AN_ENTRY = re.compile(rb"""\#[\s:,.|]|//|/?\*[*/]|/\*|<!--|</|msgstr|msgctxt|msgid ""|\.PHONY""")
-_BLOCK_WORD = re.compile(rb"\W*(?:end\w*|else|fi|do|done|then|esac|begin|go|<\w+>)\W*$", re.IGNORECASE)
-_LEADS_IN = re.compile(rb"\s*(?:@(?!end|include)[^;{}]*$|(?:\#|//+|--|/?\*+/?)\s)")
-"""An annotation or a comment, which belongs to the line below it."""
+_NOT_AN_ENTRY = re.compile(
+    rb"""
+      \#[\s:,.|] | // | /?\*[*/] | /\* | <!-- | msgstr | msgctxt | msgid[ ]"" | \.PHONY
+    | \W*(?:end\w*|else|fi|do|done|then|esac|begin|go)\W*$
+    | </ | <[\w.:-]+(?:[ ]class="[^"]*")?[ ]?/?>?$ | @media | @\w+$ | \W*if\w*[ (]
+    """,
+    re.VERBOSE | re.IGNORECASE,
+)
+"""Comments, translated texts, and the lines around a block. Different work may have them in common."""
+_LEADS_IN = re.compile(
+    rb"\s*(?:@(?!end|include)[^;{}]*$|(?:\#,?|//+|--|/?\*+/?|cd|USER|WORKDIR)\s|.*[,\\]\r?$)"
+)
+"""A line that applies to the one below it, such as an annotation or a comment."""
+_ENDS_BLOCK = re.compile(
+    rb"(?:[}\])]|</|-->|\*/|[^\w\n]*(?:end[a-z]*|fi|done|/if)(?:[^\w\n]*$|\())", re.MULTILINE
+)
 _KEY = re.compile(
     rb"""
       (<[\w:.-]+)[^>]*?[\s:](?:name|id|key|Include|Update)=["']([^"']+)
@@ -74,7 +86,19 @@ def merge_insertions(path: str, texts: Sequence[bytes], newline: bytes) -> bytes
             _check_keys(left, right, _read(path, merged[-1:] + after[:1]), doubled_keys)
             merged += ours + theirs
         merged += after
+    if any(_wraps_lines(texts[0], side) for side in texts[1:]):
+        raise Unmergeable("one side wraps existing lines in a new block")
     return b"".join(merged).removesuffix(pick(*endings) or b"")
+
+
+def _wraps_lines(base: bytes, side: bytes) -> bool:
+    """Return whether an insertion begins with a line such as `endif`. Its block began further up."""
+    # Only this rule needs libgit2, whose import would double the time of `convoy merge`.
+    from codeconvoy.workers.merge.line_diff import hunks
+
+    written = lines(side)
+    insertions = (written[new.start : new.stop] for old, new in hunks(base, side) if not old)
+    return any(_ENDS_BLOCK.match(b"".join(inserted).lstrip()) for inserted in insertions)
 
 
 def _keep_beside_removal(
@@ -136,9 +160,7 @@ def _outermost(block: list[_Line]) -> list[_Line]:
 
 
 def _is_entry(line: _Line) -> bool:
-    return bool(count_words(line.text)) and not (
-        _NOT_AN_ENTRY.match(line.text) or _BLOCK_WORD.match(line.text)
-    )
+    return bool(count_words(line.text)) and not _NOT_AN_ENTRY.match(line.text)
 
 
 def _read(path: str, block: Sequence[bytes]) -> list[_Line]:

@@ -144,6 +144,7 @@ INVALID = [
     ("both sides add A.F()", "A.cs", "«¦partial class A { void F() {} }\n¦partial class A { int F() {} }\n»"),
     ("both sides add A.f", "a.rb", "«¦class A\n  def f; end\nend\n¦class A\n  def f(a); end\nend\n»"),
     ("both sides add X", "a.php", "<?php «¦use A\\X;¦use B\\X;»\n"),
+    ("both sides add C", "a.kt", "«¦import m.C\n¦import n.C\n»"),
     ("both sides add f(Int)", "a.kt", "«¦fun f(a: Int) {}\n¦fun f(b: Int = 1) {}\n»"),
     ("both sides add A.f()", "a.swift", "«¦class A { func f() {} }\n¦extension A { func f() {} }\n»"),
     ("both sides add f(_:T)", "a.swift", "«¦func f(_ a: T) {}\n¦func f(_ b: T = 1) {}\n»"),

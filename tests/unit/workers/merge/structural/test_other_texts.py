@@ -31,6 +31,7 @@ INSERTIONS = [
     ("a.html", "<ul>\n«¦  <li>\n    B\n  </li>\n¦  <li>\n    C\n  </li>\n»</ul>\n"),
     ("a.html", "<p>\n«¦{% if b %}\n  B\n{% endif %}\n¦{% if c %}\n  C\n{% endif %}\n»"),
     ("a.sh", "a\n«¦if b; then\n  b\nfi\n¦if c; then\n  c\nfi\n»"),
+    ("a.html", '<p>\n«¦<div class="row">\n  B\n</div>\n¦<div class="row">\n  C\n</div>\n»'),
     ("router.ex", "scope do\n«¦  plug :b\n¦  plug :c\n»end\n"),
     ("robots.txt", "Disallow: /a\n«¦Disallow: /b\n¦Disallow: /c\n»"),
     ("requirements.txt", "a==1.0«¦\nb==1.0¦\nc==1.0»"),
@@ -57,11 +58,16 @@ CHANGELOGS = [
 DATA = [
     ("de.json", '{\n  "z": "Z",\n  "a": "A"«¦,\n  "b": "Summe"¦,\n  "c": "Summe"»\n}\n'),
     ("de.yml", "de:\n  a: A\n«¦  b:\n    title: Summe\n¦  c:\n    title: Summe\n»"),
+    ("rules.php", "<?php\nreturn [\n«¦  'b' => 'required',\n¦  'c' => 'required',\n»];\n"),
     ("de.ts", "export default {\n  a: 'A',\n«¦  b: 'Summe',\n¦  c: 'Summe',\n»};\n"),
 ]
 TRAPS = [
     ("seem to add 'do x'", "a.sh", "a\n«¦do x\ndo y\n¦do x\ndo y\nb\nc\nd\n»"),
     ("annotates the line", "a.dart", "«¦@override\n¦void b() {}\n»void a() {}\n"),
+    ("wraps existing", "Makefile", "A=1\n«¦ifdef DEBUG\n¦C=1\n»B=1\n«¦endif\n¦»"),
+    ("wraps existing", "a.erb", "«¦¦<% if admin %>\n»<p>a</p>\n«¦<p>b</p>\n¦<% end %>\n»"),
+    ("annotates the line", "a.css", "«¦.b,\n¦.c {}\n».a {}\n"),
+    ("g:b", "build.gradle.kts", 'a()\n«¦api("g:b:1.0")\n¦api("g:b:2.1")\n»'),
     ("seem to add 'pay'", "a.sh", "a\n«¦pay\n¦log\npay\n»"),
     ("seem to add 'pay now'", "a.sh", "pay now\na\n«¦pay now\n¦log\npay now\n»"),
     ("seem to add", "a.css", "a {}\n«¦.b {\n  top: 0;\n}\n¦.b {\n  left: 0;\n}\n»"),

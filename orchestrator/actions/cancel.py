@@ -13,7 +13,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.job.steering.stopping import author_of
 from codeconvoy.schemas.job_facts import CancelRequested
-from codeconvoy.workers.runtime.projection.job_search import jobs_for_task
+from codeconvoy.workers.job_projection.job_search import jobs_for_task
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 STOP_SECONDS = 60.0

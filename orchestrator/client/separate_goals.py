@@ -19,8 +19,8 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import SEPARATE, check_difference, describe_difference
 from codeconvoy.schemas.group.record import JobGroup, with_ticket_workspace
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
-from codeconvoy.workers.runtime.projection.job_index import by_ticket
-from codeconvoy.workers.runtime.projection.protocol import Jobs
+from codeconvoy.workers.job_projection.group_index import by_ticket
+from codeconvoy.workers.job_projection.protocol import Jobs
 
 _NAME_WORDS = 3
 _NAME_CHARS = 24

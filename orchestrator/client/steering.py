@@ -51,8 +51,8 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.options.table import JobOptions
 from codeconvoy.schemas.roles import CODING_AGENT
 from codeconvoy.workers.git.clones import find_clone
+from codeconvoy.workers.job_projection.job_search import family_of, jobs_for_task
 from codeconvoy.workers.result.identity import read_followed
-from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 if TYPE_CHECKING:

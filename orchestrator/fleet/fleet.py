@@ -19,6 +19,8 @@ from codeconvoy.schemas.job_facts import Heartbeat
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.coding.turns.activities import RedisActivities
+from codeconvoy.workers.job_projection.projector import JOBS, JobProjector
+from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 from codeconvoy.workers.llm.prompt_retention import KEEP, Keep
 from codeconvoy.workers.llm.prompt_store import RedisPrompts
 from codeconvoy.workers.llm.provider import Credentials
@@ -32,8 +34,6 @@ from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
 from codeconvoy.workers.runtime.projection.archive_reader import ArchiveReader
 from codeconvoy.workers.runtime.projection.change_feed import ChangeFeed, ChangeWaiters
 from codeconvoy.workers.runtime.projection.contents import BlobCache, Contents, RedisBlobs
-from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
-from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.projector import (
     RESULTS,
     WORKSPACES,

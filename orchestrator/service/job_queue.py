@@ -18,8 +18,8 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job_facts import JobAdmitted
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.runtime.bus.protocol import Producer
-from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
 
 SOURCE = "queue"

@@ -13,9 +13,9 @@ from codeconvoy.schemas.job.life_cycle.submission_replies import has_free_key
 from codeconvoy.schemas.job.steering.follow_up import follow_up_key
 from codeconvoy.schemas.job.steering.task_commands import takes_messages
 from codeconvoy.schemas.job_facts import CommandSubmitted, JobFact, JobSubmitted, MessageSent
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.roles.bounds import JobBounds
 from codeconvoy.workers.runtime.projection import job_index
-from codeconvoy.workers.runtime.projection.protocol import Jobs
 
 
 class _NewJob(NamedTuple):

@@ -40,7 +40,7 @@ from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.record_limits import key_text
 from codeconvoy.workers.runtime.bus.records import FactRecords, decoded, outgoing_task
 from codeconvoy.workers.runtime.bus.tracing import TRACEPARENT, Headers, carried, context_in, trace_of
-from codeconvoy.workers.runtime.projection.job_projector import JobConsumer
+from codeconvoy.workers.runtime.projection.job_consumer import JobConsumer
 
 NAME = "orchestrator"
 

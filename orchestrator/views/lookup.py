@@ -19,10 +19,10 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import Retry
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.git.user_context import USER_DIRECTORY
+from codeconvoy.workers.job_projection.job_search import jobs_matching
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.result.goals import GoalTask, goal_records, latest_tasks
 from codeconvoy.workers.runtime.projection.job_index import SUMMARY
-from codeconvoy.workers.runtime.projection.job_search import jobs_matching
-from codeconvoy.workers.runtime.projection.protocol import Jobs
 
 SHOWN = 5
 """The number of ambiguous task ids that an error lists."""

@@ -16,7 +16,8 @@ from codeconvoy.workers.agents.model.repo_map import mapper as module
 from codeconvoy.workers.agents.model.repo_map.mapper import Mapper, MapStore, RedisMaps, outline_cache
 from codeconvoy.workers.agents.model.repo_map.outline import Outline
 from codeconvoy.workers.agents.model.repo_map.repo_map import RepoMap, show
-from codeconvoy.workers.runtime.projection.protocol import Jobs, SeenFile
+from codeconvoy.workers.job_projection.protocol import Jobs
+from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from tests.contract.bus_world import run
 from tests.support.fakes.workspaces import MemoryWorkspaces
 from tests.support.worlds.task_world import TaskWorld, a_task

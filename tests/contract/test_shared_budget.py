@@ -20,6 +20,8 @@ from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.job_projection.projector import JOBS, JobProjector
+from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import Call, Origin, Reply, Stop
 from codeconvoy.workers.llm.safeguards.budget import BudgetedProvider, Budgets
@@ -32,8 +34,6 @@ from codeconvoy.workers.llm.safeguards.worst_case import worst_of
 from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldLimits
 from codeconvoy.workers.runtime.engine.fold_engine import FoldEngine
-from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
-from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
 from codeconvoy.workers.runtime.store.partition_state import RedisStore
 from tests.contract.bus_world import BusWorld, context_on, run

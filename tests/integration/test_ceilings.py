@@ -28,6 +28,7 @@ from codeconvoy.schemas.job_spec import Pipeline, Retry
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import partition_of
+from codeconvoy.workers.job_projection.projector import JOBS, JobProjector
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.prices import OwnPrice
 from codeconvoy.workers.llm.provider import Origin, Reply, Stop
@@ -41,7 +42,6 @@ from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.engine.archive import ARCHIVED
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldLimits
 from codeconvoy.workers.runtime.engine.fold_engine import FoldEngine
-from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
 from tests.contract.bus_world import context_on, run
 from tests.support.models.scripted_provider import USAGE, request
 from tests.support.samples.submitted import submitted

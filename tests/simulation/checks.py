@@ -19,8 +19,8 @@ from codeconvoy.schemas.submissions import SubmissionAnswer
 from codeconvoy.schemas.votes import PERSON
 from codeconvoy.schemas.workspace.state import File, Workspace
 from codeconvoy.workers.detector.answers import DETECTOR
+from codeconvoy.workers.job_projection.projector import JOBS
 from codeconvoy.workers.runtime.projection.contents import contents_of
-from codeconvoy.workers.runtime.projection.job_projector import JOBS
 from codeconvoy.workers.runtime.projection.projector import WORKSPACES, ProjectedWorkspace
 from tests.simulation.fleet import SimulatedFleet
 from tests.simulation.line import Line

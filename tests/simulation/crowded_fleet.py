@@ -20,9 +20,9 @@ from codeconvoy.schemas.proposals import Edit, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.gate.queued_base import find_queued_base
+from codeconvoy.workers.job_projection.projector import JOBS
 from codeconvoy.workers.roles.handlers import Handlers
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
-from codeconvoy.workers.runtime.projection.job_projector import JOBS
 from codeconvoy.workers.runtime.projection.protocol import Records, Workspaces
 from codeconvoy.workers.tasks.task_handler import Executor
 from tests.simulation.checks import OF_COMMANDS, Folded, problems

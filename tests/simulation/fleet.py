@@ -23,6 +23,7 @@ from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.detector.conflict_detector import Detector
+from codeconvoy.workers.job_projection.projector import JOBS, JobProjector
 from codeconvoy.workers.llm.wasted_calls import MovedCalls
 from codeconvoy.workers.roles.handlers import Handlers
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
@@ -30,7 +31,6 @@ from codeconvoy.workers.runtime.bus.protocol import Outgoing, Reader, TopicParti
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, FoldLimits
 from codeconvoy.workers.runtime.engine.handler import Handler, PoolLimits
 from codeconvoy.workers.runtime.projection.contents import Contents
-from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
 from codeconvoy.workers.runtime.projection.projector import (
     RESULTS,
     WORKSPACES,

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from codeconvoy.schemas.errors import TornState
 from codeconvoy.schemas.workspace.state import QueueEntry
 from codeconvoy.workers.gate.backlog import Backlog
-from codeconvoy.workers.runtime.projection.protocol import Jobs
+from codeconvoy.workers.job_projection.protocol import Jobs
 
 
 async def follow_authors(jobs: Jobs | None, queue: Sequence[QueueEntry], backlog: Backlog) -> None:

@@ -61,6 +61,7 @@ from codeconvoy.workers.gate.search import LandBatch, Postpone, RunChecks, SendB
 from codeconvoy.workers.gate.stack import Stack
 from codeconvoy.workers.gate.stacking import stack_queue
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.relocation import (
     SelfTest,
     current_relocation,
@@ -71,7 +72,7 @@ from codeconvoy.workers.relocation import (
 from codeconvoy.workers.result.last_check import ReadControl, may_be_workers_fault, run_last_check
 from codeconvoy.workers.result.passes import has_ever_passed
 from codeconvoy.workers.runtime.bus.forgotten import MARK_MS
-from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import Records, WorkspaceView
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.git_work.early_commits import MergedCommit

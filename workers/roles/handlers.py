@@ -24,6 +24,7 @@ from codeconvoy.workers.gate.gate import Gate
 from codeconvoy.workers.gate.quotas import QuotaRule
 from codeconvoy.workers.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.llm.prompt_store import RedisPrompts
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
@@ -40,7 +41,7 @@ from codeconvoy.workers.runner.sandbox_tasks import SandboxTasks
 from codeconvoy.workers.runtime.bus.protocol import Bus, Reader
 from codeconvoy.workers.runtime.bus.tracing import Tracing
 from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
-from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, Workspaces
+from codeconvoy.workers.runtime.projection.protocol import Records, Workspaces
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.agent_work.context_agent import ContextAgent
 from codeconvoy.workers.tasks.agent_work.contexts import ContextReader

@@ -22,6 +22,7 @@ from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.pull_heads import merge_in_order
 from codeconvoy.workers.git.source import fetch_commits, open_commits
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.project_settings.choice import directory_check
 from codeconvoy.workers.project_settings.files import file_in
 from codeconvoy.workers.redact import Redact
@@ -29,7 +30,7 @@ from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.result.last_check import Control, run_last_check
 from codeconvoy.workers.result.merge_checks import select_merge_checks
 from codeconvoy.workers.result.passes import conditions_of
-from codeconvoy.workers.runtime.projection.protocol import Jobs, Workspaces
+from codeconvoy.workers.runtime.projection.protocol import Workspaces
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.repositories import WorkspaceRepositories
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree, read_base

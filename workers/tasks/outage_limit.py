@@ -11,7 +11,7 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import ProposalPayload
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.failure_owner import FailureVerdict, judge_wait
-from codeconvoy.workers.runtime.projection.protocol import Jobs
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.tasks.task_handler import Executor, failure
 
 _MAX_TASKS = 100_000

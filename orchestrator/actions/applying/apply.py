@@ -61,12 +61,12 @@ from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.rebase.commits import has_edits, pick, split_at_gap
 from codeconvoy.workers.git.source import Local, Source, borrow_objects, locate, ref_tip
+from codeconvoy.workers.job_projection.job_search import family_of, jobs_around
 from codeconvoy.workers.result.directories import jobs_in
 from codeconvoy.workers.result.goals import authors_of_changes, origins_of
 from codeconvoy.workers.result.identity import RepositoryIdentity
 from codeconvoy.workers.result.included_work import uncommitted_among
 from codeconvoy.workers.result.ledger import ResultLedger
-from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around
 from codeconvoy.workers.runtime.projection.undoes import is_undo, takes_back
 
 MAX_LISTED = 100

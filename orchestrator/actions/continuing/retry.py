@@ -37,11 +37,11 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.job_projection.job_search import family_of, jobs_around, jobs_for_task
 from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
 from codeconvoy.workers.result.goals import latest_tasks
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.result.included_work import fork_point
-from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around, jobs_for_task
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
 

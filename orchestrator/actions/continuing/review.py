@@ -30,7 +30,7 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import MessageSent
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, ReviewComment, UserMessage, files_of_comments
-from codeconvoy.workers.runtime.projection.job_search import jobs_for_task, latest_first
+from codeconvoy.workers.job_projection.job_search import jobs_for_task, latest_first
 
 Review = Mapping[str, Sequence[ReviewComment]]
 """The comments for each goal id."""

@@ -30,8 +30,8 @@ from codeconvoy.schemas.job.user_rules import check_rules
 from codeconvoy.schemas.job_facts import JobStatus, MessageSent
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import ReviewComment, files_of_comments, new_rule
+from codeconvoy.workers.job_projection.job_search import family_of, jobs_for_task
 from codeconvoy.workers.result.identity import BranchFinder
-from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task
 
 
 async def tell(

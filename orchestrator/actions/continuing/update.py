@@ -28,6 +28,7 @@ from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.partial_clones import fetch_history, open_with_files
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source
+from codeconvoy.workers.job_projection.job_search import jobs_around
 from codeconvoy.workers.project_settings.choice import choose_settings
 from codeconvoy.workers.project_settings.files import SettingsFiles
 from codeconvoy.workers.result.directories import held_to, present_job, present_jobs
@@ -38,7 +39,6 @@ from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.lifetime import why_surplus
 from codeconvoy.workers.result.observing import ResultBranch, observe
 from codeconvoy.workers.result.passes import passed_commits
-from codeconvoy.workers.runtime.projection.job_search import jobs_around
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
 

@@ -20,10 +20,10 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import JobSpec, Retry
 from codeconvoy.schemas.project_setup import ProjectSettings
+from codeconvoy.workers.job_projection.job_search import family_of, jobs_around
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.result.goals import latest_tasks
 from codeconvoy.workers.result.identity import read_followed
-from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around
-from codeconvoy.workers.runtime.projection.protocol import Jobs
 
 # The first sentence of each may become the message of a commit.
 NEW_GOAL = "Adapt the change to a new goal. Leave what meets it already. The goal is now:"

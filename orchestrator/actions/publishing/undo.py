@@ -40,10 +40,10 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.workers.checks.runs.failures import quote_failure
+from codeconvoy.workers.job_projection.job_search import jobs_around, jobs_for_task
 from codeconvoy.workers.result.goals import authors_of_changes
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.resets import taken_out
-from codeconvoy.workers.runtime.projection.job_search import jobs_around, jobs_for_task
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.tasks.command_outputs import read_log
 from codeconvoy.workers.tasks.proposal_writer import wait_for

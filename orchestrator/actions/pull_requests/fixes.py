@@ -32,11 +32,11 @@ from codeconvoy.schemas.job_spec import JobSpec, SentFeedback
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.schemas.ticket_records import IssueProgress
 from codeconvoy.workers.git.forge.protocol import CodeLocation
+from codeconvoy.workers.job_projection.job_search import jobs_around, with_families
 from codeconvoy.workers.result.goals import latest_tasks
 from codeconvoy.workers.result.identity import read_followed, redirect
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.job_index import by_workspace
-from codeconvoy.workers.runtime.projection.job_search import jobs_around, with_families
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 
 

@@ -48,6 +48,8 @@ from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, Proposed
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.job_projection.projector import JOBS, JobProjector
+from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 from codeconvoy.workers.runtime.bus.dead_letter import SKIP, all_letters, skipped_points
 from codeconvoy.workers.runtime.bus.forgotten import FORGET, Ends, is_before
 from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing, Reader, Record, TopicPartition
@@ -55,8 +57,6 @@ from codeconvoy.workers.runtime.engine.archive import differing_fields
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
 from codeconvoy.workers.runtime.projection import job_layout as job_states
 from codeconvoy.workers.runtime.projection.fields import change_field, change_in
-from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
-from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.projector import (
     RESULTS,
     WORKSPACES,

@@ -20,9 +20,10 @@ from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import Source, open_source
 from codeconvoy.workers.git.trailers import included_in
 from codeconvoy.workers.git.trees import files_of, is_utf8
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.result.ledger import ResultLedger
-from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, SeenFile, Workspaces, WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces, WorkspaceView
 from codeconvoy.workers.tasks.git_work.workspace_access import files_after
 
 

@@ -27,9 +27,9 @@ from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import RUNNER_ROLE, SERVICE_ROLES
 from codeconvoy.schemas.topics import MAX_LARGE_RECORD_BYTES, OPTIONAL_SETTINGS, Topics
 from codeconvoy.workers.detector.answers import DETECTOR
+from codeconvoy.workers.job_projection.projector import JOBS
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
-from codeconvoy.workers.runtime.projection.job_projector import JOBS
 from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
 
 READ_SECONDS = 10.0

@@ -33,21 +33,15 @@ from codeconvoy.schemas.queues import queue_name
 from codeconvoy.schemas.ticket.erased import issue_keys
 from codeconvoy.schemas.topics import Topics, check_queue, file_key, partition_of, split_file_key
 from codeconvoy.workers.detector.answers import DETECTOR
+from codeconvoy.workers.job_projection.group_index import ERASED_JOB, HISTORY, dump_erased
+from codeconvoy.workers.job_projection.projector import JOBS, JobProjector
+from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 from codeconvoy.workers.llm.safeguards.budget_scopes import group_name
 from codeconvoy.workers.runtime.bus.forgotten import GROUPS, ISSUES, Ends, ForgetMark
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.engine.archive import ARCHIVED, archived_in
 from codeconvoy.workers.runtime.engine.recent_outputs import PREFIX as SENT
-from codeconvoy.workers.runtime.projection.job_index import (
-    ERASED_JOB,
-    HISTORY,
-    by_workspace,
-    diff_fields,
-    dump_erased,
-    job_of,
-)
-from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
-from codeconvoy.workers.runtime.projection.jobs import StoredJobs
+from codeconvoy.workers.runtime.projection.job_index import by_workspace, diff_fields, job_of
 from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
 from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
 from codeconvoy.workers.runtime.projection.workspace_index import entries_of

@@ -16,7 +16,7 @@ from codeconvoy.schemas.group.history import plan_handover
 from codeconvoy.schemas.group.life import plan_group
 from codeconvoy.schemas.group.record import GroupMember, JobGroup, member_of
 from codeconvoy.schemas.job_facts import GroupChanged
-from codeconvoy.workers.runtime.projection.jobs import StoredJobs
+from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 
 
 async def read_groups(projection: StoredJobs, job_ids: Set[str]) -> Sequence[JobGroup]:

@@ -15,11 +15,11 @@ from codeconvoy.orchestrator.admin.audit.refold import Refold
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.job_projection.projector import JobProjector
 from codeconvoy.workers.runtime.bus.dead_letter import skipped_points
 from codeconvoy.workers.runtime.bus.ranges import Progress
 from codeconvoy.workers.runtime.engine.archive import RESIDENT, differing_fields
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
-from codeconvoy.workers.runtime.projection.job_projector import JobProjector
 from codeconvoy.workers.runtime.projection.projector import ResultIndex, WorkspaceProjector
 from codeconvoy.workers.runtime.store.partition_state import INDEX, LIVE, OFFSET
 

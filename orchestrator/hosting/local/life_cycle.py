@@ -63,7 +63,7 @@ from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.workers.backoff import sleep_unless
-from codeconvoy.workers.runtime.projection.job_projector import JOBS
+from codeconvoy.workers.job_projection.projector import JOBS
 
 _POLL_SECONDS = 0.05
 _IDLE_POLL_SECONDS = 0.5

@@ -17,8 +17,8 @@ from codeconvoy.schemas.queues import split_queue
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.detector.answers import DETECTOR
+from codeconvoy.workers.job_projection.projector import JOBS
 from codeconvoy.workers.roles.pools import pool_queues
-from codeconvoy.workers.runtime.projection.job_projector import JOBS
 from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
 
 logger = logging.getLogger(__name__)

@@ -47,6 +47,7 @@ from codeconvoy.workers.coding.programs.subscriptions import check_subscription
 from codeconvoy.workers.detector.conflict_detector import Detector
 from codeconvoy.workers.detector.gate_metrics import GateMetrics
 from codeconvoy.workers.disk_space import find_full_disk
+from codeconvoy.workers.job_projection.projector import JobProjector
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.safeguards.budget_log import JobBudgetLog
@@ -66,7 +67,6 @@ from codeconvoy.workers.runtime.engine.loans import RedisLoans
 from codeconvoy.workers.runtime.engine.metrics import EngineMetrics, Families
 from codeconvoy.workers.runtime.engine.pool_engine import PoolEngine
 from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
-from codeconvoy.workers.runtime.projection.job_projector import JobProjector
 from codeconvoy.workers.runtime.projection.projector import (
     WORKSPACES,
     ChangePublisher,

@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.ui.board.previews import Previews
 from codeconvoy.orchestrator.ui.board.urls import Query
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
-from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_matching
+from codeconvoy.workers.job_projection.job_search import family_of, jobs_matching
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 
 LIVE_SECONDS = 0.7

@@ -10,8 +10,8 @@ from codeconvoy.orchestrator.ui.cli.common import Output
 from codeconvoy.orchestrator.ui.cli.connecting import stored_fleet, terminal_control, with_fleet
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.record import NAME, JobGroup
-from codeconvoy.workers.runtime.projection.job_search import jobs_matching
-from codeconvoy.workers.runtime.projection.protocol import Jobs
+from codeconvoy.workers.job_projection.job_search import jobs_matching
+from codeconvoy.workers.job_projection.protocol import Jobs
 
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands

@@ -12,8 +12,8 @@ from codeconvoy.orchestrator.hosting.processes.status_server import StatusServer
 from codeconvoy.orchestrator.service.ticket_metrics import TicketMetrics
 from codeconvoy.orchestrator.ui.cli.common import print_note
 from codeconvoy.schemas.ticket.waits import is_being_checked
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.runtime.engine.health import Health
-from codeconvoy.workers.runtime.projection.protocol import Jobs
 
 HANGING_POLL_SECONDS = 1_800.0
 """A first poll may start hundreds of tickets, and wait for rate limits."""

@@ -14,14 +14,13 @@ from codeconvoy.orchestrator.ui.cli.common import has_live_view, print_row, stdo
 from codeconvoy.orchestrator.ui.cli.connecting import read_fleet
 from codeconvoy.orchestrator.ui.cli.terminal.cells import printable
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines, other_lines
-from codeconvoy.orchestrator.views.jobs.as_json import job_json
+from codeconvoy.orchestrator.views.jobs.as_json import inbox_json, job_json
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_views
 from codeconvoy.orchestrator.views.lookup import NAME_OTHER_JOB, NO_JOB_IN_CLONE
 from codeconvoy.orchestrator.views.owners import own_jobs
 from codeconvoy.orchestrator.views.results.inbox import (
     BranchInbox,
     by_job,
-    inbox_json,
     main_inbox,
     read_inboxes,
     select_results,

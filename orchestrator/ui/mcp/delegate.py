@@ -32,8 +32,8 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.options.table import JobOptions
 from codeconvoy.workers.git.clones import find_clone
 from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.job_projection.job_search import family_of, jobs_for_task
 from codeconvoy.workers.result.identity import repository_name
-from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task
 
 LAUNCH_SECONDS = 600.0
 

@@ -30,8 +30,8 @@ from codeconvoy.schemas.group_records import StartCause
 from codeconvoy.schemas.job_facts import JobAdmitted, JobSubmitted, Submission
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.runtime.bus.protocol import Producer
-from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
 
 SOURCE = "admissions"

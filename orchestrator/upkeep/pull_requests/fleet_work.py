@@ -43,9 +43,10 @@ from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
 from codeconvoy.workers.git.pull_heads import diff_since, merge_in_order
 from codeconvoy.workers.git.source import open_commits
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.runtime.bus.protocol import Producer
-from codeconvoy.workers.runtime.projection.protocol import Jobs, Workspaces
+from codeconvoy.workers.runtime.projection.protocol import Workspaces
 from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
 
 SOURCE = "upkeep"

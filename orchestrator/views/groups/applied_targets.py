@@ -8,7 +8,7 @@ from codeconvoy.schemas.group.life import plan_group
 from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.group.states import TargetState
 from codeconvoy.schemas.pull_request.record import PullRecord
-from codeconvoy.workers.runtime.projection.job_search import latest_first
+from codeconvoy.workers.job_projection.job_search import latest_first
 
 
 async def read_applied_targets(fleet: Fleet, group: JobGroup, pulls: Mapping[str, PullRecord]) -> set[str]:

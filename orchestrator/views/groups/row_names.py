@@ -6,7 +6,7 @@ from difflib import get_close_matches
 
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.runtime.projection.protocol import Jobs
+from codeconvoy.workers.job_projection.protocol import Jobs
 
 _GROUP_ROW = re.compile(r"(?P<group>(?:(?P<owner>[^:]*)/)?(?P<name>[\w-]+)):(?!//)(?P<row>.*)")
 _SHOWN = 10

@@ -1,6 +1,6 @@
 """Formats jobs and tasks as plain values, for programs. Times are in milliseconds since the epoch."""
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec.structs import asdict
 
@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
-from codeconvoy.orchestrator.views.results.situation import facts_left_by
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, facts_left_by
 from codeconvoy.orchestrator.views.results.undone import UndoneFiles
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.schemas.budget import NANO
@@ -18,11 +18,8 @@ from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.next_step import continuing_commands
 from codeconvoy.schemas.workspace.state import GateState
 
-if TYPE_CHECKING:
-    from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 
-
-def job_json(view: JobView, now: int, inbox: "BranchInbox | None" = None) -> dict[str, Any]:
+def job_json(view: JobView, now: int, inbox: BranchInbox | None = None) -> dict[str, Any]:
     job = view.job
     published = view.published
     return {
@@ -215,4 +212,19 @@ def gate_json(gate: GateState | None) -> dict[str, Any] | None:
         "runs": gate.runs,
         "flaky": gate.flaky,
         "flaky_tests": gate.flaky_tests,
+    }
+
+
+def inbox_json(inbox: BranchInbox) -> dict[str, Any]:
+    return {
+        "repository": inbox.repository,
+        "branch": inbox.branch,
+        "owner": inbox.owner,
+        "result_branch": inbox.result_branch,
+        "goals": [goal_json(goal.view) | {"job_id": goal.jobs[-1].job_id} for goal in inbox.goals],
+        "pull_requests": inbox.pulls,
+        "problem": inbox.problem,
+        "next": inbox.next_step.command,
+        "before_next": inbox.next_step.before,
+        "next_step": inbox.next_step,
     }

@@ -7,7 +7,7 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus, 
 from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.pull_request.whose_turn import PullTurn
-from codeconvoy.workers.runtime.projection.protocol import Jobs
+from codeconvoy.workers.job_projection.protocol import Jobs
 
 
 @dataclass(frozen=True, slots=True)

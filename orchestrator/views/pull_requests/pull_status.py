@@ -17,7 +17,7 @@ from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.pull_request.whose_turn import PullTurn, decide_turn
-from codeconvoy.workers.runtime.projection.protocol import Jobs
+from codeconvoy.workers.job_projection.protocol import Jobs
 
 _COMMENTS_NAMED = 3
 _STAGES = {

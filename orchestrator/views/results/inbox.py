@@ -6,232 +6,45 @@
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import cache, cached_property
 from pathlib import Path
-from typing import Any
 
 from codeconvoy.orchestrator.fleet.client_records import current_audience, current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.views.jobs.as_json import goal_json
 from codeconvoy.orchestrator.views.jobs.goals import (
     GoalView,
-    ResultState,
     goals_of,
-    progress,
-    uncarried_goals,
 )
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, with_absent_roles
 from codeconvoy.orchestrator.views.owners import result_owners
-from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus, read_job_pulls
-from codeconvoy.orchestrator.views.results.left_work import has_work_left
+from codeconvoy.orchestrator.views.pull_requests.pull_status import read_job_pulls
+from codeconvoy.orchestrator.views.results.branch_result import BranchResult
+from codeconvoy.orchestrator.views.results.left_work import facts_of_ended
 from codeconvoy.orchestrator.views.results.remote_results import divergence_of
-from codeconvoy.orchestrator.views.results.result_goals import InboxGoal, follow_goals
-from codeconvoy.orchestrator.views.results.situation import facts_of
-from codeconvoy.orchestrator.views.results.undone import DROPPED, undone_files
+from codeconvoy.orchestrator.views.results.result_goals import follow_goals
+from codeconvoy.orchestrator.views.results.situation import facts_of, left_in_result
+from codeconvoy.orchestrator.views.results.undone import undone_files
 from codeconvoy.orchestrator.views.results.user_branch import (
     UserBranch,
     UserRepository,
     jobs_in_view,
     repository_around,
 )
-from codeconvoy.orchestrator.views.titles import first_line, reason_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job.steering.follow_up import is_replaceable
-from codeconvoy.schemas.job_facts import ApplyRefused, RefusalCause
 from codeconvoy.schemas.next_step import NextStep, ResultFacts, decide_step
-from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.git.divergence import Divergence
-from codeconvoy.workers.result.carrying import carried_files, originals_of
-from codeconvoy.workers.result.edited_copies import describe_presumed
-from codeconvoy.workers.result.goals import authors_of_changes, find_goal_task_ids, latest_tasks
+from codeconvoy.workers.job_projection.job_search import jobs_around
 from codeconvoy.workers.result.identity import BranchFinder
 from codeconvoy.workers.result.ledger import ResultLedger
-from codeconvoy.workers.result.resets import last_reset
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
-from codeconvoy.workers.runtime.projection.job_search import jobs_around
-from codeconvoy.workers.runtime.projection.protocol import Change
 
 
-@dataclass(frozen=True, slots=True)
-class Drop:
-    """The changes that went when the user dropped a goal."""
-
-    changes: Sequence[Change]
-    is_reverted: bool
-    """False while the workspace's files still have them."""
-    obstacle: str
-    """Why the goal can't be restored, as a phrase that follows its name; empty if it can."""
-
-
-@dataclass(frozen=True)
-class BranchInbox:
-    """The result of one branch at one moment. Its texts are not escaped."""
-
-    repository: str
-    branch: str
-    is_current: bool
-    """The result is the user's, for the branch that is checked out, so commands without an id mean it."""
-    is_local: bool
-    views: Sequence[JobView]
-    """All jobs for the branch, oldest first."""
-    history: Sequence[InboxGoal]
-    """All goals of these jobs."""
-    workspaces: Mapping[str, ResultLedger]
-    has_workers: bool = True
-    """False if the caller knows that no fleet works on open jobs."""
-    needs_switch: bool = False
-    """Another branch is checked out in the repository, so `convoy apply` would change that one."""
-    owner: str = ""
-    is_own: bool = True
-    """The result is the user's, or has no owner while the user has none for the branch."""
-    other_worktree: Path | None = None
-    """The worktree that has the branch checked out, if the user is in another one of the repository."""
-    is_branch_gone: bool = False
-    head: str | None = None
-    """The commit that the branch is on, if its repository is on this machine."""
-    divergence: Divergence = field(default_factory=Divergence)
-    """If the fleet follows the branch on a remote, how the user's differs from that."""
-
-    @property
-    def is_idle(self) -> bool:
-        return bool(self.open_views) and not self.has_workers
-
-    @property
-    def job(self) -> JobState:
-        """The latest job."""
-        return self.views[-1].job
-
-    @cached_property
-    def goals(self) -> Sequence[InboxGoal]:
-        """The goals that are pending, and the others that have shared the latest workspace."""
-        latest = self.job.spec.workspace if self.job.spec else ""
-
-        def is_recent(goal: InboxGoal) -> bool:
-            return goal.workspace == latest or goal.jobs[-1] is self.job
-
-        goals = [
-            goal for goal in self.history if goal.state.is_pending or goal.awaits_apply or is_recent(goal)
-        ]
-        # Until a follow-up or a retry has its task, it would count as a second goal.
-        kept = {goal.goal_id for goal in goals if goal.goal_id and goal.state is not ResultState.DROPPED}
-        return [goal for goal in goals if goal.view.will_continue not in kept]
-
-    @property
-    def kept_goals(self) -> list[InboxGoal]:
-        """The goals that the user has not dropped."""
-        return [goal for goal in self.goals if goal.state is not ResultState.DROPPED]
-
-    @property
-    def presumptions(self) -> list[str]:
-        """A sentence for each goal that is presumed applied, in the latest workspace or the one before."""
-        if (ledger := self._workspace) is None:
-            return []
-        recent = (ledger.view.name, ledger.view.base.follows)
-        goals = (goal for goal in self.history if goal.is_presumed and goal.workspace in recent)
-        return [describe_presumed(goal.title, goal.goal_id[:SHORT_ID]) for goal in goals]
-
-    @property
-    def progress(self) -> str:
-        return progress([goal.view for goal in self.goals])
-
-    @property
-    def is_pending(self) -> bool:
-        return bool(self.next_step.command or self.to_apply or self.open_pulls)
-
-    def goals_of_job(self, job_id: str) -> list[GoalView]:
-        """Return the goals of one job as they are now, after later jobs and on the user's branch."""
-        return self._goals_by_job.get(job_id, [])
-
-    @cached_property
-    def _goals_by_job(self) -> Mapping[str, list[GoalView]]:
-        by_job: dict[str, list[GoalView]] = {}
-        for goal in self.history:
-            for job in goal.jobs:
-                by_job.setdefault(job.job_id, []).append(goal.view)
-        for view in self.open_views:
-            goals = by_job.setdefault(view.job.job_id, [])
-            goals += uncarried_goals(view.job, {goal.goal_id for goal in goals}).values()
-        return by_job
-
-    @property
-    def open_views(self) -> list[JobView]:
-        return [view for view in self.views if not view.job.ended]
-
-    @cached_property
-    def to_apply(self) -> Sequence[InboxGoal]:
-        return [goal for goal in self.goals if goal.awaits_apply]
-
-    @cached_property
-    def result_job(self) -> JobState:
-        """The job that stands for the result: the latest one that is open or has work to apply."""
-        waiting = {goal.jobs[-1].job_id for goal in self.to_apply}
-        jobs = [view.job for view in reversed(self.views)]
-        return next((job for job in jobs if not job.ended or job.job_id in waiting), self.job)
-
-    @property
-    def _workspace(self) -> ResultLedger | None:
-        job = self.result_job
-        holders = (goal.workspace for goal in self.to_apply if goal.jobs[-1] is job)
-        own_workspace = job.spec.workspace if job.spec else ""
-        return self.workspaces.get(next(holders, own_workspace))
-
-    @property
-    def result_branch(self) -> str:
-        if self._workspace:
-            return self._workspace.view.base.branch
-        return ""
-
-    @property
-    def holding_branches(self) -> list[str]:
-        """The branches with work to apply, or else the result branch. Each named workspace has its own."""
-        names = dict.fromkeys(goal.workspace for goal in self.to_apply)
-        branches = [self.workspaces[name].view.base.branch for name in names if name in self.workspaces]
-        if branches:
-            return branches
-        published = self._workspace.view.published if self._workspace else None
-        if self.open_views or (published and published.commits):
-            return [self.result_branch]
-        return []  # only the first change creates the branch
-
-    @property
-    def pull_request(self) -> PullRequestLink | None:
-        published = self._workspace.view.published if self._workspace else None
-        link = published.pull_request if published else None
-        if link is not None and link.url:
-            return link
-        return None
-
-    @cached_property
-    def pulls(self) -> Sequence[PullStatus]:
-        """The pull requests that have not ended, and those of the goals that are shown."""
-        shown = {goal.workspace for goal in self.goals}
-        statuses = {view.pull.workspace: view.pull_status for view in self.views if view.pull}
-        return [
-            pull for name, pull in statuses.items() if pull and (name in shown or not pull.stage.has_ended)
-        ]
-
-    @property
-    def open_pulls(self) -> list[PullStatus]:
-        return [pull for pull in self.pulls if not pull.stage.has_ended]
-
-    @cached_property
-    def problem(self) -> str:
-        """Why the latest job has not succeeded, if none of its goals shows that."""
-        view = self.views[-1]
-        job = view.job
-        if not job.ended or not has_work_left(job) or view.status == DROPPED:
-            return ""
-        goals = [goal for goal in self.goals if goal.jobs[-1] is job and goal.goal_id]
-        is_campaign = job.spec is not None and bool(job.spec.until)
-        if not is_campaign and not all(goal.view.state.is_done for goal in goals):
-            return ""
-        if goals and not is_campaign and not any(goal.state.is_pending for goal in goals):
-            return ""
-        return f"Job {job.job_id[:SHORT_ID]} {job.status.replace('_', ' ')}: {first_line(reason_of(job, ''))}"
+class BranchInbox(BranchResult):
+    """A result with the step that comes next."""
 
     @cached_property
     def facts(self) -> ResultFacts:
@@ -241,175 +54,21 @@ class BranchInbox:
     def next_step(self) -> NextStep:
         return decide_step(self.facts, current_audience())
 
-    def continued_tasks(self, job: JobState) -> set[str]:
-        """Return the ids of a job's tasks that later jobs have taken over."""
-        return {task_id for task_id in job.tasks if self._last_job_ids.get(task_id, job.job_id) != job.job_id}
-
-    @cached_property
-    def _last_job_ids(self) -> Mapping[str, str]:
-        latest = latest_tasks([view.job for view in self.views])
-        return {task_id: job.job_id for task_id, (job, _) in latest.items()}
-
-    @cached_property
-    def refusal(self) -> ApplyRefused | None:
-        """The refusal of `convoy apply`, unless a job, a change or a commit of the user has come since."""
-        refusal = self.job.apply_refusal
-        if refusal is None or refusal.head != self.head:
-            return None
-        ledger = self.workspaces.get(refusal.workspace)
-        if ledger is None or ledger.view.changes != refusal.change or not ledger.pending:
-            return None
-        return refusal
-
     @property
-    def refused_goals(self) -> list[InboxGoal]:
-        return [goal for goal in self.to_apply if self.refusal and goal.workspace == self.refusal.workspace]
-
-    @cached_property
-    def _workspace_to_repair(self) -> str:
-        """The refused workspace, if an update can repair it, and none has just tried that in vain."""
-        if self.refusal is None or self.refusal.cause is not RefusalCause.OUTDATED:
-            return ""
-        earlier = {
-            (refusal.head, refusal.workspace)
-            for view in self.views[:-1]
-            if (refusal := view.job.apply_refusal)
-        }
-        if self.job.purpose.is_update and (self.head, self.refusal.workspace) in earlier:
-            return ""
-        return self.refusal.workspace
-
-    @cached_property
-    def to_update(self) -> Sequence[InboxGoal]:
-        """The goals that need an update: they conflict, fail the check, or are still to be carried."""
-        return [goal for goal in self.to_apply if self._needs_update(goal)]
-
-    @property
-    def needs_sync(self) -> bool:
-        """Whether the result does not fit a branch that the fleet can't see, since the remote's differs."""
-        is_unfit = any(
-            goal.has_conflict or goal.workspace == self._workspace_to_repair for goal in self.to_update
-        )
-        return is_unfit and bool(self.divergence.command)
-
-    @property
-    def job_to_update(self) -> JobState:
-        if self.to_update:
-            return self.to_update[0].jobs[-1]
-        return self.result_job
-
-    def _needs_update(self, goal: InboxGoal) -> bool:
-        base = self.workspaces[goal.workspace].view.base if goal.workspace in self.workspaces else None
-        if base is None or goal.is_to_take_out or base.ref == base.commit:  # a commit never moves
-            return False
-        if goal.workspace == self._workspace_to_repair or self.workspaces[goal.workspace].unsettled:
-            return True
-        return goal.has_conflict or self.newest_workspace(goal.workspace) != goal.workspace
-
-    def newest_workspace(self, name: str) -> str:
-        """Return the workspace into which the pending work of another one is carried, or else that one."""
-        for ledger in self.workspaces.values():
-            if ledger.view.base.carried_by and ledger.view.base.follows == name:
-                name = ledger.view.name
-        return name
-
-    def find_goal(self, goal_id: str) -> InboxGoal | None:
-        return next((goal for goal in self.history if goal.goal_id == goal_id), None)
-
-    def list_changes(self, goal: InboxGoal) -> list[Change]:
-        """Return a goal's changes in the workspace that holds it."""
-        task_ids = find_goal_task_ids(authors_of_changes(goal.jobs), goal.goal_id)
-        changes = self.workspaces[goal.workspace].changes if goal.workspace in self.workspaces else ()
-        return [change for change in changes if change.task_id in task_ids and not change.commit]
-
-    def can_reorder(self, goal: InboxGoal) -> bool:
-        """Return whether an update gives a goal new commits. A pushed or named branch only grows."""
-        ledger = self.workspaces.get(goal.workspace)
-        if ledger is None or ledger.view.has_pull_request:
-            return False
-        return is_replaceable(goal.jobs[-1], [view.job for view in self.views])
-
-    def find_drop(self, goal: InboxGoal) -> Drop | None:
-        """Return the user's latest drop of a goal; None if it has kept changes, or never had any."""
-        own = self.list_changes(goal)
-        ledger = self.workspaces.get(goal.workspace)
-        if ledger is None or any(map(ledger.kept_paths, own)) or not (dropped := ledger.last_dropped(own)):
-            return None
-        is_reverted = not any(change in ledger.open_drops for change in dropped)
-        obstacle = ""
-        if not self.is_carried_from(goal.workspace) or any(map(ledger.is_applied, dropped)):
-            obstacle = "was dropped from a result that was applied or replaced since"
-        elif is_reverted and not (self.can_reorder(goal) or ledger.pending):
-            # A reset that changes no file does not land.
-            obstacle = f"was the last goal of {ledger.view.base.branch}"
-        return Drop(dropped, is_reverted, obstacle)
-
-    def can_restore(self, goal: InboxGoal) -> bool:
-        """Return whether a goal has dropped changes that `convoy retry` makes pending again."""
-        drop = self.find_drop(goal)
-        return drop is not None and not drop.obstacle
-
-    def is_carried_from(self, name: str) -> bool:
-        """Return whether an update would find a change that becomes pending in this workspace."""
-        view = self.workspaces[self.newest_workspace(name)].view
-        oldest = view.base.carries_from
-        while view.name not in (name, oldest):
-            view = self.workspaces[view.base.follows].view
-        return view.name == name and not self.workspaces[name].seen.is_deleted
-
-    @cached_property
-    def applied_workspaces(self) -> set[str]:
-        """The workspaces whose work is all on the user's branch."""
-        return {
-            name for name, ledger in self.workspaces.items() if ledger.applied_paths and not ledger.pending
-        }
-
-    def applied_changes(self, goal_id: str) -> list[tuple[ResultLedger, Change]]:
-        """Return all changes of a goal that were ever applied, the oldest first."""
-        authors = authors_of_changes(view.job for view in self.views)
-        task_ids = find_goal_task_ids(authors, goal_id)
-        for name, ledger in self.workspaces.items():
-            # The copies after a reset are parts of a merge, so only their originals have commits.
-            if last_reset(ledger.changes):
-                copies = originals_of(name, ledger.changes, (view.job for view in self.views))
-                task_ids -= {change.task_id for change in ledger.changes if change.number in copies}
-        applied = [
-            (ledger, change)
-            for ledger in self.workspaces.values()
-            for change in ledger.changes
-            if change.task_id in task_ids and not change.commit and ledger.is_applied(change)
-            # If a reset has left it out, the user's history has its commit, but never had its edits.
-            if change.number not in ledger.view.choices.dropped or ledger.kept_paths(change)
-        ]
-        # git may find a change both where it was made and where it was carried to. Only the last counts.
-        carried = carried_files(authors[task_id] for task_id in task_ids)
-        last_versions = [
-            (ledger, change)
-            for ledger, change in applied
-            if not all((ledger.view.name, change.number, file.path) in carried for file in change.files)
-        ]
-        return last_versions or applied
-
-    def pending_jobs(self, workspace: str) -> list[JobState]:
-        """Return the jobs of a workspace that are open, or have worked on a goal that waits for `apply`."""
-        waiting = {job.job_id for goal in self.to_apply for job in goal.jobs}
-        jobs = (view.job for view in self.views if view.job.spec and view.job.spec.workspace == workspace)
-        return [job for job in jobs if job.job_id in waiting or not job.ended]
+    def is_pending(self) -> bool:
+        return bool(self.next_step.command or self.to_apply or self.open_pulls)
 
 
-def inbox_json(inbox: BranchInbox) -> dict[str, Any]:
-    return {
-        "repository": inbox.repository,
-        "branch": inbox.branch,
-        "owner": inbox.owner,
-        "result_branch": inbox.result_branch,
-        "goals": [goal_json(goal.view) | {"job_id": goal.jobs[-1].job_id} for goal in inbox.goals],
-        "pull_requests": inbox.pulls,
-        "problem": inbox.problem,
-        "next": inbox.next_step.command,
-        "before_next": inbox.next_step.before,
-        "next_step": inbox.next_step,
-    }
+def facts_left_by(job: JobState, inbox: BranchInbox | None) -> ResultFacts:
+    """Return the facts on the stopped work of one job. `inbox` is its result, if that is known.
+
+    If that work is next in turn, they are the result's own facts, and so give the same step.
+    """
+    if inbox is None or not job.ended:
+        return facts_of_ended(job)
+    if inbox.facts.stopped_job == job.job_id[:SHORT_ID]:
+        return inbox.facts
+    return left_in_result(job, inbox)
 
 
 async def read_inbox(fleet: Fleet, directory: Path) -> BranchInbox | None:

@@ -13,10 +13,9 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.history.history import writers_of
 from codeconvoy.orchestrator.views.lookup import current_job, latest_retry, related_jobs
-from codeconvoy.orchestrator.views.results.inbox import BranchInbox
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, facts_left_by
 from codeconvoy.orchestrator.views.results.job_step import read_ended_result
 from codeconvoy.orchestrator.views.results.left_work import finishing_job, has_work_left
-from codeconvoy.orchestrator.views.results.situation import facts_left_by
 from codeconvoy.orchestrator.views.tasks.drafts import DraftDiff
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.schemas.errors import BadInput
@@ -29,12 +28,12 @@ from codeconvoy.schemas.next_step import decide_step
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.git.rebase.operation import MergeTerms
 from codeconvoy.workers.git.rebase.versions import Version, replay_without
+from codeconvoy.workers.job_projection.job_search import family_of, jobs_around
 from codeconvoy.workers.merge.object_store import CONTEXT_LINES, object_store
 from codeconvoy.workers.result.file_versions import own_steps, reverted
 from codeconvoy.workers.result.goals import latest_tasks
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.result.ledger import ResultLedger
-from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.runtime.projection.undoes import is_undo, undone_by_path

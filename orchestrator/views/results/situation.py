@@ -3,12 +3,12 @@
 import shlex
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
+from codeconvoy.orchestrator.views.results.branch_result import BranchResult
 from codeconvoy.orchestrator.views.results.left_work import facts_of_ended
 from codeconvoy.orchestrator.views.tasks.waiting import absent_in_pool
 from codeconvoy.orchestrator.views.titles import short_goal
@@ -22,42 +22,27 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.next_step import ResultFacts
 
-if TYPE_CHECKING:
-    from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 
-
-def facts_of(inbox: "BranchInbox") -> ResultFacts:
-    facts = _with_finished_work(_with_open_work(_stopped_work(inbox), inbox), inbox)
+def facts_of(result: BranchResult) -> ResultFacts:
+    facts = _with_finished_work(_with_open_work(_stopped_work(result), result), result)
     return replace(
         facts,
-        titles={goal.goal_id[:SHORT_ID]: short_goal(goal.title) for goal in inbox.goals},
-        is_current=inbox.is_current,
-        is_local=inbox.is_local,
-        other_worktree=shlex.quote(str(inbox.other_worktree)) if inbox.other_worktree else "",
-        other_branch=shlex.quote(inbox.branch) if inbox.needs_switch else "",
+        titles={goal.goal_id[:SHORT_ID]: short_goal(goal.title) for goal in result.goals},
+        is_current=result.is_current,
+        is_local=result.is_local,
+        other_worktree=shlex.quote(str(result.other_worktree)) if result.other_worktree else "",
+        other_branch=shlex.quote(result.branch) if result.needs_switch else "",
     )
 
 
-def facts_left_by(job: JobState, inbox: "BranchInbox | None") -> ResultFacts:
-    """Return the facts on the stopped work of one job. `inbox` is its result, if that is known.
-
-    If that work is next in turn, they are the result's own facts, and so give the same step.
-    """
-    if inbox is None or not job.ended:
-        return facts_of_ended(job)
-    if inbox.facts.stopped_job == job.job_id[:SHORT_ID]:
-        return inbox.facts
-    return _left_in_result(job, inbox)
-
-
-def _with_open_work(facts: ResultFacts, inbox: "BranchInbox") -> ResultFacts:
-    in_turn = _stopped_job(inbox) or inbox.job
-    waiting = (goal for goal in inbox.goals if goal.state is ResultState.NEEDS_YOU)
+def _with_open_work(facts: ResultFacts, result: BranchResult) -> ResultFacts:
+    in_turn = _stopped_job(result) or result.job
+    waiting = (goal for goal in result.goals if goal.state is ResultState.NEEDS_YOU)
     goals = (goal for goal in waiting if not goal.job.ended or goal.job is in_turn)
     authors = [task.state for goal in goals for task in goal.view.authors]
-    jobs = [view.job for view in inbox.open_views]
+    jobs = [view.job for view in result.open_views]
     group = jobs[-1].membership.group if jobs and jobs[-1].waits_for_group else None
-    for view in inbox.open_views:
+    for view in result.open_views:
         if queues := absent_in_pool(view.observed):
             commands = " and ".join(f"`convoy worker {queue}`" for queue in queues)
             facts = replace(facts, absent_in_pool=commands, stalled_job=view.job.job_id[:SHORT_ID])
@@ -68,18 +53,18 @@ def _with_open_work(facts: ResultFacts, inbox: "BranchInbox") -> ResultFacts:
         asking_goal=_first(one.task.goal_id for one in authors if one.open_question and not one.blocker),
         blocked_goal=_first(state.task.goal_id for state in authors if state.blocker),
         conflicting_goal=_first(state.task.goal_id for state in authors if awaits_resolution(state)),
-        disputed_task=_first(decision.task_id for view in inbox.open_views for decision in view.decisions),
+        disputed_task=_first(decision.task_id for view in result.open_views for decision in view.decisions),
         piloted_job=_first(job.job_id for job in jobs if job.campaign.pilot is Pilot.WAITING),
         open_job=_first(job.job_id for job in reversed(jobs)),
         holding_group=qualify_group(jobs[-1].owner, group.name) if group else "",
-        is_idle=inbox.is_idle,
+        is_idle=result.is_idle,
     )
 
 
-def _stopped_work(inbox: "BranchInbox") -> ResultFacts:
-    if (job := _stopped_job(inbox)) is None:
+def _stopped_work(result: BranchResult) -> ResultFacts:
+    if (job := _stopped_job(result)) is None:
         return ResultFacts()
-    facts = _left_in_result(job, inbox)
+    facts = left_in_result(job, result)
     if facts.has_work_left:
         return facts
     if lacking_goals(job):
@@ -87,16 +72,16 @@ def _stopped_work(inbox: "BranchInbox") -> ResultFacts:
     return replace(facts, is_unpublished=True)  # if the job has finished, only its branch can lack work
 
 
-def _left_in_result(job: JobState, inbox: "BranchInbox") -> ResultFacts:
-    facts = facts_of_ended(job, inbox.continued_tasks(job))
+def left_in_result(job: JobState, result: BranchResult) -> ResultFacts:
+    facts = facts_of_ended(job, result.continued_tasks(job))
     if not facts.has_work_left:
         return facts
-    has_unstarted = any(goal.job.job_id == job.job_id and not goal.goal_id for goal in inbox.goals)
+    has_unstarted = any(goal.job.job_id == job.job_id and not goal.goal_id for goal in result.goals)
     # An update would neither start those goals, nor raise a budget that it shares with this job.
     is_shared_budget_spent = job.membership.group is not None and job.status is JobStatus.BUDGET_EXHAUSTED
     return replace(
         facts,
-        is_branch_red=_has_met_red_branch(job, inbox.head),
+        is_branch_red=_has_met_red_branch(job, result.head),
         lacks_carried_goals=bool(lacking_goals(job)) and not (has_unstarted or is_shared_budget_spent),
     )
 
@@ -109,41 +94,41 @@ def _has_met_red_branch(job: JobState, head: str | None) -> bool:
     return checked is not None and checked.is_ref_red
 
 
-def _stopped_job(inbox: "BranchInbox") -> JobState | None:
-    if inbox.open_views:
+def _stopped_job(result: BranchResult) -> JobState | None:
+    if result.open_views:
         return None
-    stopped = [goal for goal in inbox.goals if goal.state in (ResultState.STOPPED, ResultState.NEEDS_YOU)]
+    stopped = [goal for goal in result.goals if goal.state in (ResultState.STOPPED, ResultState.NEEDS_YOU)]
     asking = [goal for goal in stopped if goal.state is ResultState.NEEDS_YOU and goal.view.is_carried]
-    begun = next((view.job for view in reversed(inbox.views) if view.job.refusal is None), inbox.job)
+    begun = next((view.job for view in reversed(result.views) if view.job.refusal is None), result.job)
     if asking and begun.published and begun.published.awaits_update:
         return asking[-1].job  # its branch gets no later work before that answer
-    has_stopped = bool(inbox.problem) or any(goal.job is inbox.job for goal in stopped)
-    if has_stopped and inbox.job.refusal is None:  # a refused job has left nothing to continue
-        return inbox.job
+    has_stopped = bool(result.problem) or any(goal.job is result.job for goal in stopped)
+    if has_stopped and result.job.refusal is None:  # a refused job has left nothing to continue
+        return result.job
     # A goal that has stopped or asked in an earlier job does not hold back the work that came after it.
-    has_later_work = inbox.to_update or (inbox.to_apply and inbox.pull_request is None)
+    has_later_work = result.to_update or (result.to_apply and result.pull_request is None)
     if stopped and not has_later_work:
         return stopped[-1].job
     return None
 
 
-def _with_finished_work(facts: ResultFacts, inbox: "BranchInbox") -> ResultFacts:
-    if not inbox.to_apply:
+def _with_finished_work(facts: ResultFacts, result: BranchResult) -> ResultFacts:
+    if not result.to_apply:
         return facts
-    view = next(view for view in inbox.views if view.job is inbox.result_job)
-    refusal = inbox.refusal
+    view = next(view for view in result.views if view.job is result.result_job)
+    refusal = result.refusal
     return replace(
         facts,
         ready_job=view.job.job_id[:SHORT_ID],
-        first_ready_job=_first(goal.jobs[-1].job_id for goal in inbox.to_apply),
-        refused_goal=_first(goal.goal_id for goal in reversed(inbox.refused_goals)),
-        has_other_refused_goals=len(inbox.refused_goals) > 1,
-        outdated_job=_first(goal.jobs[-1].job_id for goal in inbox.to_update),
-        sync_command=inbox.divergence.command if inbox.needs_sync else "",
-        catch_up_command=inbox.divergence.catch_up,
-        manual_merge=inbox.divergence.manual_merge,
-        has_conflict=any(goal.has_conflict for goal in inbox.to_apply),
-        has_pull_request=inbox.pull_request is not None,
+        first_ready_job=_first(goal.jobs[-1].job_id for goal in result.to_apply),
+        refused_goal=_first(goal.goal_id for goal in reversed(result.refused_goals)),
+        has_other_refused_goals=len(result.refused_goals) > 1,
+        outdated_job=_first(goal.jobs[-1].job_id for goal in result.to_update),
+        sync_command=result.divergence.command if result.needs_sync else "",
+        catch_up_command=result.divergence.catch_up,
+        manual_merge=result.divergence.manual_merge,
+        has_conflict=any(goal.has_conflict for goal in result.to_apply),
+        has_pull_request=result.pull_request is not None,
         awaits_ci=_awaits_ci(view),
         refused_for=refusal.cause if refusal else None,
         refusal=refusal.reason if refusal else "",

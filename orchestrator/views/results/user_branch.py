@@ -25,11 +25,12 @@ from codeconvoy.workers.git.clones import Clone, find_clone, is_url, remotes_of
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.outgoing import is_uncommitted_work
 from codeconvoy.workers.git.source import Local, locate
+from codeconvoy.workers.job_projection.job_search import with_workspaces
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.result.identity import BranchFinder, RepositoryIdentity, last_workspaces
 from codeconvoy.workers.result.observing import GitObservation, Reflogs, ResultBranch, observe
 from codeconvoy.workers.runtime.projection.job_index import by_ref, by_workspace
-from codeconvoy.workers.runtime.projection.job_search import with_workspaces
-from codeconvoy.workers.runtime.projection.protocol import Jobs, WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
 _GIT_ERRORS = (pygit2.GitError, KeyError, ValueError, OSError)
 _COMMIT_CHARS = 12

@@ -1,8 +1,8 @@
 """A projection that holds given jobs."""
 
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.runtime.projection.job_projector import JobProjector
-from codeconvoy.workers.runtime.projection.jobs import StoredJobs
+from codeconvoy.workers.job_projection.projector import JobProjector
+from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
 from codeconvoy.workers.runtime.store.partition_state import LIVE, MemoryStore, Write
 

@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.cli.watching import watched_json
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
-from codeconvoy.orchestrator.views.results.inbox import inbox_json
+from codeconvoy.orchestrator.views.jobs.as_json import inbox_json
 
 
 @cache

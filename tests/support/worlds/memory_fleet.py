@@ -24,6 +24,8 @@ from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics, partition_of
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Vote
 from codeconvoy.workers.detector.conflict_detector import Detector
+from codeconvoy.workers.job_projection.projector import JOBS, JobProjector
+from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 from codeconvoy.workers.llm.wasted_calls import MovedCalls
 from codeconvoy.workers.roles.bounds import UNBOUNDED, JobBounds
 from codeconvoy.workers.roles.handlers import Handlers
@@ -41,8 +43,6 @@ from codeconvoy.workers.runtime.engine.pool_engine import PoolEngine
 from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
 from codeconvoy.workers.runtime.projection.contents import Contents
 from codeconvoy.workers.runtime.projection.job_layout import header_in, job_field
-from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
-from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.projector import (
     WORKSPACES,
     ChangePublisher,

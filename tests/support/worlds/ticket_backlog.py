@@ -10,8 +10,8 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, TargetChanged
 from codeconvoy.schemas.job_spec import GroupSpec, TaskSpec
 from codeconvoy.schemas.topics import partition_of
-from codeconvoy.workers.runtime.projection import job_index
-from codeconvoy.workers.runtime.projection.jobs import StoredJobs
+from codeconvoy.workers.job_projection.projector import dump_index
+from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
 from codeconvoy.workers.runtime.store.partition_state import LIVE, Write
 from tests.support.worlds.job_world import JobWorld, spec, submitted
@@ -53,7 +53,7 @@ class TicketBacklog:
         changes = [{LIVE: b"1"} for _ in range(PARTITIONS)]
         for job_id, world in self.worlds.items():
             if (before := self._indexed.get(job_id)) is not world.state:
-                changes[partition_of(job_id, PARTITIONS)] |= job_index.dump(before, world.state)
+                changes[partition_of(job_id, PARTITIONS)] |= dump_index(before, world.state)
                 self._indexed[job_id] = world.state
         for partition, fields in enumerate(changes):
             offset = await self.store.take(partition, "projector")

@@ -18,7 +18,7 @@ from cachetools import LRUCache, TTLCache
 
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.workers.failure_owner import OutageSign
-from codeconvoy.workers.runtime.projection.protocol import Jobs
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.sandbox.web_contacts import OUTAGE_STATUSES, WebContacts
 from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
 

@@ -46,6 +46,7 @@ from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.transcript import Transcript
 from codeconvoy.workers.coding.wording.first_message import Briefing, Network
 from codeconvoy.workers.gate.queued_base import QueuedBase
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.llm.prompt_store import EntryKind, RedisPrompts
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
@@ -59,7 +60,7 @@ from codeconvoy.workers.relocation import (
     note_success,
     suspect_worker,
 )
-from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, Workspaces
+from codeconvoy.workers.runtime.projection.protocol import Records, Workspaces
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox

@@ -19,8 +19,8 @@ from codeconvoy.workers.coding.wording.pull_request_form import find_templates
 from codeconvoy.workers.ecosystems.catalog import command_for_some_tests
 from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.git.trailers import one_line
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.result.directories import borrowed_check
-from codeconvoy.workers.runtime.projection.protocol import Jobs
 
 DISPATCH_SECONDS = 2.0
 """The wait for the projection of a task's job, which may lag behind the task."""

@@ -12,10 +12,10 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state_parts.campaign_progress import DEFAULT_AGENTS
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
 from codeconvoy.schemas.topics import Topics, partition_of
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.llm.safeguards.budget import BudgetLog
 from codeconvoy.workers.runtime.bus.protocol import Bus, Producer
 from codeconvoy.workers.runtime.bus.records import FactRecords
-from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
 
 

@@ -22,10 +22,11 @@ from codeconvoy.schemas.tasks import AddTestsWork, EditWork, PlanWork, ReviewWor
 from codeconvoy.workers.agents.contract import Agent, Answer, Context, Edits, Plan, Vote
 from codeconvoy.workers.agents.model.repo_map.mapper import Mapper
 from codeconvoy.workers.checks.weakening import judge_answer
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.llm.wasted_calls import MovedCalls
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
-from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, Workspaces
+from codeconvoy.workers.runtime.projection.protocol import Change, Workspaces
 from codeconvoy.workers.runtime.projection.workspace_layout import file_field
 from codeconvoy.workers.tasks.agent_work.concurrent_work import read_earlier_start, record_rework
 from codeconvoy.workers.tasks.agent_work.contexts import ContextReader, reviewer_context

@@ -26,8 +26,9 @@ from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.forge.api import SERVICE
 from codeconvoy.workers.git.host_pause import HostPause
 from codeconvoy.workers.git.listings import sharing_listings
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.runtime.projection.job_index import by_host, by_repository
-from codeconvoy.workers.runtime.projection.protocol import Jobs, Records
+from codeconvoy.workers.runtime.projection.protocol import Records
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.git_work.early_commits import EarlyCommits
 from codeconvoy.workers.tasks.git_work.import_files import import_files

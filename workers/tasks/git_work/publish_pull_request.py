@@ -35,8 +35,9 @@ from codeconvoy.workers.git.outgoing import fork_point
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.references import defuse_ci_skips
 from codeconvoy.workers.git.trees import changed_files
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.relocation import WHOLE_TASK, suspect_worker
-from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.tasks.git_work.added_tests import added_tests
 from codeconvoy.workers.tasks.git_work.labels_and_reviewers import apply_names, with_note
 from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge, missed_changes

@@ -37,9 +37,10 @@ from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import Source, fetch_commits
 from codeconvoy.workers.git.trailers import one_line, text_of
 from codeconvoy.workers.git.trees import Files, files_of, is_utf8
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.result.identity import BranchFinder
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
-from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, SeenFile, Workspaces, WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces, WorkspaceView
 from codeconvoy.workers.tasks.git_work.incoming_folders import follow_folders
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 

@@ -13,8 +13,7 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import continuations, related_jobs
 from codeconvoy.orchestrator.views.needs_person.attention import MAX_FAILED, read_attention
 from codeconvoy.orchestrator.views.pull_requests.pull_status import read_job_pulls, status_with_ci
-from codeconvoy.orchestrator.views.results.inbox import by_job, goals_now
-from codeconvoy.orchestrator.views.results.situation import facts_left_by
+from codeconvoy.orchestrator.views.results.inbox import by_job, facts_left_by, goals_now
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.tasks.timeline import MarkKind
 from codeconvoy.orchestrator.views.titles import job_title

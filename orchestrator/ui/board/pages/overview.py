@@ -15,8 +15,8 @@ from codeconvoy.orchestrator.views.needs_person.pilots_and_pulls import (
 )
 from codeconvoy.orchestrator.views.results.inbox import by_job, goals_now
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.workers.runtime.projection.job_search import with_families
-from codeconvoy.workers.runtime.projection.protocol import RECENT_JOBS
+from codeconvoy.workers.job_projection.job_search import with_families
+from codeconvoy.workers.job_projection.protocol import RECENT_JOBS
 
 JOBS_PER_PAGE = 50
 MAX_RESULTS = 10

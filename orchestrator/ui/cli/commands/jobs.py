@@ -30,9 +30,9 @@ from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import parse_label
+from codeconvoy.workers.job_projection.job_search import with_families
+from codeconvoy.workers.job_projection.protocol import RECENT_JOBS
 from codeconvoy.workers.runtime.projection.job_index import JobSummary
-from codeconvoy.workers.runtime.projection.job_search import with_families
-from codeconvoy.workers.runtime.projection.protocol import RECENT_JOBS
 
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.client.steering import Stopped

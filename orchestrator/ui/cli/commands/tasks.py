@@ -38,9 +38,9 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.workers.job_projection.job_search import family_of
 from codeconvoy.workers.llm.prompt_store import TranscriptEntry
 from codeconvoy.workers.runtime.projection.job_index import by_task
-from codeconvoy.workers.runtime.projection.job_search import family_of
 
 
 class TaskFilter(StrEnum):

@@ -11,9 +11,9 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job_facts import CancelRequested
 from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.job_projection.projector import JOBS
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.runtime.bus.scope import ScopedBus
-from codeconvoy.workers.runtime.projection.job_projector import JOBS
 from tests.support.servers.ports import CLOSED
 from tests.support.worlds.memory_fleet import MemoryFleet
 

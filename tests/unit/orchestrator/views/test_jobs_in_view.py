@@ -11,7 +11,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.results import Imported
-from codeconvoy.workers.runtime.projection.protocol import RECENT_JOBS
+from codeconvoy.workers.job_projection.protocol import RECENT_JOBS
 from tests.support.fakes.jobs import projection_of
 from tests.support.samples.git_repos import git, repository
 

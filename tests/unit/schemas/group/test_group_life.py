@@ -29,7 +29,8 @@ from codeconvoy.schemas.job_spec import CiSpec, GivenSettings, GroupSpec, PullRe
 from codeconvoy.schemas.pull_records import PullReport, PullStage, Upkeep
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.tasks import EditWork, ImportWork, PublishWork
-from codeconvoy.workers.runtime.projection import job_index
+from codeconvoy.workers.job_projection import group_index
+from codeconvoy.workers.job_projection.projector import dump_index
 from tests.support.samples.group_pulls import PULLS
 from tests.support.worlds.job_world import JobWorld, spec
 
@@ -478,7 +479,7 @@ class OneJob(JobWorld):
 
     @property
     def is_listed(self):
-        return any(name.startswith(job_index.WAITING) for name in job_index.dump(None, self.state))
+        return any(name.startswith(group_index.WAITING) for name in dump_index(None, self.state))
 
     def locked(self):
         return nullcontext(enter_result=True)

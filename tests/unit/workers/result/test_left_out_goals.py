@@ -9,7 +9,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.job_events import lasting_notices, 
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import main_inbox, read_inboxes
 from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view
-from codeconvoy.workers.runtime.projection.jobs import StoredJobs
+from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.private_git_server import WRITER, serve_privately
 from tests.support.worlds.daily_jobs import texts_of

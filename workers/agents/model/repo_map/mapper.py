@@ -23,7 +23,8 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.model.repo_map.outline import Outline, Outliner
 from codeconvoy.workers.agents.model.repo_map.repo_map import RepoMap, make, nearest
-from codeconvoy.workers.runtime.projection.protocol import Jobs, SeenFile, Workspaces
+from codeconvoy.workers.job_projection.protocol import Jobs
+from codeconvoy.workers.runtime.projection.protocol import SeenFile, Workspaces
 from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 MAX_FILES = 2_000

@@ -28,6 +28,7 @@ from codeconvoy.workers.git.new_commits import (
     name_new_commits,
 )
 from codeconvoy.workers.git.source import Source
+from codeconvoy.workers.job_projection.job_search import with_families
 from codeconvoy.workers.result.carrying import (
     KeptChange,
     files_in_flight,
@@ -43,7 +44,6 @@ from codeconvoy.workers.result.merges import is_displacement
 from codeconvoy.workers.result.passes import awaits_verdict
 from codeconvoy.workers.result.resets import is_rewind, last_reset, underlying_changes
 from codeconvoy.workers.runtime.projection.job_index import SUMMARY, by_workspace
-from codeconvoy.workers.runtime.projection.job_search import with_families
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.tasks.git_work.read_ledger import predecessors, read_kept_changes
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess

@@ -29,11 +29,11 @@ from codeconvoy.schemas.proposals import ProposalRecord, StoredResult, TreeListi
 from codeconvoy.schemas.tasks import GateWork, ImportWork
 from codeconvoy.schemas.topics import file_key
 from codeconvoy.schemas.workspace.base_tree import MAX_LISTING_AGE_MS
+from codeconvoy.workers.job_projection.projector import JOBS
 from codeconvoy.workers.llm.safeguards.budget_scopes import DAY_MS
 from codeconvoy.workers.runtime.bus.dead_letter import dead_letter
 from codeconvoy.workers.runtime.bus.forgotten import ForgetMark
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
-from codeconvoy.workers.runtime.projection.job_projector import JOBS
 from tests.support.models.scripted_provider import clock, virtually
 from tests.support.worlds.idle_fleet import TOPIC_NAMES, TOPICS, append, append_fact, idle_fleet
 from tests.support.worlds.job_world import JobWorld, spec

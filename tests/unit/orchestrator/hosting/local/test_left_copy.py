@@ -12,7 +12,8 @@ from codeconvoy.orchestrator.hosting.local import fingerprints
 from codeconvoy.orchestrator.hosting.local.data_directory import COPY, locked_data
 from codeconvoy.orchestrator.hosting.local.left_copy import CopyWriter
 from codeconvoy.orchestrator.ui.cli import connecting
-from codeconvoy.orchestrator.views.results.inbox import inbox_json, read_inbox
+from codeconvoy.orchestrator.views.jobs.as_json import inbox_json
+from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.orchestrator.views.tasks.drafts import read_draft_diff
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.workers.runtime.bus.forgotten import ForgetMark

@@ -22,9 +22,9 @@ from codeconvoy.schemas.job_spec import Budget, JobSpec
 from codeconvoy.schemas.messages import AgentQuestion
 from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.schemas.tasks import EditWork, PublishWork, Task
+from codeconvoy.workers.job_projection.protocol import RECENT_JOBS
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.safeguards.budget_scopes import ANYTHING, refusal, scopes_of
-from codeconvoy.workers.runtime.projection.protocol import RECENT_JOBS
 from tests.support.fakes.jobs import projection_of
 
 SPEC = JobSpec(repository="/r", workspace="w", goal="g")

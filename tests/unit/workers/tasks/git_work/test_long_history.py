@@ -9,7 +9,7 @@ from codeconvoy.orchestrator.views.results import user_branch
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.job_spec import workspace_for
 from codeconvoy.schemas.proposals import WorkspaceAdopted, WorkspaceOpened
-from codeconvoy.workers.runtime.projection.jobs import StoredJobs
+from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
 from codeconvoy.workers.tasks.git_work import choose_workspace
 from tests.support.samples.git_repos import git, repository

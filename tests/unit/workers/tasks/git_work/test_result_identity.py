@@ -9,8 +9,8 @@ from codeconvoy.orchestrator.views.results.inbox import read_inbox, read_inbox_o
 from codeconvoy.orchestrator.views.results.job_result import read_job_changes
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 from codeconvoy.workers.result.identity import RepositoryIdentity
-from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.goal_jobs import goal_ids, goal_jobs

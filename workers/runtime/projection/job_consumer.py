@@ -1,25 +1,16 @@
-"""The projector of jobs. Reads `jobs`."""
+"""What the orchestrator and the projector of jobs have in common."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 
 from typing_extensions import override
 
 from codeconvoy.schemas.encoding.codec import Codec
-from codeconvoy.schemas.job import fold as job_fold
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.runtime.bus.forgotten import GROUPS, MarkedKeys
-from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
-from codeconvoy.workers.runtime.bus.records import decoded
 from codeconvoy.workers.runtime.engine.archive import ArchivingFold
-from codeconvoy.workers.runtime.engine.fold_consumer import Silent, Wanted, not_loaded
-from codeconvoy.workers.runtime.projection import job_index
+from codeconvoy.workers.runtime.engine.fold_consumer import Wanted, not_loaded
 from codeconvoy.workers.runtime.projection import job_layout as job_states
 from codeconvoy.workers.runtime.store.reads import ReadFields
-
-JOBS = "jobs"
-"""The name of the projection: part of its Redis keys and group."""
 
 
 class JobConsumer(ArchivingFold[JobState]):
@@ -56,25 +47,3 @@ class JobConsumer(ArchivingFold[JobState]):
     @override
     def weigh(self, state: JobState) -> int:
         return job_states.weight_of(state)
-
-
-class JobProjector(JobConsumer, Silent[JobState]):
-    """The projection of jobs."""
-
-    name = JOBS
-
-    @override
-    def is_in_row(self, field: str) -> bool:
-        return True
-
-    @override
-    def dump(self, key: str, before: JobState | None, after: JobState) -> Mapping[str, bytes | None]:
-        return {**super().dump(key, before, after), **job_index.dump(before, after)}
-
-    @override
-    def dump_marks(self, hidden: MarkedKeys, partition: int) -> Mapping[str, bytes]:
-        return job_index.dump_erased(hidden.keys_on(GROUPS), partition, self.partitions)
-
-    @override
-    def step(self, state: JobState, record: Record, now: int) -> tuple[JobState, Sequence[Outgoing]]:
-        return job_fold.fold(state, decoded(self._codec, record, JobFact))[0], ()

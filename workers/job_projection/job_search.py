@@ -4,8 +4,8 @@ from collections.abc import Iterable, Sequence
 
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.runtime.projection import job_index
-from codeconvoy.workers.runtime.projection.protocol import Jobs
 
 MAX_MATCHES = 20
 """The most ids with one prefix that are read in each partition. Two show that the prefix is ambiguous."""

@@ -18,12 +18,13 @@ from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.topics import partition_of
+from codeconvoy.workers.job_projection import group_index, pull_index
+from codeconvoy.workers.job_projection.job_search import latest_first
+from codeconvoy.workers.job_projection.protocol import RECENT_JOBS, Jobs
 from codeconvoy.workers.runtime.projection import job_index
 from codeconvoy.workers.runtime.projection import job_layout as job_states
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.job_index import JobSummary
-from codeconvoy.workers.runtime.projection.job_search import latest_first
-from codeconvoy.workers.runtime.projection.protocol import RECENT_JOBS, Jobs
 from codeconvoy.workers.runtime.projection.stored_fields import Fields, StoredFields
 from codeconvoy.workers.runtime.store.reads import ReadFields
 
@@ -84,23 +85,23 @@ class StoredJobs(Jobs):
         self, owner: str, name: str, ends: Sequence[int] = (), tickets: Collection[str] = ()
     ) -> JobGroup | None:
         await self._reach(ends)
-        members = await self._members([job_index.by_group(owner, name)])
+        members = await self._members([group_index.by_group(owner, name)])
         targets = {member.target for member in members.values()}
         keys = {*tickets, *(member.ticket for member in members.values())} - {""}
-        of_tickets = await self._members([job_index.by_ticket(owner, key, name) for key in keys])
+        of_tickets = await self._members([group_index.by_ticket(owner, key, name) for key in keys])
         for member in of_tickets.values():
             if member.target in targets or member.ticket in tickets:
                 members[member.job_id] = member
         if not members:
             return None
         # Read last, so that it includes each job that was seen with a mark.
-        latest = await self.fields.find(self.partitions, [job_index.history_of(owner, name)], limit=1)
-        history = job_index.history_in(latest[min(latest)]) if latest else GroupHistory()
+        latest = await self.fields.find(self.partitions, [group_index.history_of(owner, name)], limit=1)
+        history = group_index.history_in(latest[min(latest)]) if latest else GroupHistory()
         return JobGroup(sorted(members.values(), key=lambda job: (job.submitted_at, job.job_id)), history)
 
     async def _members(self, prefixes: Sequence[str]) -> dict[str, GroupMember]:
         entries = await self.fields.find(self.partitions, prefixes) if prefixes else {}
-        return {member.job_id: member for member in map(job_index.member_in, entries.values())}
+        return {member.job_id: member for member in map(group_index.member_in, entries.values())}
 
     @override
     async def open_jobs(self, owner: str, ends: Sequence[int] = ()) -> Sequence[str]:
@@ -138,10 +139,10 @@ class StoredJobs(Jobs):
     async def pull_requests(
         self, workspaces: Iterable[str], ends: Sequence[int] = ()
     ) -> Mapping[str, PullRecord]:
-        if not (prefixes := [*map(job_index.by_pull_request, workspaces)]):
+        if not (prefixes := [*map(pull_index.by_pull_request, workspaces)]):
             return {}
         await self._reach(ends)
-        jobs = map(job_index.pull_job_in, (await self.fields.find(self.partitions, prefixes)).values())
+        jobs = map(pull_index.pull_job_in, (await self.fields.find(self.partitions, prefixes)).values())
         by_workspace: dict[str, list[PullJob]] = {}
         for job in sorted(jobs, key=lambda job: (job.submitted_at, job.job_id)):
             by_workspace.setdefault(job.workspace, []).append(job)
@@ -149,8 +150,8 @@ class StoredJobs(Jobs):
 
     @override
     async def open_pull_requests(self) -> Mapping[str, PullRecord]:
-        entries = await self.fields.find(self.partitions, [job_index.OPEN_PULL])
-        return await self.pull_requests(set(map(job_index.workspace_of, entries)))
+        entries = await self.fields.find(self.partitions, [pull_index.OPEN_PULL])
+        return await self.pull_requests(set(map(pull_index.workspace_of, entries)))
 
     async def _reach(self, ends: Sequence[int]) -> None:
         async def reach(partition: int, end: int) -> None:
@@ -160,7 +161,7 @@ class StoredJobs(Jobs):
 
     @override
     async def waiting_groups(self) -> set[tuple[str, str]]:
-        return set(map(job_index.group_of, await self.fields.find(self.partitions, [job_index.WAITING])))
+        return set(map(group_index.group_of, await self.fields.find(self.partitions, [group_index.WAITING])))
 
     @override
     async def spec(self, job_id: str) -> JobSpec | None:

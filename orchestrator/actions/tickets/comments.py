@@ -55,7 +55,7 @@ _PHASES = {
 _MERGE_STEPS = {
     TicketMerging.ON_APPROVAL: "To have it merged, approve it. To ask for a change, comment `/convoy TEXT`.",
     TicketMerging.QUEUED: "Nothing: it is tested and merged in its turn.",
-    TicketMerging.HELD: "Remove the label that holds the pull request. If it is approved, it is then merged.",
+    TicketMerging.HELD: "Once it may be merged, remove the label that holds the pull request.",
 }
 _NOTICES = {
     NoticeKind.UNTRUSTED: ("The label has started nothing", f"Somebody with write access can {_RELABEL}."),

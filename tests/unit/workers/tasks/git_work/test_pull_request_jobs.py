@@ -232,7 +232,7 @@ def test_with_ci_finished_work_stays_a_draft(jobs, github):
 
 @pytest.mark.parametrize("merge", [False, True])
 def test_reviewers_learn_that_an_approval_merges(jobs, github, merge):
-    jobs.end_of(jobs.submit("a.txt", pull_request=PullRequestSpec(ci=CiSpec(merge=merge))))
+    jobs.end_of(jobs.submit("a.txt", pull_request=PullRequestSpec(ci=CiSpec(checks=("test",), merge=merge))))
     assert ("If you approve" in github.pulls[0]["body"]) is merge
 
 

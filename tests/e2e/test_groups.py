@@ -324,6 +324,7 @@ def test_a_restart_with_merge_reaches_the_open_pull_request_of_a_ticket(world, t
     url = hosted(admin, tmp_path / "till", {path: text, "convoy.toml": settings})
     label = admin("POST", f"{api}/labels", name="convoy", color="#00aabb")
     admin("POST", f"{api}/issues", title="Use the modern name", labels=[label["id"]])
+    until(lambda: not admin("GET", api)["empty"], "Gitea has processed the first push")
     command = ("tickets", url, "--once", "--ci-check", "ci")
     world.fleet.convoy(*command).good()
     [pull] = until(lambda: admin("GET", f"{api}/pulls"), world.fleet.logs, JOB_SECONDS)

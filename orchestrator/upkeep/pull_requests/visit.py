@@ -273,11 +273,13 @@ class PullVisit:
             if not await merge_tested(forge, pull, base, method, partial(self._look_last, forge, pull)):
                 return seen if self.memory.issue_hold else None
         except MergeRefusal as refusal:
-            self._keep_attempt(note_attempt(self.memory.merge_attempt, refusal, seen, method, self._now()))
+            attempt = note_attempt(self.memory.merge_attempt, self._clean(refusal), seen, method, self._now())
+            self.memory = replace(self.memory, merge_attempt=attempt)
             return replace(seen, may_stay_behind=False)  # the forge's rule may have changed
         if not seen.forge_queue:
             return PullObservation(state=PullRequestState.MERGED, head=seen.head)
-        self._keep_attempt(MergeAttempt(first_at=self._now(), last_at=self._now()))
+        now = self._now()
+        self.memory = replace(self.memory, merge_attempt=MergeAttempt(first_at=now, last_at=now))
         return seen
 
     async def _review_refusal(self, forge: Forge, observed: ObservedPull) -> None:
@@ -290,12 +292,13 @@ class PullVisit:
             and not record.running
         ):
             shown = await find_obstacle(forge, observed.pull, record.merge_method)
-            self._keep_attempt(review_attempt(attempt, shown, observed.seen, record.merge_method))
+            shown = self._clean(shown) if shown else None
+            attempt = review_attempt(attempt, shown, observed.seen, record.merge_method)
+            self.memory = replace(self.memory, merge_attempt=attempt)
 
-    def _keep_attempt(self, attempt: MergeAttempt | None) -> None:
-        if attempt:
-            attempt = replace(attempt, refusal=self._redact(attempt.refusal)[:REASON_CHARS])
-        self.memory = replace(self.memory, merge_attempt=attempt)
+    def _clean(self, refusal: MergeRefusal) -> MergeRefusal:
+        reason = self._redact(refusal.reason)[:REASON_CHARS]
+        return MergeRefusal(refusal.kind, reason, is_reply=refusal.is_reply)
 
     async def _look_last(self, forge: Forge, pull: PullRequest) -> ServerTips | None:
         """Return the tips, unless a person may have changed their mind since the visit began."""

@@ -112,3 +112,9 @@ def test_a_pending_retest_does_not_hide_the_end_of_an_unknown_block():
     pull.obstacle = "ci_still_running"  # on GitLab, the pending status holds the pipeline
     world.wait(120)
     assert pull.report.is_queued
+
+
+def test_a_reason_that_is_too_long_to_store_is_not_new_at_each_poll():
+    world, pull = approved(obstacle="blocked " * 100)
+    world.wait(300)
+    assert pull.report.stage is PullStage.PERSON

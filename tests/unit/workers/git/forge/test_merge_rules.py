@@ -2,6 +2,7 @@
 
 import pytest
 
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.git.forge.merge_rules import FAST_FORWARD, MergeRules, classify_reply
 
 
@@ -36,3 +37,12 @@ def test_a_reply_is_recognised(status, text, kind):
 def test_only_a_current_head_without_merges_is_fast_forwarded(wanted, has_merges, is_behind, methods):
     rules = MergeRules("main", [FAST_FORWARD, "squash", "merge"])
     assert rules.choose_methods(wanted, has_merges=has_merges, is_behind=is_behind) == methods
+
+
+def test_the_start_needs_an_allowed_method_and_a_required_signature():
+    rules = MergeRules("main", ["rebase"], requires_signatures=True)
+    rules.check_start("", signs=True)
+    with pytest.raises(BadInput, match="does not sign"):
+        rules.check_start("", signs=False)
+    with pytest.raises(BadInput, match="'merge'; it allows rebase"):
+        rules.check_start("merge", signs=True)

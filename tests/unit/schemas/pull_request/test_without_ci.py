@@ -86,3 +86,12 @@ def test_a_check_that_the_base_has_removed_decides_nothing():
     world.has_check = False
     world.wait(7200, step=600)
     assert pull.report.stage is PullStage.PERSON
+
+
+def test_a_required_check_that_is_skipped_needs_a_person():
+    world, pull = offer()
+    world.wait(60)
+    pull.required = ("tests",)
+    pull.ci(tests="skipped")
+    world.wait(600)
+    assert pull.report.stage is PullStage.PERSON

@@ -15,7 +15,9 @@ from tests.support.worlds.pull_world import PullWorld
 
 
 def open_with(tmp_path, path):
-    return open_source(str(repository(tmp_path / "shop", {path: b"text"})), "HEAD", tmp_path / "cache")
+    return open_source(
+        str(repository(tmp_path / "shop", {path: b"", "app.py": b""})), "HEAD", tmp_path / "cache"
+    )
 
 
 def test_the_strongest_sign_counts_and_the_fleets_own_status_is_none(tmp_path):

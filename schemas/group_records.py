@@ -1,4 +1,4 @@
-"""What users want of a group and its targets, as the logs of its jobs hold it."""
+"""The record of a group, and what users want of its targets. The rules are in `schemas.group`."""
 
 from enum import StrEnum
 
@@ -62,27 +62,63 @@ class StatedCommand(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FinishMark(msgspec.Struct, frozen=True, kw_only=True):
-    """Marks a job of a finished ticket, whose cost is in the history of its group."""
+    """Marks a job whose cost is in the totals of its group."""
 
     number: int
-    """The `GroupHistory.number` that has listed the job."""
+    """The `GroupTotals.number` that has listed the job."""
     state: str
     """The state under which its ticket is counted."""
     revision: str
     """The job is outside the group's working set while it has this revision."""
+    submitted_at: int | None = None
+    """Set if the job is being erased, since a later job can get the same id."""
+
+
+class GroupTotals(msgspec.Struct, frozen=True, kw_only=True):
+    """The sums over a group's finished tickets and erased jobs. The highest number applies."""
+
+    number: int = 0
+    spent: Amounts = Amounts()
+    counts: dict[str, int] = {}
+    """The number of tickets, by state."""
+    marks: dict[str, FinishMark] = {}
+    """The counted jobs whose own logs don't show that, by id."""
+    has_tickets: bool = False
+
+
+class UnusableTargets(msgspec.Struct, frozen=True, kw_only=True):
+    """The targets for which a command could submit no job. The highest number applies."""
+
+    number: int = 0
+    reasons: dict[str, str] = {}
+
+
+class GroupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The facts about a group that belong to none of its jobs. `schemas.group.fold` explains them."""
+
+    limits: GroupSpec | None = None
+    stated_at: int = 0
+    """The version of `limits`: a submission's time, or one more than the version that a user has changed."""
+    told: tuple[str, ...] = ()
+    """The rules that finished work has to follow, too."""
+    command: StatedCommand | None = None
+    """None if a producer or an earlier version has made the group."""
+    is_approved: bool = False
+    """A person has approved the pilot."""
+    unusable: UnusableTargets = UnusableTargets()
+    totals: GroupTotals = GroupTotals()
+    settled: str = ""
+    """The revision of the record for which the fleet has found nothing to do."""
 
 
 class GroupHistory(msgspec.Struct, frozen=True, kw_only=True):
-    """What a group keeps of the tickets that have left its working set. The highest number applies."""
+    """A group's totals and limits, as one of its jobs holds them. Only logs from before 0.8.0 have it."""
 
     number: int = 0
     counts: dict[str, int] = {}
-    """The number of those tickets, by state."""
     spent: Amounts = Amounts()
     marks: dict[str, FinishMark] = {}
-    """The marks of the jobs that leave with this number, by job."""
     group: GroupSpec | None = None
-    """The group's limits at this time. Like the fields below, they may have come from a job that has left."""
     stated_at: int = 0
     command: StatedCommand | None = None
     told: tuple[str, ...] = ()

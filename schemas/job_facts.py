@@ -17,6 +17,7 @@ from codeconvoy.schemas.gate_records import DirectoryCheck
 from codeconvoy.schemas.group_records import (
     FinishMark,
     GroupHistory,
+    GroupRecord,
     StartCause,
     StatedCommand,
     TargetRequest,
@@ -462,7 +463,7 @@ class JobAdmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
 
 
 class GroupChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.GroupChanged"):
-    """A user changes the limits or the rules of the job's group. The job may have ended."""
+    """A change of the job's group. Only logs from before 0.8.0 have it: see `GroupRecorded`."""
 
     group: GroupSpec
     at: int
@@ -478,6 +479,16 @@ class GroupChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """The new totals of the finished tickets. The fleet writes them."""
     wakes_group: bool = False
     """The fleet has to look at the group, since the new limits may let stopped work continue."""
+
+
+class GroupRecorded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.GroupRecorded"):
+    """A part of a group's record, or all of it. Its key is the `group_key`, and no job's id."""
+
+    record: GroupRecord
+
+
+class GroupEmptied(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.GroupEmptied"):
+    """The last job of a group is erased. Its key is the `group_key`."""
 
 
 class TargetChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TargetChanged"):
@@ -603,6 +614,7 @@ class MergeAsked(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codec
 
 RetestFact = RetestAsked | RetestEnded
 PullFact = PullLinked | UpkeepAsked | UpkeepEnded | PullReported
+GroupFact = GroupRecorded | GroupEmptied
 FactPayload = (
     JobSubmitted
     | CancelRequested
@@ -636,6 +648,7 @@ FactPayload = (
     | MergeAsked
     | TurnBegun
     | ClaimAnswered
+    | GroupFact
 )
 
 

@@ -169,6 +169,21 @@ def split_file_key(key: str) -> tuple[str, str]:
     return workspace, path
 
 
+def group_key(owner: str, name: str) -> str:
+    """Return the key of a group's own facts on `jobs`. Neither its name nor a job's id has a slash."""
+    return f"group/{name}/{owner}"
+
+
+def is_group_key(key: str) -> bool:
+    return key.startswith("group/")
+
+
+def split_group_key(key: str) -> tuple[str, str]:
+    """Return the owner and the name."""
+    name, _, owner = key.removeprefix("group/").partition("/")
+    return owner, name
+
+
 def murmur2(data: bytes) -> int:
     """Kafka's murmur2 (org.apache.kafka.common.utils.Utils.murmur2), as a signed 32-bit number."""
     mask = 0xFFFFFFFF

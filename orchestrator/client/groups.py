@@ -8,7 +8,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.by_hand.vote import approve_pilot
 from codeconvoy.orchestrator.actions.cancel import cancel
 from codeconvoy.orchestrator.actions.groups.next_job import read_wanted
 from codeconvoy.orchestrator.actions.pull_requests.wishes import request_report
@@ -29,10 +28,11 @@ from codeconvoy.schemas.group.life import plan_group
 from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup, target_of
 from codeconvoy.schemas.group.states import TargetState
 from codeconvoy.schemas.group.wishes import request_all, restate, switch_merging
-from codeconvoy.schemas.group_records import StatedCommand, TargetRequest
-from codeconvoy.schemas.job_facts import GroupChanged, JobStatus, TargetChanged
+from codeconvoy.schemas.group_records import GroupRecord, StatedCommand, TargetRequest, UnusableTargets
+from codeconvoy.schemas.job_facts import GroupRecorded, JobStatus, TargetChanged
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.schemas.pull_request.record import REASON_CHARS, PullRecord
+from codeconvoy.schemas.topics import group_key
 from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
 
 
@@ -90,13 +90,14 @@ class GroupSteering:
             await self._write(wishes)
             changed = await self.change(**limits)  # last, since a higher limit admits jobs
             new = [replace(spec, group=changed) for spec in new if target_of(spec) not in group.targets]
-        while new and await self.find() is None:  # only a job's log can hold the command
+        while new and await self.find() is None:  # a command without a job could never be erased
             await self.submit([new.pop(0)])
         if (found := await self.find()) is None:
             return
         before = found.command or StatedCommand()
         if before.options != options:
-            await self._note(found, command=StatedCommand(number=before.number + 1, options=dict(options)))
+            command = StatedCommand(number=before.number + 1, options=dict(options))
+            await self._record(GroupRecord(command=command))
         await self.submit(new)
 
     async def switch_merging(self, group: JobGroup, wanted: Mapping[str, JobSpec]) -> None:
@@ -145,10 +146,9 @@ class GroupSteering:
         ]:
             await write(self.fleet, records)
 
-    async def _note(self, group: JobGroup, **fields: Any) -> None:
-        holder = group.members[0]
-        fact = GroupChanged(group=holder.group, at=0, **fields)
-        await write_fact(self.fleet, holder.job_id, fact, uuid.uuid4().hex)
+    async def _record(self, part: GroupRecord) -> None:
+        key = group_key(self._owner, self._name)
+        await write_fact(self.fleet, key, GroupRecorded(record=part), uuid.uuid4().hex)
 
     async def submit(self, specs: Iterable[JobSpec]) -> None:
         for spec in specs:
@@ -171,27 +171,24 @@ class GroupSteering:
     async def _set_limits(self, group: JobGroup, changed: GroupSpec) -> GroupSpec:
         check_group(changed)
         if changed != group.spec:
-            latest = max(group.members, key=lambda member: member.stated_at)
-            fact = GroupChanged(group=changed, at=group.stated_at + 1, wakes_group=True)
-            await write_fact(self.fleet, latest.job_id, fact, uuid.uuid4().hex)
+            await self._record(GroupRecord(limits=changed, stated_at=group.record.stated_at + 1))
         return changed
 
     async def record_unusable(self, problems: Mapping[str, str]) -> None:
         """Store why targets have no job. This replaces the earlier list, so a mistyped target goes away."""
         group = await self.read()
         unusable = {name: why[:REASON_CHARS] for name, why in problems.items() if name not in group.targets}
-        for member in reversed(group.members):  # the latest job holds the list
-            if member.unusable != unusable:
-                fact = GroupChanged(group=member.group, at=0, unusable=unusable)
-                await write_fact(self.fleet, member.job_id, fact, uuid.uuid4().hex)
-            unusable = {}
+        before = group.record.unusable
+        if unusable != before.reasons:
+            listed = UnusableTargets(number=before.number + 1, reasons=unusable)
+            await self._record(GroupRecord(unusable=listed))
 
     async def add_rule(self, text: str) -> None:
         """Give a rule to all unfinished targets. Agents at work get it now, which saves a follow-up."""
         await self._record_merges()
         group = await self.read()
         check_group(replace(group.spec, rules=tuple(dict.fromkeys((*group.spec.rules, text)))))
-        await self._note(group, told=(text,))
+        await self._record(GroupRecord(told=(text,)))
         for member in (await self.read()).members:
             if member.is_working and member.status is JobStatus.RUNNING:
                 with suppress(BadInput):  # it is ending, so the fleet starts a follow-up
@@ -201,13 +198,11 @@ class GroupSteering:
 
     async def approve(self) -> None:
         group = await self.read()
-        waiting = [member for member in group.members if member.is_waiting]
-        if not (group.spec.pilot and waiting):
+        if not (group.spec.pilot and any(member.is_waiting for member in group.members)):
             raise BadInput("GROUP", "no target waits for a pilot", f"See: convoy status {self._name}")
         if group.pilot:
-            # Only a waiting job takes the approval, and one in a begun target may start at any moment.
-            held = [member for member in waiting if not group.targets[member.target].has_work]
-            await approve_pilot(self.fleet, (held or waiting)[-1].job_id)
+            await self._record(GroupRecord(is_approved=True))
+            await self.read()  # the next screen reads the projection without waiting for it
 
     async def unfinished_jobs(self) -> list[str]:
         """Return the current job of each target that works, or waits for its turn."""

@@ -3,7 +3,7 @@
 The job's fold decides; this carries out its commands.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 from typing_extensions import override
@@ -34,18 +34,21 @@ from codeconvoy.schemas.job_facts import (
 from codeconvoy.schemas.job_spec import MAX_PRIORITY, JobSpec
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.submissions import answer_to
-from codeconvoy.schemas.topics import Topics
+from codeconvoy.schemas.topics import Topics, is_group_key
 from codeconvoy.workers.roles.pools import NO_POOLS, PoolMap
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.record_limits import key_text
 from codeconvoy.workers.runtime.bus.records import FactRecords, decoded, outgoing_task
 from codeconvoy.workers.runtime.bus.tracing import TRACEPARENT, Headers, carried, context_in, trace_of
+from codeconvoy.workers.runtime.engine.fold_consumer import Wanted, not_loaded
+from codeconvoy.workers.runtime.projection import job_layout
 from codeconvoy.workers.runtime.projection.job_consumer import JobConsumer
+from codeconvoy.workers.runtime.store.reads import ReadFields
 
 NAME = "orchestrator"
 
 
-class Orchestrator(JobConsumer):
+class Orchestrator(JobConsumer[JobState]):
     """The orchestrator, as a `FoldConsumer`."""
 
     name = NAME
@@ -65,6 +68,22 @@ class Orchestrator(JobConsumer):
         self._pools = pools
 
     @override
+    def empty(self, key: str) -> JobState:
+        return JobState(job_id=key)
+
+    @override
+    async def load(self, wanted: Mapping[str, Wanted[JobState]], read: ReadFields) -> Mapping[str, JobState]:
+        return await job_layout.load_all(not_loaded(wanted), read)
+
+    @override
+    def dump(self, key: str, before: JobState | None, after: JobState) -> Mapping[str, bytes | None]:
+        return {} if is_group_key(key) else job_layout.dump(before, after)
+
+    @override
+    def weigh(self, state: JobState) -> int:
+        return job_layout.weight_of(state)
+
+    @override
     def wait(self, state: JobState) -> int | None:
         return next_look(state)
 
@@ -74,6 +93,8 @@ class Orchestrator(JobConsumer):
 
     @override
     def step(self, state: JobState, record: Record, now: int) -> tuple[JobState, Sequence[Outgoing]]:
+        if is_group_key(record.key):
+            return state, ()
         fact = decoded(self._codec, record, JobFact)
         begins = isinstance(fact.payload, JobSubmitted) and state.spec is None and not state.ended
         if begins:

@@ -1,11 +1,8 @@
-"""The record of a group: what users want, and what its jobs have done.
-
-A group has no log of its own. Its state follows from its jobs, so it is rebuilt with them.
-"""
+"""A group as its readers see it: its own record, and what its jobs have done for each target."""
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, reduce
 from itertools import pairwise, takewhile
@@ -17,9 +14,10 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import Ledger, combined
 from codeconvoy.schemas.group.command import ci_of, goal_of
 from codeconvoy.schemas.group.failures import failure_of
+from codeconvoy.schemas.group.fold import merge
 from codeconvoy.schemas.group_records import (
     FinishMark,
-    GroupHistory,
+    GroupRecord,
     StartCause,
     StatedCommand,
     TargetRequest,
@@ -34,6 +32,7 @@ from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, JobSpec
 from codeconvoy.schemas.pull_request.record import REASON_CHARS
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.ticket_records import IssueProgress, IssueReading, TicketIssue
+from codeconvoy.schemas.topics import group_key
 
 LABEL = "group"
 NAME = re.compile(r"(?![0-9a-f]+\Z)[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
@@ -70,7 +69,8 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     branch: str = ""
     wants_pull: bool = False
     pull: MemberPull | None = None
-    unusable: Mapping[str, str] = {}
+    old_copy: GroupRecord = GroupRecord()
+    """The facts about the group that an old log has on this job."""
 
     workspace: str = ""
     commit: str = ""
@@ -112,8 +112,6 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """It has found the settings with which the target's work can begin."""
 
     # These are copies from `Membership`.
-    command: StatedCommand | None = None
-    told: tuple[str, ...] = ()
     cause: StartCause | None = None
     version: int = 0
     planned_version: int = 0
@@ -135,6 +133,13 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """For an ended job, the group's budget when it was admitted."""
     refused_at_usd: float = 0.0
     """The group's budget when that stopped it. Old logs have 0."""
+
+    @property
+    def statement(self) -> GroupRecord:
+        """The part of the group's record that was submitted with this job."""
+        return msgspec.structs.replace(
+            self.old_copy, limits=self.group, stated_at=self.stated_at, is_approved=self.is_approved
+        )
 
     @property
     def has_left(self) -> bool:
@@ -217,7 +222,7 @@ def member_of(job: JobState) -> GroupMember | None:
         branch=branch,
         wants_pull=job.spec.pull_request is not None,
         pull=pull,
-        unusable=job.membership.unusable,
+        old_copy=membership.old_copies.as_record(),
         workspace=job.spec.workspace,
         commit=job.imported.commit if job.imported else "",
         retry_of=job.spec.retry.job,
@@ -229,8 +234,6 @@ def member_of(job: JobState) -> GroupMember | None:
         unsettled=_unsettled_revision(job),
         is_setup=job.spec.setup is not None and not membership.only_counts,
         has_settings=job.setup is not None,
-        command=membership.command,
-        told=membership.told,
         cause=membership.cause,
         version=membership.version,
         planned_version=membership.planned_version,
@@ -586,48 +589,46 @@ class GroupTarget:
 class JobGroup:
     """The jobs of one owner with one group name, the oldest first. There is at least one.
 
-    Finished tickets may be only in its `history`.
+    Finished tickets may be only in the totals of its record.
     """
 
     members: Sequence[GroupMember]
-    history: GroupHistory = field(default_factory=GroupHistory)
+    stored: GroupRecord = field(default_factory=GroupRecord)
+    """The record as its own key has it."""
+    old_histories: Sequence[GroupRecord] = ()
+
+    @cached_property
+    def record(self) -> GroupRecord:
+        """The record, with the submissions that a git worker has yet to add to it."""
+        parts = (*self.old_histories, self.stored, *(member.statement for member in self.members))
+        return reduce(merge, sorted(parts, key=lambda part: part.stated_at))
 
     @property
     def owner(self) -> str:
         return self.members[0].owner
 
     @property
-    def _holders(self) -> Sequence[GroupHistory | GroupMember]:
-        """The records that hold what users want of the whole group."""
-        return (*self.members, self.history)
-
-    @property
-    def stated_at(self) -> int:
-        return max(holder.stated_at for holder in self._holders)
+    def key(self) -> str:
+        return group_key(self.owner, self.spec.name)
 
     @property
     def is_approved(self) -> bool:
-        return any(holder.is_approved for holder in self._holders)
+        return self.record.is_approved
 
     @cached_property
     def spec(self) -> GroupSpec:
-        """The limits that were stated last. Leaving out the budget or a rule does not lift it."""
-        stated = [one.group for one in sorted(self._holders, key=lambda one: one.stated_at) if one.group]
-        usd = next((group.usd for group in reversed(stated) if group.usd), 0.0)
-        asked_usd = next((group.asked_usd for group in reversed(stated) if group.asked_usd is not None), None)
-        rules = dict.fromkeys((*(rule for group in stated for rule in group.rules), *self.told))
-        return msgspec.structs.replace(stated[-1], usd=usd, rules=tuple(rules), asked_usd=asked_usd)
+        """The limits, with all rules."""
+        limits = self.record.limits
+        assert limits is not None, "each job of a group names limits"
+        return msgspec.structs.replace(limits, rules=tuple(dict.fromkeys((*limits.rules, *self.told))))
 
-    @cached_property
+    @property
     def told(self) -> Sequence[str]:
-        """The rules that finished work has to follow, too."""
-        return [*dict.fromkeys(rule for holder in self._holders for rule in holder.told)]
+        return self.record.told
 
-    @cached_property
+    @property
     def command(self) -> StatedCommand | None:
-        """The latest command; None if a producer or an earlier version has made the group."""
-        stated = (holder.command for holder in self._holders if holder.command)
-        return max(stated, key=lambda command: command.number, default=None)
+        return self.record.command
 
     @cached_property
     def targets(self) -> dict[str, GroupTarget]:
@@ -639,32 +640,36 @@ class JobGroup:
     @property
     def unusable(self) -> dict[str, str]:
         """The targets that have no job, with the reasons."""
-        listed = (item for member in self.members for item in member.unusable.items())
+        listed = self.record.unusable.reasons.items()
         return {target: reason for target, reason in listed if target not in self.targets}
 
     @cached_property
     def ledger(self) -> Ledger:
         uncounted = (member.ledger for member in self.members if self.mark_of(member) is None)
-        return combined([Ledger(spent=self.history.spent), *uncounted])
+        return combined([Ledger(spent=self.record.totals.spent), *uncounted])
 
     @property
     def shown_usd(self) -> float:
         uncounted = (member.shown_usd for member in self.members if self.mark_of(member) is None)
-        return round(self.history.spent.usd + sum(uncounted), 9)  # a ledger counts whole billionths
+        return round(self.record.totals.spent.usd + sum(uncounted), 9)  # a ledger counts whole billionths
 
     def mark_of(self, member: GroupMember) -> FinishMark | None:
-        """Return the mark of a job that the history includes, also if the job's own log still lacks it."""
-        return self.history.marks.get(member.job_id, member.finished)
+        """Return the mark of a job that the totals include, also if the job's own log lacks it."""
+        mark = self.record.totals.marks.get(member.job_id)
+        if mark is None or mark.submitted_at not in (None, member.submitted_at):
+            return member.finished
+        return mark
 
     def counted_state(self, target: GroupTarget) -> str:
-        """Return the state under which the history counts a target; empty if it does not."""
+        """Return the state under which the totals count a target; empty if they don't."""
         mark = self.mark_of(target.jobs[0])
         return mark.state if mark else ""
 
     @property
     def earlier_tickets(self) -> dict[str, int]:
         """The number of finished tickets that are not among `targets`, by state."""
-        return dict(Counter(self.history.counts) - Counter(map(self.counted_state, self.targets.values())))
+        present = Counter(map(self.counted_state, self.targets.values()))
+        return dict(Counter(self.record.totals.counts) - present)
 
     @property
     def pulls(self) -> list[MemberPull]:

@@ -10,9 +10,10 @@ from codeconvoy.orchestrator.upkeep.groups.advancing import advance_group
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import as_wanted
+from codeconvoy.schemas.group.fold import fold, is_settled
 from codeconvoy.schemas.group.record import JobGroup
-from codeconvoy.schemas.group_records import StartCause, TargetRequest
-from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus
+from codeconvoy.schemas.group_records import GroupRecord, StartCause, TargetRequest
+from codeconvoy.schemas.job_facts import GroupRecorded, JobAdmitted, JobStatus
 from codeconvoy.schemas.job_spec import Retry
 from tests.simulation.migration_forge import JOB_USD, Instruction, ModelJob
 from tests.support.samples.submitted import submitted
@@ -38,6 +39,9 @@ class MigrationFleet:
         """Those of targets that were dropped. Others may have taken their places."""
         self._paid = set()
         self._causes = set()
+        self.is_upgraded = False
+        """Until then, the group has no record, and its first job holds the commands."""
+        self._record = GroupRecord()
         self._group = JobGroup([])
         self._last_read = None
 
@@ -50,8 +54,8 @@ class MigrationFleet:
     @property
     def group(self):
         members = [job.member for job in self.jobs.values()]
-        if members != self._group.members:
-            self._group = JobGroup(members)
+        if (members, self._record) != (self._group.members, self._group.stored):
+            self._group = JobGroup(members, self._record)
         return self._group
 
     @property
@@ -72,7 +76,8 @@ class MigrationFleet:
                 job.begin()
             if job.branch and not self.happens("slow job", 0.3):
                 self._finish(job)
-        if any(job.member.is_waiting or job.member.unsettled for job in self.jobs.values()):
+        has_changed = any(job.member.is_waiting or job.member.unsettled for job in self.jobs.values())
+        if has_changed or not is_settled(self._record):
             with suppress(KilledError):
                 await advance_group(self)
 
@@ -149,9 +154,16 @@ class MigrationFleet:
     async def wanted(self, target):
         return await read_wanted(self, target)
 
+    def record(self, fact):
+        if self.is_upgraded:
+            self._record = fold(self._record, fact)
+
     async def write(self, facts):
         for job_id, fact in facts:
             self._risk_crash()
+            if isinstance(fact, GroupRecorded):
+                self.record(fact)
+                continue
             self.jobs[job_id].append(fact)
             if isinstance(fact, JobAdmitted):
                 self._check_admission(self.jobs[job_id])

@@ -8,9 +8,10 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.views.groups.group import view_group
 from codeconvoy.schemas.group.life import WhoseTurn, plan_group, plan_resumption
+from codeconvoy.schemas.group.totals import plan_erasure
 from codeconvoy.schemas.group.wishes import request_all, restate
-from codeconvoy.schemas.group_records import StartCause, StatedCommand, TargetRequest
-from codeconvoy.schemas.job_facts import CancelRequested, GroupChanged, TargetChanged
+from codeconvoy.schemas.group_records import GroupRecord, StartCause, StatedCommand, TargetRequest
+from codeconvoy.schemas.job_facts import CancelRequested, GroupChanged, GroupRecorded, TargetChanged
 from codeconvoy.schemas.job_spec import GivenSettings, GroupSpec, JobSpec, PullRequestSpec, Retry, complete
 from codeconvoy.schemas.pull_records import PullStage
 from tests.simulation.migration_fleet import MigrationFleet
@@ -72,7 +73,11 @@ class Migration:
     async def play_fortnight(self):
         steps = range(DAYS * STEPS_OF_A_DAY)
         calendar = dict(zip(self.random.sample(steps, len(COMMANDS)), COMMANDS, strict=True))
+        upgrade, erasure = sorted(self.random.sample(steps, 2))
         for step in steps:
+            self.fleet.is_upgraded = step >= upgrade
+            if step == erasure:
+                self.begin_erasure()
             await self.step()
             if step in calendar:
                 await self.give(calendar[step])
@@ -82,6 +87,19 @@ class Migration:
                 missed = [one for cause, one in FOR_OPEN_PULLS.items() if not self.fleet.events[cause]]
                 if missed and len([row for row in table.targets if row.state == "open"]) >= 5:
                     await self.give(missed[0])
+
+    def begin_erasure(self):
+        """Do what a `convoy forget` does that is killed before it hides the jobs."""
+        group = self.fleet.group
+        ended = [job.job_id for job in group.members if job.status.ended]
+        erased = set(self.random.sample(ended, len(ended) // 2))
+        self.fleet.record(plan_erasure(group, plan_group(group, self.fleet.pulls), erased))
+
+    def record(self, old_fact, **fields):
+        if self.fleet.is_upgraded:
+            self.fleet.record(GroupRecorded(record=GroupRecord(**fields)))
+        else:
+            self.first_job.append(old_fact)
 
     async def follow_advice_to_the_end(self):
         for _ in range(MAX_CALM_STEPS):
@@ -146,7 +164,7 @@ class Migration:
                 await self.repeat()
             case "rule":
                 self.rules.add(text)
-                self.first_job.append(GroupChanged(group=LIMITS, at=0, told=(text,)))
+                self.record(GroupChanged(group=LIMITS, at=0, told=(text,)), told=(text,))
             case "drop":
                 active = [one for one in self.repositories if one.open_pull]
                 self.drop(self.random.choice(active + self.random.sample(self.repositories, 5)))
@@ -208,8 +226,9 @@ class Migration:
                 fleet.events["approved"] += 1
             case ["retry", "httpx", "--budget", "DOLLARS"]:
                 fleet.limits = replace(fleet.limits, usd=fleet.limits.usd + 150)
-                at = max(job.stated_at for job in fleet.group.members) + 1
-                self.first_job.append(GroupChanged(group=replace(LIMITS, usd=fleet.limits.usd), at=at))
+                at = fleet.group.record.stated_at + 1
+                raised = replace(LIMITS, usd=fleet.limits.usd)
+                self.record(GroupChanged(group=raised, at=at), limits=raised, stated_at=at)
                 fleet.events["raised budget"] += 1
                 await self.give(TargetRequest.RETRY)
             case ["retry", "httpx"]:

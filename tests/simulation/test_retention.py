@@ -22,9 +22,18 @@ from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.upkeep.groups.admissions import Admissions
 from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.errors import PartitionLost
-from codeconvoy.schemas.group import history
-from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus, TargetChanged
+from codeconvoy.schemas.group import totals
+from codeconvoy.schemas.group_records import GroupRecord
+from codeconvoy.schemas.job_facts import (
+    CallBegun,
+    CallEnded,
+    GroupChanged,
+    GroupRecorded,
+    JobStatus,
+    TargetChanged,
+)
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline
+from codeconvoy.schemas.topics import group_key
 from codeconvoy.workers.llm.safeguards.budget_scopes import DAY_MS
 from codeconvoy.workers.runtime.bus.forgotten import TICKETS as PRUNED
 from codeconvoy.workers.runtime.store.partition_state import INDEX
@@ -42,6 +51,7 @@ FATES = ("applied", "squashed", "abandoned")
 """Each week has one ticket of each kind. No log records a merge with git."""
 TICKETS = WEEKS * len(FATES)
 GROUP = GroupSpec(name="backlog", usd=TICKETS + 0.5)
+KEY = group_key("", GROUP.name)
 DOLLAR = Amounts(nano_usd=NANO)
 
 
@@ -145,7 +155,7 @@ def backlog(tmp_path, monkeypatch):
 
     monkeypatch.setattr(MemoryBroker, "append", append_with_date)
     monkeypatch.setattr(fleet_module, "time", SimpleNamespace(time_ns=backlog.time_ns))
-    monkeypatch.setattr(history, "RECENT_TICKETS", 2)
+    monkeypatch.setattr(totals, "RECENT_TICKETS", 2)
     monkeypatch.setattr(forget, "SETTLE_SECONDS", 0)
     # This fleet has the states of Redis, but not its expiring keys.
     monkeypatch.setattr(completion, "erase_keys", AsyncMock())
@@ -157,17 +167,22 @@ def backlog(tmp_path, monkeypatch):
 def test_the_data_of_a_busy_backlog_stops_growing_and_its_budget_holds(backlog):
     random = Random(1)
     sizes = []
+    week_of_rule = Random(2).randrange(1, WEEKS // 2)
 
     async def run():
         async with backlog.running():
             waiting = await backlog.file_ticket()
+            await backlog.tell(waiting, GroupChanged(group=GROUP, at=0, told=("An old rule",)))
         for week in range(1, WEEKS + 1):
             async with backlog.running():
                 for fate, days in zip(random.sample(FATES, len(FATES)), (2, 2, 3), strict=True):
                     await backlog.work_on(waiting, fate)
                     waiting = await backlog.file_ticket()
                     backlog.days += days
+                if week == week_of_rule:
+                    await backlog.tell(KEY, GroupRecorded(record=GroupRecord(told=("A new rule",))))
                 await backlog.prune()
+                await backlog.settle()
             assert not await backlog.faults()
             group = await backlog.jobs().group("", GROUP.name)
             assert (group.spec.usd, group.ledger.total.usd) == (GROUP.usd, week * len(FATES))
@@ -177,7 +192,8 @@ def test_the_data_of_a_busy_backlog_stops_growing_and_its_budget_holds(backlog):
         async with backlog.running():
             await backlog.settle()
             await Admissions(backlog.connect()).update()
-        assert (await backlog.jobs().group("", GROUP.name)).ledger.total.usd == TICKETS
+        group = await backlog.jobs().group("", GROUP.name)
+        assert (group.ledger.total.usd, group.told) == (TICKETS, ("An old rule", "A new rule"))
         assert (await backlog.jobs().job(waiting)).waits_for_group, "the budget is used up"
 
     asyncio.run(run())

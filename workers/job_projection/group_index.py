@@ -1,9 +1,10 @@
 """The entries of groups in the index of jobs.
 
-~g:NAME OWNER JOB       it is in the working set of this group; holds its `GroupMember`
+~d:NAME OWNER ~         the group's own `GroupRecord`
+~g:NAME OWNER JOB       the job is in the working set of this group; holds its `GroupMember`
 ~k:OWNER KEY NAME JOB   it is for a ticket with this key, finished or not; holds its `GroupMember`
-~e:NAME OWNER RANK JOB  it holds a `GroupHistory` of this group; `ERASED_JOB` if a mark does
-~q:NAME OWNER JOB       it waits for its turn in this group, or the fleet has yet to look at its change
+~q:NAME OWNER JOB       it waits for its turn, or the fleet has yet to look at its change; `~`: the record's
+~e:NAME OWNER RANK JOB  on an old log, it holds a history of this group, as a `GroupRecord`; `~`: a mark does
 """
 
 from collections.abc import Iterable
@@ -11,17 +12,19 @@ from collections.abc import Iterable
 import msgspec
 
 from codeconvoy.schemas import decoding
-from codeconvoy.schemas.group.erased import groups_in
+from codeconvoy.schemas.deprecated.group_copies import convert_history, groups_in
+from codeconvoy.schemas.group.fold import is_settled
 from codeconvoy.schemas.group.record import GroupMember, member_of
-from codeconvoy.schemas.group_records import GroupHistory
+from codeconvoy.schemas.group_records import GroupHistory, GroupRecord
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.topics import partition_of
+from codeconvoy.schemas.topics import group_key, partition_of, split_group_key
 from codeconvoy.workers.runtime.projection.job_index import END, LAST_MS
 from codeconvoy.workers.runtime.store.partition_state import INDEX
 
 WAITING = f"{INDEX}q:"
+RECORD = f"{INDEX}d:"
 HISTORY = f"{INDEX}e:"
-ERASED_JOB = "~"
+NO_JOB = "~"
 """It sorts after any id, so a job's own history applies as long as the job exists."""
 
 
@@ -29,9 +32,13 @@ def by_group(owner: str, name: str) -> str:
     return f"{INDEX}g:{name}{END}{owner}{END}"
 
 
+def by_ticket_owner(owner: str) -> str:
+    return f"{INDEX}k:{owner}{END}"
+
+
 def by_ticket(owner: str, key: str, group: str = "") -> str:
     """Return the index prefix of an owner's tickets with a key: in one group, or else in all."""
-    in_all_groups = f"{INDEX}k:{owner}{END}{key}{END}"
+    in_all_groups = by_ticket_owner(owner) + key + END
     return f"{in_all_groups}{group}{END}" if group else in_all_groups
 
 
@@ -43,28 +50,44 @@ def member_in(raw: bytes) -> GroupMember:
     return decoding.from_msgpack(raw, type=GroupMember)
 
 
-def history_in(raw: bytes) -> GroupHistory:
-    return decoding.from_msgpack(raw, type=GroupHistory)
+def record_entry(key: str) -> str:
+    return _name_entry(RECORD, key, NO_JOB)
 
 
-def group_of(waiting_entry: str) -> tuple[str, str]:
-    """Return the owner and the name of the group in which a job waits."""
-    name, owner, _ = waiting_entry.removeprefix(WAITING).split(END, 2)
+def record_in(raw: bytes | None) -> GroupRecord:
+    return GroupRecord() if raw is None else decoding.from_msgpack(raw, type=GroupRecord)
+
+
+def dump_record(key: str, record: GroupRecord) -> dict[str, bytes | None]:
+    return {
+        record_entry(key): None if record == GroupRecord() else msgspec.msgpack.encode(record),
+        _name_entry(WAITING, key, NO_JOB): None if is_settled(record) else b"",
+    }
+
+
+def _name_entry(prefix: str, key: str, job_id: str) -> str:
+    owner, name = split_group_key(key)
+    return prefix + END.join((name, owner, job_id))
+
+
+def group_of(entry: str) -> tuple[str, str]:
+    """Return the owner and the name of the group that an entry begins with."""
+    name, owner, _ = entry.partition(":")[2].split(END, 2)
     return owner, name
 
 
 def dump_erased(keys: Iterable[str], partition: int, partitions: int) -> dict[str, bytes]:
-    """Return the entries of erased groups. Each replaces that of its last job, in the same partition."""
+    """Return the entries of the groups in old marks. Each is in the partition of its last job."""
     entries: dict[str, bytes] = {}
     for group in groups_in(keys).values():
         if partition_of(group.last_job, partitions) == partition:
-            entries |= _of_history(group.owner, group.name, ERASED_JOB, group.history)
+            entries |= _of_history(group.owner, group.name, NO_JOB, group.history)
     return entries
 
 
 def _of_history(owner: str, name: str, job_id: str, history: GroupHistory) -> dict[str, bytes]:
     rank = f"{LAST_MS - history.number:011x}{END}"
-    return {history_of(owner, name) + rank + job_id: msgspec.msgpack.encode(history)}
+    return {history_of(owner, name) + rank + job_id: msgspec.msgpack.encode(convert_history(history))}
 
 
 def list_entries(job: JobState) -> dict[str, bytes]:
@@ -75,14 +98,12 @@ def list_entries(job: JobState) -> dict[str, bytes]:
     entries = {}
     if member.ticket:
         entries[by_ticket(job.owner, member.ticket, name) + job.job_id] = encoded
-    history = job.membership.history
+    history = job.membership.old_copies.history
     if history.number:
         entries |= _of_history(job.owner, name, job.job_id, history)
     if member.has_left:
         return entries
     entries[by_group(job.owner, name) + job.job_id] = encoded
-    marked_by = member.finished.number if member.finished else 0
-    awaits_mark = job.job_id in history.marks and history.number > marked_by
-    if member.is_waiting or member.unsettled or awaits_mark:
-        entries[WAITING + END.join((name, job.owner, job.job_id))] = b""
+    if member.is_waiting or member.unsettled:
+        entries[_name_entry(WAITING, group_key(job.owner, name), job.job_id)] = b""
     return entries

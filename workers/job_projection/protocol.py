@@ -59,6 +59,10 @@ class Jobs(Protocol):
         """
         ...
 
+    async def group_without_jobs(self, owner: str, name: str) -> JobGroup:
+        """Return a group with only its record, which can outlive its jobs."""
+        ...
+
     async def open_jobs(self, owner: str, ends: Sequence[int] = ()) -> Sequence[str]:
         """Return the ids of an owner's open jobs that await no admission. `ends` is as for `group`."""
         ...

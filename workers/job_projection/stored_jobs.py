@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from heapq import nlargest
 
@@ -10,14 +10,14 @@ from typing_extensions import override
 
 from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.group.record import GroupMember, JobGroup
-from codeconvoy.schemas.group_records import GroupHistory
+from codeconvoy.schemas.group_records import GroupRecord
 from codeconvoy.schemas.job.cost import account_ledger
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.results import Imported
-from codeconvoy.schemas.topics import partition_of
+from codeconvoy.schemas.topics import group_key, partition_of
 from codeconvoy.workers.job_projection import group_index, pull_index
 from codeconvoy.workers.job_projection.job_search import latest_first
 from codeconvoy.workers.job_projection.protocol import RECENT_JOBS, Jobs
@@ -84,7 +84,7 @@ class StoredJobs(Jobs):
     async def group(
         self, owner: str, name: str, ends: Sequence[int] = (), tickets: Collection[str] = ()
     ) -> JobGroup | None:
-        await self._reach(ends)
+        await self.reach(ends)
         members = await self._members([group_index.by_group(owner, name)])
         targets = {member.target for member in members.values()}
         keys = {*tickets, *(member.ticket for member in members.values())} - {""}
@@ -94,10 +94,30 @@ class StoredJobs(Jobs):
                 members[member.job_id] = member
         if not members:
             return None
-        # Read last, so that it includes each job that was seen with a mark.
-        latest = await self.fields.find(self.partitions, [group_index.history_of(owner, name)], limit=1)
-        history = group_index.history_in(latest[min(latest)]) if latest else GroupHistory()
-        return JobGroup(sorted(members.values(), key=lambda job: (job.submitted_at, job.job_id)), history)
+        ordered = sorted(members.values(), key=lambda job: (job.submitted_at, job.job_id))
+        # The record is read last, so that it includes each job that was seen with a mark.
+        return replace(await self.group_without_jobs(owner, name), members=ordered)
+
+    @override
+    async def group_without_jobs(self, owner: str, name: str) -> JobGroup:
+        own = group_index.record_entry(group_key(owner, name))
+        old = group_index.history_of(owner, name)
+        found = dict(await self.fields.find(self.partitions, [own, old], limit=1))
+        stored = group_index.record_in(found.pop(own, None))
+        return JobGroup((), stored, [group_index.record_in(found[min(found)])] if found else ())
+
+    async def group_records(self) -> Mapping[tuple[str, str], GroupRecord]:
+        """Return the stored records of all groups, by owner and name."""
+        entries = await self.fields.find(self.partitions, [group_index.RECORD])
+        return {group_index.group_of(entry): group_index.record_in(raw) for entry, raw in entries.items()}
+
+    async def has_group_job(self, owner: str, name: str, besides: Set[str] = frozenset()) -> bool:
+        """Return whether a group has a job, also outside its working set."""
+        for prefix in (group_index.by_group(owner, name), group_index.by_ticket_owner(owner)):
+            members = (await self._members([prefix])).values()
+            if any(member.group.name == name and member.job_id not in besides for member in members):
+                return True
+        return False
 
     async def _members(self, prefixes: Sequence[str]) -> dict[str, GroupMember]:
         entries = await self.fields.find(self.partitions, prefixes) if prefixes else {}
@@ -105,12 +125,12 @@ class StoredJobs(Jobs):
 
     @override
     async def open_jobs(self, owner: str, ends: Sequence[int] = ()) -> Sequence[str]:
-        await self._reach(ends)
+        await self.reach(ends)
         return await self.find([job_index.open_of(owner)])
 
     @override
     async def queued_jobs(self, owner: str, ends: Sequence[int] = ()) -> Sequence[str]:
-        await self._reach(ends)
+        await self.reach(ends)
         return await self.find([job_index.queued_of(owner)])
 
     @override
@@ -128,7 +148,7 @@ class StoredJobs(Jobs):
 
     @override
     async def account(self, first_job: str, ends: Sequence[int]) -> Ledger:
-        await self._reach(ends)
+        await self.reach(ends)
         return account_ledger(await self.on_account(first_job))
 
     async def on_account(self, first_job: str) -> Sequence[JobState]:
@@ -141,7 +161,7 @@ class StoredJobs(Jobs):
     ) -> Mapping[str, PullRecord]:
         if not (prefixes := [*map(pull_index.by_pull_request, workspaces)]):
             return {}
-        await self._reach(ends)
+        await self.reach(ends)
         jobs = map(pull_index.pull_job_in, (await self.fields.find(self.partitions, prefixes)).values())
         by_workspace: dict[str, list[PullJob]] = {}
         for job in sorted(jobs, key=lambda job: (job.submitted_at, job.job_id)):
@@ -153,11 +173,13 @@ class StoredJobs(Jobs):
         entries = await self.fields.find(self.partitions, [pull_index.OPEN_PULL])
         return await self.pull_requests(set(map(pull_index.workspace_of, entries)))
 
-    async def _reach(self, ends: Sequence[int]) -> None:
-        async def reach(partition: int, end: int) -> None:
+    async def reach(self, ends: Sequence[int]) -> None:
+        """Wait until the projection has reached these offsets of the partitions of `jobs`."""
+
+        async def wait(partition: int, end: int) -> None:
             await self.fields.read(partition, (), lambda offset, _: offset >= end)
 
-        await asyncio.gather(*(reach(partition, end) for partition, end in enumerate(ends) if end))
+        await asyncio.gather(*(wait(partition, end) for partition, end in enumerate(ends) if end))
 
     @override
     async def waiting_groups(self) -> set[tuple[str, str]]:

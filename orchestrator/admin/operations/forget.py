@@ -15,7 +15,7 @@ from functools import cached_property, partial
 
 from codeconvoy.orchestrator.admin.audit.refold import Refold
 from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
-from codeconvoy.orchestrator.admin.operations.group_handover import find_heir, hand_on_group, read_groups
+from codeconvoy.orchestrator.admin.operations.group_erasure import empty_groups, read_groups, record_costs
 from codeconvoy.orchestrator.fleet.client_records import write, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
@@ -25,6 +25,7 @@ from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.submissions import SUBMISSIONS
 from codeconvoy.schemas.attachments import joined
 from codeconvoy.schemas.errors import BadInput, PartitionLost
+from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.job.cost import account_of, costs_by_job
 from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState
 from codeconvoy.schemas.job.work_kinds import queue_of
@@ -33,7 +34,7 @@ from codeconvoy.schemas.queues import queue_name
 from codeconvoy.schemas.ticket.erased import issue_keys
 from codeconvoy.schemas.topics import Topics, check_queue, file_key, partition_of, split_file_key
 from codeconvoy.workers.detector.answers import DETECTOR
-from codeconvoy.workers.job_projection.group_index import ERASED_JOB, HISTORY, dump_erased
+from codeconvoy.workers.job_projection.group_index import HISTORY, NO_JOB, dump_erased
 from codeconvoy.workers.job_projection.projector import JOBS, JobProjector
 from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 from codeconvoy.workers.llm.safeguards.budget_scopes import group_name
@@ -167,7 +168,7 @@ async def look(fleet: Fleet, workspace: str) -> Known:
     others = remembered - {workspace}
     job_ids = frozenset(job.job_id for job in own)
     groups = await read_groups(projection, job_ids)
-    ending = [group for group in groups if await find_heir(projection, group, job_ids) is None]
+    ending = [one for one in groups if not await projection.has_group_job(one.owner, one.spec.name, job_ids)]
     return Known(
         workspace,
         job_ids,
@@ -259,13 +260,15 @@ async def erase_states(fleet: Fleet, known: Known) -> int:
         BadInput: the workspace has got another job meanwhile.
         PartitionLost: a process takes a partition back again and again.
     """
-    group_keys = await hand_on_groups(fleet, known.jobs)
+    groups = await record_group_costs(fleet, known.jobs)
     for job_id, costs in known.handed_on.items():
         await write_fact(fleet, job_id, costs, known.workspace)
-    await _mark(fleet, known, group_keys, is_final=False)
+    await _mark(fleet, known, is_final=False)
     erased = await stop_repeats(fleet, known.erasure)
-    await _mark(fleet, known, group_keys, is_final=True)
-    return erased + await erase_fields(fleet, known.erasure)
+    await _mark(fleet, known, is_final=True)
+    erased += await erase_fields(fleet, known.erasure)
+    await empty_groups(fleet, await _jobs_of(fleet), groups)
+    return erased
 
 
 async def stop_repeats(fleet: Fleet, erasure: Erasure) -> int:
@@ -285,23 +288,22 @@ async def erase_fields(fleet: Fleet, erasure: Erasure) -> int:
     return sum([await _change_all(fleet, name, find) for name, find in finders.items()])
 
 
-async def hand_on_groups(fleet: Fleet, leaving: frozenset[str]) -> list[str]:
-    """Give each group's limits and spending to a job that stays. Return the keys of groups without one."""
-    return [
-        erased.key
-        for group in await read_groups(await _jobs_of(fleet), leaving)
-        if (erased := await hand_on_group(fleet, group, leaving, partial(_jobs_of, fleet)))
-    ]
+async def record_group_costs(fleet: Fleet, erased: frozenset[str]) -> Sequence[JobGroup]:
+    """Add the costs of some jobs to the totals of their groups, and return those groups."""
+    groups = await read_groups(await _jobs_of(fleet), erased)
+    for group in groups:
+        await record_costs(fleet, group, erased, partial(_jobs_of, fleet))
+    return groups
 
 
-async def _mark(fleet: Fleet, known: Known, group_keys: Collection[str], *, is_final: bool) -> None:
+async def _mark(fleet: Fleet, known: Known, *, is_final: bool) -> None:
     topics = fleet.topics
     ends = await _read_ends(fleet, known)
     if await _is_projected(fleet) and (new := await _jobs_using(fleet.jobs(), known.workspace, known.jobs)):
         reason = f"job {new[0].job_id} has begun in {known.workspace!r} meanwhile"
         raise BadInput("WORKSPACE", reason, "It is not forgotten. Try again after the job's end")
     # The lasting keys come first: once the jobs are hidden, an interrupted command can't find them again.
-    keys = {GROUPS: group_keys, ISSUES: known.issue_keys, **known.erasure.keys_by_topic(topics)}
+    keys = {ISSUES: known.issue_keys, **known.erasure.keys_by_topic(topics)}
     marks = marks_of(keys, ends, is_final=is_final)
     await write(fleet, [mark.outgoing(topics.dead_letters) for mark in marks])
 
@@ -403,7 +405,7 @@ async def _erasure_of_jobs(
 ) -> dict[str, bytes | None]:
     """Return the changes that leave the projection of jobs as a rebuild would."""
     histories = await store.find(partition, [HISTORY])
-    stored = {entry: value for entry, value in histories.items() if job_of(entry) == ERASED_JOB}
+    stored = {entry: value for entry, value in histories.items() if job_of(entry) == NO_JOB}
     wanted = dump_erased((await log.marks()).hidden.keys_on(GROUPS), partition, log.topics.partitions)
     return await _erasure_of(erasure, JOBS, store, partition) | diff_fields(stored, wanted)
 

@@ -12,6 +12,7 @@ from redis.asyncio.lock import Lock
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.admin.operations.forget import Erasure, erase_fields, erase_keys
+from codeconvoy.orchestrator.admin.operations.group_erasure import empty_groups
 from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
@@ -67,6 +68,7 @@ async def complete_runs(fleet: Fleet, log: LogReader) -> bool:
             await fleet.prompts().forget_all(erasure.workspaces)
             await erase_keys(fleet, erasure)
             await erase_fields(fleet, erasure)
+            await empty_groups(fleet, fleet.jobs())
         await write_marks(fleet, [ForgetMark("", (), {}, is_final=False, run=run, ends_run=True)])
     return bool(runs)
 

@@ -7,10 +7,10 @@ from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.schemas.attachments import joined
-from codeconvoy.schemas.group.history import is_finished
 from codeconvoy.schemas.group.life import TargetStep, plan_group
 from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup, member_of, ticket_digest
 from codeconvoy.schemas.group.states import TargetState
+from codeconvoy.schemas.group.totals import is_finished
 from codeconvoy.schemas.job.cost import account_of
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.pull_request.record import PullRecord, pull_job_of
@@ -73,7 +73,7 @@ def hold_of_group(group: JobGroup, pulls: Mapping[str, PullRecord]) -> PruneHold
 def needed_members(
     group: JobGroup, pulls: Mapping[str, PullRecord], *, gives_up: bool
 ) -> Sequence[GroupMember]:
-    """Return the jobs that stay as long as their group does. At least one has to hold its history."""
+    """Return the jobs that stay as long as their group does. `convoy status` needs one to find it."""
     if group.pilot:  # it counts the targets that have begun
         return group.members
     steps = plan_group(group, pulls)

@@ -25,13 +25,16 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobFact
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed, StoredResult, WorkspaceOpened
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.schemas.topics import partition_of, split_file_key
+from codeconvoy.schemas.topics import is_group_key, partition_of, split_file_key
 from codeconvoy.schemas.workspace.base_tree import MAX_LISTING_AGE_MS
 from codeconvoy.workers.llm.safeguards.budget_scopes import DAY_MS, day_of
 from codeconvoy.workers.runtime.bus.dead_letter import SKIP
 from codeconvoy.workers.runtime.bus.forgotten import FORGET, Ends, MarkedKeys, is_before
 from codeconvoy.workers.runtime.bus.protocol import Record, TopicPartition
 from codeconvoy.workers.runtime.bus.record_limits import key_bytes
+
+COPY_SOURCE = "prune"
+"""The source of the copy of a group's record, which replaces the facts before a cut."""
 
 
 class _NamesJob(msgspec.Struct):
@@ -64,6 +67,8 @@ class LogScan:
         """The keys on `results` of each workspace. No job names those of the gate's runs."""
         self.changed_jobs: set[str] = set()
         """The jobs of which the last `read_up_to` has found facts."""
+        self.group_offsets: dict[str, int] = {}
+        """The offset of the first fact about each group, by its key."""
 
     async def read_up_to(self, ends: Ends) -> None:
         self._hidden = (await self._log.marks()).hidden
@@ -74,12 +79,17 @@ class LogScan:
                 partition = self.partitions[at]
                 if partition.end < end:
                     async for record in self._log.records(at, partition.end, end):
-                        if topic != self._topics.dead_letters or not is_mark(record):
-                            partition.offsets.setdefault(await self._use_of(record), []).append(record.offset)
+                        if (use := await self._use_of(record)) is not None:
+                            partition.offsets.setdefault(use, []).append(record.offset)
                     partition.end = end
 
-    async def _use_of(self, record: Record) -> RecordUse:
+    async def _use_of(self, record: Record) -> RecordUse | None:
+        """Return None for a record that is no reason for a cut, and is appended again if one deletes it."""
         topics = self._topics
+        if record.topic == topics.dead_letters and is_mark(record):
+            return None
+        if record.topic == topics.jobs and is_group_key(record.key):
+            return await self._of_group_fact(record)
         if record.topic == topics.jobs:
             return await self._of_fact(record)
         if record.topic == topics.proposals:
@@ -93,6 +103,11 @@ class LogScan:
         if record.topic in (topics.submissions, topics.submission_answers, topics.submission_updates):
             return self._of_job(record, _job_in_json(record))
         return self._of_task_or_letter(record)
+
+    async def _of_group_fact(self, record: Record) -> RecordUse | None:
+        self.group_offsets.setdefault(record.key, record.offset)
+        fact = await self._log.value(record, JobFact)
+        return None if fact and fact.source == COPY_SOURCE else RecordUse()
 
     async def _of_fact(self, record: Record) -> RecordUse:
         if (fact := await self._log.value(record, JobFact)) is None:

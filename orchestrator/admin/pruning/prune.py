@@ -4,7 +4,8 @@
 2. As for `convoy forget`, the folds read these marks, and stop repeating the subjects' records.
 3. If all of these are still finished, one final mark decides. Otherwise the run ends, and another begins.
 4. `completion` erases the states, and ends the run.
-5. The partitions are cut. No fold uses those records any more, so any part of the cuts may be missing.
+5. Marks and the records of groups are appended again, and the partitions are cut. No fold needs the records
+   before a cut any more, so any part of the cuts may be missing.
    If marks expire, that happens within another run, whose completion erases their fields.
 """
 
@@ -17,7 +18,7 @@ from redis.asyncio.lock import Lock
 from codeconvoy.orchestrator.admin.operations import forget
 from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
 from codeconvoy.orchestrator.admin.pruning.completion import complete_runs, locked, write_marks
-from codeconvoy.orchestrator.admin.pruning.log_scan import is_mark
+from codeconvoy.orchestrator.admin.pruning.log_scan import COPY_SOURCE, is_mark
 from codeconvoy.orchestrator.admin.pruning.old_marks import plan_marks
 from codeconvoy.orchestrator.admin.pruning.plan import PrunePlan, SubjectKind
 from codeconvoy.orchestrator.admin.pruning.survey import FleetSurvey
@@ -25,15 +26,10 @@ from codeconvoy.orchestrator.admin.pruning.watch import request_cleaning
 from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.group.record import ticket_digest
+from codeconvoy.schemas.job_facts import GroupRecorded
 from codeconvoy.schemas.ticket.erased import issue_keys
-from codeconvoy.workers.runtime.bus.forgotten import (
-    GROUPS,
-    ISSUES,
-    TICKETS,
-    ForgetMark,
-    mark_in,
-    partition_of_marks,
-)
+from codeconvoy.schemas.topics import group_key, partition_of
+from codeconvoy.workers.runtime.bus.forgotten import ISSUES, TICKETS, ForgetMark, mark_in, partition_of_marks
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
 
 ATTEMPTS = 3
@@ -100,10 +96,10 @@ async def _open_run(survey: FleetSurvey, plan: PrunePlan, run: str) -> None:
     fleet = survey.fleet
     erasure = forget.Erasure(*map(plan.names, (SubjectKind.WORKSPACE, SubjectKind.JOB, SubjectKind.RESULT)))
     jobs = [survey.jobs[job_id] for job_id in erasure.jobs if job_id in survey.jobs]
-    groups = await forget.hand_on_groups(fleet, erasure.jobs)
+    await forget.record_group_costs(fleet, erasure.jobs)
     # An issue is not refused: its status comment shows that the label has had its effect.
     tickets = {ticket_digest(job.spec) for job in jobs if job.spec and job.spec.ticket and not job.spec.issue}
-    keys = {GROUPS: groups, TICKETS: tickets, ISSUES: issue_keys(jobs), **erasure.keys_by_topic(fleet.topics)}
+    keys = {TICKETS: tickets, ISSUES: issue_keys(jobs), **erasure.keys_by_topic(fleet.topics)}
     await write_marks(fleet, forget.marks_of(keys, survey.ends, is_final=False, run=run))
     await forget.stop_repeats(fleet, erasure)
 
@@ -119,10 +115,31 @@ async def _cut(survey: FleetSurvey, plan: PrunePlan, admin: BrokerAdmin) -> None
     if marks.offset:
         offsets[at] = marks.offset
     await _copy_marks(survey, offsets, marks.copies)
+    await _copy_groups(survey, offsets)
     if marks.has_expired:
         await write_marks(fleet, [ForgetMark("", (), {}, is_final=True, run=uuid.uuid4().hex)])
     await asyncio.to_thread(admin.cut, offsets)
     await complete_runs(fleet, survey.log)
+
+
+async def _copy_groups(survey: FleetSurvey, offsets: Mapping[TopicPartition, int]) -> None:
+    """Append the whole record of each group that has a fact below these offsets."""
+    fleet = survey.fleet
+    cuts = {at.partition: offset for at, offset in offsets.items() if at.topic == fleet.topics.jobs}
+    firsts = survey.group_offsets
+    keys = {key for key in firsts if firsts[key] < cuts.get(partition_of(key, fleet.topics.partitions), 0)}
+    if not keys:
+        return
+    projection = fleet.jobs()
+    ends = await survey.log.ends(fleet.topics.jobs)
+    await projection.reach([ends[number] for number in sorted(ends)])
+    facts = fleet.facts(COPY_SOURCE)
+    copies = [
+        facts.outgoing(key, uuid.uuid4().hex, GroupRecorded(record=record), fleet.now())
+        for group, record in (await projection.group_records()).items()
+        if (key := group_key(*group)) in keys
+    ]
+    await write(fleet, copies)
 
 
 async def _copy_marks(

@@ -68,6 +68,7 @@ class FleetSurvey:
         self._remotes = RemoteObserver(fleet.cache, on_note)
         self._scan = LogScan(fleet, self.log, before)
         self._subjects = self._scan.subjects
+        self.group_offsets = self._scan.group_offsets
 
     def plan(self, allowed: Set[PruneSubject] | None = None) -> PrunePlan:
         return plan_pruning(self._subjects, self._scan.partitions, self.before, allowed)

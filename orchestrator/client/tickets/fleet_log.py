@@ -36,8 +36,6 @@ from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.group.budget import decide_budget
 from codeconvoy.schemas.group.command import ci_of, goal_of, with_merge_switch
-from codeconvoy.schemas.group.erased import groups_in
-from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.group.wishes import switch_merging
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.steering.task_commands import takes_messages
@@ -58,7 +56,7 @@ from codeconvoy.schemas.ticket.life import (
 )
 from codeconvoy.schemas.ticket.seen import IssueCommand, TicketRecord
 from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
-from codeconvoy.workers.runtime.bus.forgotten import GROUPS, ISSUES
+from codeconvoy.workers.runtime.bus.forgotten import ISSUES
 from codeconvoy.workers.runtime.projection.task_records import latest_draft
 
 LOCK_SECONDS = 15.0
@@ -164,9 +162,9 @@ class FleetTickets(TicketLog):
 
     async def _with_kept_budget(self, asked: GroupSpec) -> GroupSpec:
         """Return the limits for a group without a job. A user's change of its budget outlives its jobs."""
-        groups = groups_in((await self._log.marks()).hidden.keys_on(GROUPS))
-        if erased := groups.get((self._plan.owner, asked.name)):
-            return replace(asked, usd=decide_budget(JobGroup((), erased.history), asked.usd))
+        kept = await self._jobs.group_without_jobs(self._plan.owner, asked.name)
+        if kept.record.limits is not None:
+            return replace(asked, usd=decide_budget(kept, asked.usd))
         return asked
 
     @override

@@ -4,7 +4,7 @@ A decision is made under a lock, and from an index that has reached the end of t
 earlier ones, whichever worker has made them. Nothing is remembered: a step that is lost is taken again, and
 a job's id follows from the job before it.
 
-The index lists a group while a job waits, or has changed since the fleet last found nothing to do.
+The index lists a group while a job waits, or if it has changed since the fleet last found nothing to do.
 """
 
 from collections.abc import Mapping, Sequence
@@ -15,18 +15,25 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import ALLOW_CI_CHANGES, as_wanted, with_merge_switch
-from codeconvoy.schemas.group.history import plan_history
+from codeconvoy.schemas.group.fold import name_revision
 from codeconvoy.schemas.group.life import AdmitJob, CancelJob, StartJob, TargetStep, plan_group
 from codeconvoy.schemas.group.record import GroupTarget, JobGroup
+from codeconvoy.schemas.group.totals import plan_totals
 from codeconvoy.schemas.group_records import StartCause, TargetRequest
-from codeconvoy.schemas.job_facts import CancelRequested, FactPayload, JobAdmitted, TargetChanged
+from codeconvoy.schemas.job_facts import (
+    CancelRequested,
+    FactPayload,
+    GroupRecorded,
+    JobAdmitted,
+    TargetChanged,
+)
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.pull_request.record import REASON_CHARS, PullRecord
 
 STARTS_PER_TURN = 8
 """Planning a job may fetch its base, and admissions wait meanwhile."""
 AddressedFact = tuple[str, FactPayload]
-"""A job's id, and a fact for its log."""
+"""A job's id or the group's key, and a fact for its log."""
 
 
 class GroupFleet(Protocol):
@@ -95,12 +102,17 @@ async def _take_steps(fleet: GroupFleet, group: JobGroup, pulls: Mapping[str, Pu
 def _bookkeeping(
     group: JobGroup, pulls: Mapping[str, PullRecord], steps: Mapping[str, TargetStep]
 ) -> list[AddressedFact]:
-    """Return the facts that take finished tickets out of a group, and then an idle group out of the index."""
-    if facts := plan_history(group, pulls, steps):
+    """Return the facts that complete a group's record, and then take an idle group out of the index."""
+    if facts := plan_totals(group, pulls, steps):
         return list(facts.items())
-    if any(step.is_busy for step in steps.values()):
-        return []
-    return [(job.job_id, TargetChanged(settled=job.unsettled)) for job in group.members if job.unsettled]
+    record = group.record
+    due: list[AddressedFact] = []
+    if not any(step.is_busy for step in steps.values()):
+        record = replace(record, settled=name_revision(record))
+        due += ((job.job_id, TargetChanged(settled=job.unsettled)) for job in group.members if job.unsettled)
+    if record != group.stored:
+        due.append((group.key, GroupRecorded(record=record)))
+    return due
 
 
 async def _admission(fleet: GroupFleet, group: JobGroup, target: GroupTarget, job_id: str) -> JobAdmitted:

@@ -1,8 +1,10 @@
 """A job that is queued or in a group waits, without a task or a deadline, until it is admitted.
 
-Its log also keeps wishes for its group and target. `schemas.group.life` decides what follows from them.
+Its log also keeps wishes for its target, since a dropped job must not push. `schemas.group.life` decides what
+else follows from them.
 """
 
+from codeconvoy.schemas.deprecated.group_copies import count_changes
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group_records import TargetRequest
 from codeconvoy.schemas.job.state_parts.features import NEVER, Membership
@@ -56,21 +58,18 @@ def admit(step: Step, fact: JobAdmitted) -> None:
 
 
 def on_group_changed(step: Step, fact: GroupChanged) -> None:
+    """Fold a fact of an old log. A group now has its own key."""
     membership = step.job.membership
-    if membership.group and membership.group.name == fact.group.name and fact.at > membership.stated_at:
-        step.change(membership=membership.updated(group=fact.group, stated_at=fact.at))
-    if membership.group and fact.wakes_group:
-        _note_change(step)
-    if membership.group and fact.unusable is not None:
-        step.change(membership=step.job.membership.updated(unusable=fact.unusable))
-    if membership.group and fact.pull_request is not None:
-        step.change(membership=step.job.membership.updated(pull_request=fact.pull_request))
-    if membership.group and fact.command is not None:
-        _note_change(step, command=fact.command)
-    if membership.group and fact.history and fact.history.number > membership.history.number:
-        step.change(membership=step.job.membership.updated(history=fact.history))
-    if membership.group and fact.told:
-        _note_change(step, told=tuple(dict.fromkeys((*membership.told, *fact.told))))
+    if membership.group is None:
+        return
+    if membership.group.name == fact.group.name and fact.at > membership.stated_at:
+        membership = membership.updated(group=fact.group, stated_at=fact.at)
+    membership = membership.updated(
+        old_copies=membership.old_copies.after(fact),
+        pull_request=fact.pull_request or membership.pull_request,
+        changes=membership.changes + count_changes(fact),
+    )
+    step.change(membership=membership)
 
 
 def on_target_changed(step: Step, fact: TargetChanged) -> None:

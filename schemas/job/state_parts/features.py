@@ -11,15 +11,9 @@ import msgspec
 
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.carried import CarriedChange
+from codeconvoy.schemas.deprecated.group_copies import GroupCopies
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.group_records import (
-    FinishMark,
-    GroupHistory,
-    StartCause,
-    StatedCommand,
-    TargetRequest,
-    WantedVersion,
-)
+from codeconvoy.schemas.group_records import FinishMark, StartCause, TargetRequest, WantedVersion
 from codeconvoy.schemas.job_facts import MergeBegun, Submission
 from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage
@@ -169,20 +163,17 @@ class Membership(Part, frozen=True, kw_only=True):
 
     group: GroupSpec | None = None
     stated_at: int = 0
-    """The time when the group's limits were set; 0 if they are only a copy of an earlier job's."""
+    """The time when the job's submission has set these limits; 0 if they are only a copy of the group's."""
     is_waiting: bool = False
     chooses_workspace: bool = False
     """The flag of the job's submission, kept for its import."""
     usd: float = 0.0
     """The group's budget when the job was admitted."""
     is_approved: bool = False
-    """A person has approved the group's pilot through this job."""
-    unusable: Mapping[str, str] = {}
-    """The group's targets that have got no job, with the reasons. One job holds them for the group."""
+    """A producer has approved the group's pilot with the command `proceed` for this job."""
+    old_copies: GroupCopies = GroupCopies()
     pull_request: PullRequestLink | None = None
     """The pull request that was opened after the job's end."""
-    command: StatedCommand | None = None
-    told: tuple[str, ...] = ()
     cause: StartCause | None = None
     version: int = 0
     """The `WantedVersion.number` whose options the job has."""
@@ -200,7 +191,6 @@ class Membership(Part, frozen=True, kw_only=True):
     """Finished work has to pass a changed check, even if its base does not."""
     progress: IssueProgress = IssueProgress()
     shown_state: str = ""
-    history: GroupHistory = GroupHistory()
     finished: FinishMark | None = None
     queued_at: int = 0
     """See `JobSubmitted.queued_at`."""

@@ -4,12 +4,14 @@ from contextlib import nullcontext
 
 from codeconvoy.orchestrator.upkeep.groups.advancing import advance_group
 from codeconvoy.schemas.budget import NANO, Amounts
+from codeconvoy.schemas.group import fold as group_fold
 from codeconvoy.schemas.group.record import with_ticket_workspace
-from codeconvoy.schemas.group_records import TargetRequest
+from codeconvoy.schemas.group_records import GroupRecord, TargetRequest
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, TargetChanged
 from codeconvoy.schemas.job_spec import GroupSpec, TaskSpec
-from codeconvoy.schemas.topics import partition_of
+from codeconvoy.schemas.topics import group_key, partition_of
+from codeconvoy.workers.job_projection.group_index import dump_record
 from codeconvoy.workers.job_projection.projector import dump_index
 from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
@@ -17,6 +19,7 @@ from codeconvoy.workers.runtime.store.partition_state import LIVE, Write
 from tests.support.worlds.job_world import JobWorld, spec, submitted
 
 GROUP = GroupSpec(name="backlog")
+KEY = group_key("", GROUP.name)
 PARTITIONS = 2
 _DOLLAR = Amounts(nano_usd=NANO)
 
@@ -28,12 +31,15 @@ class TicketBacklog:
         self.store = store
         self.jobs = StoredJobs(StoredFields(store), PARTITIONS)
         self.worlds = {}
+        self.record = GroupRecord()
         self._indexed = {}
+        self._submitted = 0
 
     def submit(self, ticket, group=GROUP, **fields):
         world = JobWorld()
-        world.state = JobState(job_id=f"job-{len(self.worlds)}")
-        world.now += len(self.worlds)
+        world.state = JobState(job_id=f"job-{self._submitted}")
+        world.now += self._submitted
+        self._submitted += 1
         tasks = (TaskSpec(role="agent"),)
         job = spec(files=(), tasks=tasks, workspace="", group=group, ticket=str(ticket), **fields)
         world.say(submitted(with_ticket_workspace(job)))
@@ -51,6 +57,11 @@ class TicketBacklog:
 
     async def project(self):
         changes = [{LIVE: b"1"} for _ in range(PARTITIONS)]
+        changes[partition_of(KEY, PARTITIONS)] |= dump_record(KEY, self.record)
+        for job_id in self._indexed.keys() - self.worlds.keys():
+            changes[partition_of(job_id, PARTITIONS)] |= dict.fromkeys(
+                dump_index(None, self._indexed.pop(job_id))
+            )
         for job_id, world in self.worlds.items():
             if (before := self._indexed.get(job_id)) is not world.state:
                 changes[partition_of(job_id, PARTITIONS)] |= dump_index(before, world.state)
@@ -75,11 +86,15 @@ class TicketBacklog:
         return nullcontext(enter_result=True)
 
     async def read(self, *, is_current):
-        return await self.jobs.group("", GROUP.name), {}
+        group = await self.jobs.group("", GROUP.name)
+        return (group, {}) if group else None
 
     async def spec(self, job_id):
         return self.worlds[job_id].state.spec
 
     async def write(self, facts):
-        for job_id, fact in facts:
-            self.worlds[job_id].say(fact)
+        for key, fact in facts:
+            if key == KEY:
+                self.record = group_fold.fold(self.record, fact)
+            else:
+                self.worlds[key].say(fact)

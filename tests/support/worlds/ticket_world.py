@@ -15,9 +15,9 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.client.tickets.backlog import TicketBacklog
 from codeconvoy.orchestrator.client.tickets.intake import Intake
 from codeconvoy.orchestrator.views.groups.group import view_group
-from codeconvoy.schemas.group.history import is_finished
 from codeconvoy.schemas.group.life import AdmitJob, CancelJob
 from codeconvoy.schemas.group.record import GroupMember, JobGroup, MemberPull, member_of
+from codeconvoy.schemas.group.totals import is_finished
 from codeconvoy.schemas.group_records import TargetRequest
 from codeconvoy.schemas.job.state_parts.features import Membership, PullNotes
 from codeconvoy.schemas.job_facts import JobStatus

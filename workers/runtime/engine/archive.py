@@ -57,6 +57,10 @@ class ArchivingFold(FoldConsumer[S]):
     def shows_open_work(self, field: str, value: bytes, age: int) -> bool:
         """Return whether this field keeps its state in Redis, `age` offsets after the state's last record."""
 
+    def archives(self, key: str) -> bool:
+        """Return whether a state may be archived. Otherwise its offsets are not stored either."""
+        return True
+
     def is_kept(self, field: str) -> bool:
         """Return whether a field of an archived state can be read without the log."""
         return False

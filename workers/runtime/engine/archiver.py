@@ -110,6 +110,8 @@ class Archiver:
         """Record a batch's offsets by key. Return the archiver's fields, to be stored with the batch."""
         changes: FieldChanges = {}
         for key, offsets in folded.items():
+            if not self._fold.archives(key):
+                continue
             before, fields = self._restored.get(key) or (self._resident.get(key, KeyOffsets()), {})
             self._resident[key] = before.extended(offsets)
             changes.update(fields)

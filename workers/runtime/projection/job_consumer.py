@@ -1,19 +1,18 @@
 """What the orchestrator and the projector of jobs have in common."""
 
-from collections.abc import Mapping
+from typing import TypeVar
 
 from typing_extensions import override
 
 from codeconvoy.schemas.encoding.codec import Codec
-from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.topics import Topics
+from codeconvoy.schemas.topics import Topics, is_group_key
 from codeconvoy.workers.runtime.engine.archive import ArchivingFold
-from codeconvoy.workers.runtime.engine.fold_consumer import Wanted, not_loaded
 from codeconvoy.workers.runtime.projection import job_layout as job_states
-from codeconvoy.workers.runtime.store.reads import ReadFields
+
+S = TypeVar("S")
 
 
-class JobConsumer(ArchivingFold[JobState]):
+class JobConsumer(ArchivingFold[S]):
     """Base of the consumers of `jobs`, which all store a job's state in the same fields."""
 
     def __init__(self, codec: Codec, topics: Topics) -> None:
@@ -33,17 +32,5 @@ class JobConsumer(ArchivingFold[JobState]):
         return field.startswith(job_states.job_field("")) and job_states.header_in(value).is_open
 
     @override
-    def empty(self, key: str) -> JobState:
-        return JobState(job_id=key)
-
-    @override
-    async def load(self, wanted: Mapping[str, Wanted[JobState]], read: ReadFields) -> Mapping[str, JobState]:
-        return await job_states.load_all(not_loaded(wanted), read)
-
-    @override
-    def dump(self, key: str, before: JobState | None, after: JobState) -> Mapping[str, bytes | None]:
-        return job_states.dump(before, after)
-
-    @override
-    def weigh(self, state: JobState) -> int:
-        return job_states.weight_of(state)
+    def archives(self, key: str) -> bool:
+        return not is_group_key(key)  # `convoy prune` moves those records to other offsets

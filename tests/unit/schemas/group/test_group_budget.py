@@ -8,7 +8,6 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.client import groups
 from codeconvoy.schemas.budget import NANO, Amounts, Ledger
-from codeconvoy.schemas.group.history import plan_handover
 from codeconvoy.schemas.group.life import StartJob, plan_group
 from codeconvoy.schemas.group.record import GroupMember, JobGroup, member_of
 from codeconvoy.schemas.group_records import StartCause, TargetRequest
@@ -72,18 +71,31 @@ def test_the_option_is_remembered_after_a_record_of_a_producer(backlog, steering
     assert restart(steering, usd=400) == 400
 
 
-def test_the_history_and_an_heir_keep_both_amounts_without_the_old_jobs(backlog, steering):
+def test_the_record_keeps_both_amounts_without_the_old_jobs(backlog, steering):
     backlog.finish(0, group=STARTED)
     run(steering.change(usd=500))
     backlog.finish(*range(1, 13))
     run(backlog.settle())
     group = run(backlog.group())
     assert "job-0" not in [job.job_id for job in group.members]
-    heir = backlog.worlds["job-12"]
-    for facts in plan_handover(group, plan_group(group, {}), set(), member_of(heir.state)):
-        heir.say(facts["job-12"])
-    alone = JobGroup([member_of(heir.state)], heir.state.membership.history)
-    assert group.spec == alone.spec == replace(STARTED, usd=500)
+    assert group.spec == backlog.record.limits == replace(STARTED, usd=500)
+
+
+def test_a_change_wakes_an_idle_group_once(backlog, steering):
+    backlog.finish(0)
+    run(backlog.settle())
+    run(steering.change(usd=500))
+    run(backlog.project())
+    assert run(backlog.jobs.waiting_groups()) == {("", GROUP.name)}
+    run(backlog.settle())
+
+
+def test_a_group_records_its_approval_and_its_latest_unusable_targets(backlog, steering):
+    backlog.submit(1, replace(GROUP, pilot=1))
+    run(steering.approve())
+    run(steering.record_unusable({"/typo": "it is no repository", "/gone": "it is gone"}))
+    run(steering.record_unusable({"/gone": "it is gone"}))
+    assert (backlog.record.is_approved, backlog.record.unusable.reasons) == (True, {"/gone": "it is gone"})
 
 
 def test_a_change_on_an_old_log_does_not_wake_its_group(backlog):

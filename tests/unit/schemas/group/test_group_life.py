@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.upkeep.groups.advancing import advance_group
 from codeconvoy.orchestrator.views.groups.group import view_group
 from codeconvoy.schemas.budget import Amounts, Ledger
 from codeconvoy.schemas.commands import CancelCommand, action_of
+from codeconvoy.schemas.deprecated.group_copies import GroupCopies
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import as_wanted, check_difference, describe_difference, options_of
 from codeconvoy.schemas.group.failures import failure_of
@@ -62,7 +63,14 @@ SETUP = {"is_setup": True, "has_settings": True, "workspace": "setup"}
 
 def group_of(*jobs):
     usual = {"target": "/a", "group": GROUP, "status": JobStatus.SUCCEEDED, "command": StatedCommand()}
-    return JobGroup([GroupMember(job_id=str(number), **usual | job) for number, job in enumerate(jobs)])
+    members = []
+    for number, job in enumerate(jobs):
+        fields = usual | job
+        copy = GroupCopies(
+            **{name: fields.pop(name) for name in ("command", "told", "unusable") if name in fields}
+        )
+        members.append(GroupMember(job_id=str(number), old_copy=copy.as_record(), **fields))
+    return JobGroup(members)
 
 
 @pytest.mark.parametrize(
@@ -279,7 +287,7 @@ def test_a_group_has_its_latest_command_and_all_rules_pull_requests_and_unusable
     }
     group = group_of(first, RULE | {"target": "/b", "stated_at": 7, "command": StatedCommand(number=1)})
     assert group.spec == replace(GROUP, usd=5, rules=("First", "Be brief"))
-    assert (group.stated_at, group.command.number, group.pulls, group.unusable) == (
+    assert (group.record.stated_at, group.command.number, group.pulls, group.unusable) == (
         7,
         1,
         [OPEN["pull"]],
@@ -494,7 +502,7 @@ class OneJob(JobWorld):
         return self.state.membership.wanted_spec
 
     async def write(self, facts):
-        self.say(*(fact for _, fact in facts))
+        self.say(*(fact for key, fact in facts if key == self.state.job_id))
 
     async def start(self, group, target, cause):
         raise BadInput("convoy.toml", "it is invalid", "Correct it")

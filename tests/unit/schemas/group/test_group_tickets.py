@@ -15,13 +15,13 @@ from codeconvoy.orchestrator.views.groups.row_names import resolve_row
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.life import AdmitJob, Limit, plan_group
 from codeconvoy.schemas.group.record import GroupMember, JobGroup
-from codeconvoy.schemas.group_records import StatedCommand
-from codeconvoy.schemas.job_facts import GroupChanged, JobStatus
+from codeconvoy.schemas.group_records import GroupRecord, StatedCommand
+from codeconvoy.schemas.job_facts import GroupRecorded, JobStatus
 from codeconvoy.schemas.job_spec import Budget, PullRequestSpec, Retry
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.runtime.store.partition_state import MemoryStore
 from tests.support.worlds.job_world import spec
-from tests.support.worlds.ticket_backlog import GROUP, TicketBacklog
+from tests.support.worlds.ticket_backlog import GROUP, KEY, TicketBacklog
 
 
 class CountingStore(MemoryStore):
@@ -55,7 +55,7 @@ def test_a_thousand_finished_tickets_cost_what_ten_do(backlog):
     backlog.finish(*range(10))
     requests, entries = reads()
     backlog.finish(*range(10, 1000))
-    assert reads() == (requests, entries + 2)  # the latest history of each partition
+    assert reads() == (requests, entries)
     assert summary(backlog) == summary(backlog, "3") == "1,000 dropped; $1,000.00 spent"
     assert run(resolve_row(backlog.jobs, "/backlog:3")) == "job-3"
     header, first, *_, earlier, _ = group_lines(view_group(run(backlog.group()), {}), 0)
@@ -64,6 +64,7 @@ def test_a_thousand_finished_tickets_cost_what_ten_do(backlog):
     assert "990 finished earlier" in earlier
     rebuilt = TicketBacklog(MemoryStore())
     rebuilt.worlds = backlog.worlds
+    rebuilt.record = backlog.record
     assert run(rebuilt.group("3")) == run(backlog.group("3"))
 
 
@@ -85,13 +86,13 @@ def test_a_ticket_that_returns_counts_once_and_its_wishes_stay(backlog):
     backlog.finish(*range(1, 12))
     run(backlog.settle())
     backlog.finish(0)
-    backlog.worlds["job-1"].say(GroupChanged(group=GROUP, at=0, told=("Be brief",)))
+    run(backlog.write([(KEY, GroupRecorded(record=GroupRecord(told=("Be brief",))))]))
     assert run(backlog.group()).targets["/repo#0"].usd == 2
     assert summary(backlog) == "12 dropped; $13.00 of $300.00 spent"
     backlog.finish(*range(12, 22))
     run(backlog.settle())
     group = run(backlog.group())
-    assert (group.earlier_tickets, group.told) == ({"dropped": 12}, ["Be brief"])
+    assert (group.earlier_tickets, group.told) == ({"dropped": 12}, ("Be brief",))
     assert summary(backlog) == "22 dropped; $23.00 of $300.00 spent"
 
 
@@ -126,10 +127,11 @@ def test_the_budget_of_a_group_covers_the_tickets_that_have_left(backlog):
 
 def test_hopeless_tickets_pause_no_other():
     def member(key, **fields):
-        return GroupMember(job_id=key, target=key, ticket=key, group=GROUP, command=StatedCommand(), **fields)
+        return GroupMember(job_id=key, target=key, ticket=key, group=GROUP, **fields)
 
     failed = [member(key, status=JobStatus.FAILED, failure="same", has_changes=True) for key in "ab"]
-    assert plan_group(JobGroup([*failed, member("c", is_waiting=True)]), {})["c"].action == AdmitJob("c")
+    group = JobGroup([*failed, member("c", is_waiting=True)], GroupRecord(command=StatedCommand()))
+    assert plan_group(group, {})["c"].action == AdmitJob("c")
 
 
 def test_a_ticket_needs_a_plain_key_and_a_group():

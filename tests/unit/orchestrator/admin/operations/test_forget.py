@@ -23,12 +23,20 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.group import history
-from codeconvoy.schemas.job_facts import CallBegun, CallEnded, CancelRequested, GroupChanged, JobStatus
+from codeconvoy.schemas.group import totals
+from codeconvoy.schemas.group_records import GroupRecord, UnusableTargets
+from codeconvoy.schemas.job_facts import (
+    CallBegun,
+    CallEnded,
+    CancelRequested,
+    GroupChanged,
+    GroupRecorded,
+    JobStatus,
+)
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline, Retry, TaskSpec
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import ImportWork
-from codeconvoy.schemas.topics import Topics
+from codeconvoy.schemas.topics import Topics, group_key
 from codeconvoy.workers.llm.safeguards.budget_scopes import day_name, day_of, group_name
 from codeconvoy.workers.runtime.bus.dead_letter import dead_letter
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
@@ -315,7 +323,7 @@ def test_a_group_keeps_its_budget_and_spending_without_a_job(memory, ticket, is_
         await spend(usd=5, rules=("secret",))
         for spent in (6, 9):
             async with memory.running():  # as a command that is killed before its marks
-                await forget.hand_on_groups(memory.connect(), frozenset("w"))
+                await forget.record_group_costs(memory.connect(), frozenset("w"))
             await memory.forget()
             assert not await memory.jobs().summaries()
             if is_redis_empty:
@@ -323,6 +331,40 @@ def test_a_group_keeps_its_budget_and_spending_without_a_job(memory, ticket, is_
             group = await spend()
             assert (group.spec.usd, group.spec.rules, group.ledger.total.nano_usd) == (5, (), spent)
             assert not await memory.faults()
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize("is_old_log", [False, True])
+def test_a_group_keeps_its_unusable_targets_as_long_as_it_has_a_job(memory, is_old_log):
+    limits = GroupSpec(name="group")
+    reasons = {"/gone": "it is no repository"}
+    recorded = GroupRecorded(record=GroupRecord(unusable=UnusableTargets(number=1, reasons=reasons)))
+
+    async def add_job(name):
+        spec = msgspec.structs.replace(memory.spec("goal", name), group=limits)
+        for fact in (submitted(spec), CancelRequested(requested_by="ann")):
+            await memory.tell(name, fact)
+        await memory.end_of(name)
+
+    async def run():
+        async with memory.running():
+            for name in "wx":
+                await add_job(name)
+            if is_old_log:
+                await memory.tell("x", GroupChanged(group=limits, at=0, unusable=reasons))
+            else:
+                await memory.tell(group_key("", "group"), recorded)
+            await memory.settle()
+        await memory.forget("x")
+        async with memory.running():
+            await memory.settle()
+        assert (await memory.jobs().group("", "group")).unusable == reasons
+        await memory.forget("w")
+        async with memory.running():
+            await memory.settle()
+        assert await memory.jobs().group_records() == {}
+        assert not await memory.faults()
 
     asyncio.run(run())
 
@@ -402,8 +444,8 @@ def test_a_ceiling_does_not_get_its_money_back(memory, forgotten):
 
 @pytest.mark.parametrize("forgotten", ["x", "y", "xy", "yx"])
 def test_a_group_keeps_its_budget_and_the_costs_of_all_tickets(memory, monkeypatch, forgotten):
-    """Tickets w and x are in the history, which x holds. Only y knows that the budget was lowered."""
-    monkeypatch.setattr(history, "RECENT_TICKETS", 1)
+    """Tickets w and x are in the totals. As on an old log, only y knows that the budget was lowered."""
+    monkeypatch.setattr(totals, "RECENT_TICKETS", 1)
     merged = SimpleNamespace(state="merged", is_done=True, is_busy=False, needs_retry=False)
 
     async def read_group():
@@ -424,11 +466,11 @@ def test_a_group_keeps_its_budget_and_the_costs_of_all_tickets(memory, monkeypat
                 await memory.end_of(name)
             for _ in ("totals", "marks"):
                 group = await read_group()
-                for name, fact in history.plan_history(
-                    group, {}, dict.fromkeys(group.targets, merged)
-                ).items():
+                for name, fact in totals.plan_totals(group, {}, dict.fromkeys(group.targets, merged)).items():
                     await memory.tell(name, fact)
-            await memory.tell("y", GroupChanged(group=GroupSpec(name="group", usd=2), at=group.stated_at + 1))
+            await memory.tell(
+                "y", GroupChanged(group=GroupSpec(name="group", usd=2), at=group.record.stated_at + 1)
+            )
             await memory.settle()
         assert (await look(memory.connect(), "x")).group_usd == {}
         for name in forgotten:

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.admin.pruning.old_marks import plan_marks
-from codeconvoy.schemas.group.erased import ErasedGroup
+from codeconvoy.schemas.deprecated.group_copies import ErasedGroup
 from codeconvoy.schemas.group_records import GroupHistory
 from codeconvoy.workers.runtime.bus.forgotten import GROUPS, MARK_MS, TICKETS, ForgetMark
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition

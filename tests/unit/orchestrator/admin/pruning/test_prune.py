@@ -22,7 +22,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.attachments import NO_WORKSPACE, Upload, without_contents
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.errors import AgentError, BadInput
-from codeconvoy.schemas.group import history
+from codeconvoy.schemas.group import totals
 from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import CallBegun, CancelRequested
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline, Retry
@@ -186,7 +186,7 @@ def test_a_job_that_begins_just_before_the_marks_keeps_its_workspace(fleet, monk
 
 
 def test_a_group_keeps_its_spending_and_refuses_a_pruned_ticket(fleet, monkeypatch):
-    monkeypatch.setattr(history, "RECENT_TICKETS", 1)
+    monkeypatch.setattr(totals, "RECENT_TICKETS", 1)
     merged = SimpleNamespace(state="merged", is_done=True, is_busy=False, needs_retry=False)
     specs = {name: fleet.spec(name, group=GroupSpec(name="group", usd=5), ticket=name) for name in "xy"}
 
@@ -199,17 +199,15 @@ def test_a_group_keeps_its_spending_and_refuses_a_pruned_ticket(fleet, monkeypat
             for _ in ("totals", "marks"):
                 await fleet.settle()
                 group = await fleet.jobs().group("", "group")
-                for name, fact in history.plan_history(
-                    group, {}, dict.fromkeys(group.targets, merged)
-                ).items():
+                for name, fact in totals.plan_totals(group, {}, dict.fromkeys(group.targets, merged)).items():
                     await fleet.tell(name, fact)
 
-        async def fold_handover(*arguments):
+        async def fold_costs(*arguments):
             async with fleet.running():
-                return await hand_on(*arguments)
+                return await record_costs(*arguments)
 
-        hand_on = forget.hand_on_groups
-        monkeypatch.setattr(forget, "hand_on_groups", fold_handover)
+        record_costs = forget.record_group_costs
+        monkeypatch.setattr(forget, "record_group_costs", fold_costs)
         survey = await fleet.survey()
         plan = await prune._remove_subjects(survey, survey.plan(), AsyncMock())
         assert plan.names(SubjectKind.JOB) == {"x", "y"}, plan.kept

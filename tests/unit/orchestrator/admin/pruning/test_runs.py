@@ -45,9 +45,9 @@ def steps(monkeypatch):
     """Records the steps that are shared with `convoy forget`."""
     steps = AsyncMock()
     monkeypatch.setattr(OfflineFleet, "prompts", lambda _: steps)
-    for name in ("erase_keys", "erase_fields"):
+    for name in ("erase_keys", "erase_fields", "empty_groups"):
         monkeypatch.setattr(completion, name, getattr(steps, name))
-    for name in ("hand_on_groups", "stop_repeats"):
+    for name in ("record_group_costs", "stop_repeats"):
         monkeypatch.setattr(forget, name, getattr(steps, name))
     return steps
 
@@ -84,6 +84,7 @@ class ScriptedSurvey:
         self.log = reader_of(fleet)
         self.jobs = {}
         self.cuts = {}
+        self.group_offsets = {}
         self.admin = Mock()
         self._removable = list(removable)
 
@@ -168,7 +169,7 @@ def test_a_run_gives_up_if_its_plan_keeps_changing(fleet, steps):
     assert (steps.erase_fields.called, survey.admin.cut.called) == (False, False)
 
 
-def test_groups_are_handed_on_and_only_tickets_without_an_issue_are_refused(fleet, steps):
+def test_costs_are_recorded_and_only_tickets_without_an_issue_are_refused(fleet, steps):
     survey = ScriptedSurvey(fleet, "abc")
     issue = TicketIssue(name="#7", event=1, progress=IssueProgress(event=1, comment=9))
     specs = {"a": spec(ticket="a"), "b": spec(ticket="b", issue=issue), "c": spec()}
@@ -177,7 +178,7 @@ def test_groups_are_handed_on_and_only_tickets_without_an_issue_are_refused(flee
     survey.prune()
     hidden = read_marks(fleet).hidden
     assert [name for name, own in specs.items() if hidden.has(TICKETS, ticket_digest(own))] == ["a"]
-    assert steps.hand_on_groups.await_args.args[1] == set(specs)
+    assert steps.record_group_costs.await_args.args[1] == set(specs)
     assert [progress_in(hidden.keys_on(ISSUES), "", group, ["#7"]) for group in "ab"] == [
         {},
         {"#7": issue.progress},

@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.ui.cli import intake_monitor
 from codeconvoy.orchestrator.ui.cli.intake_monitor import IntakeMonitor, find_checked_jobs
 from codeconvoy.schemas.errors import Outage
 from codeconvoy.schemas.group.record import GroupMember, JobGroup, MemberPull
-from codeconvoy.schemas.group_records import GroupHistory
+from codeconvoy.schemas.group_records import GroupRecord, GroupTotals
 from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec
@@ -47,7 +47,9 @@ def report(**finished):
     link = PullRequestLink(number=2, url=URL)
     first = PullJob(job_id="a", workspace="", status=JobStatus.SUCCEEDED, ended_at=100_000, link=link)
     pull = PullRecord([first, replace(first, job_id="b", ended_at=500_000)])
-    return PollReport(TicketBacklog(JobGroup([member], GroupHistory(counts=finished)), {URL: pull}))
+    return PollReport(
+        TicketBacklog(JobGroup([member], GroupRecord(totals=GroupTotals(counts=finished))), {URL: pull})
+    )
 
 
 def value(monitor, name, **labels):

@@ -4,6 +4,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from codeconvoy.schemas.deprecated.group_copies import GroupCopies
 from codeconvoy.schemas.group_records import (
     FinishMark,
     GroupHistory,
@@ -75,12 +76,19 @@ def test_a_job_fails_if_the_rules_of_its_group_are_too_long():
         (of_group(LARGER), {}),
         (of_group(GroupSpec(name="other"), NOW + 1), {}),
         (of_group(LARGER, NOW + 1), {"group": LARGER, "stated_at": NOW + 1}),
-        (of_group(unusable={"a": "gone"}), {"unusable": {"a": "gone"}}),
+        (of_group(unusable={"a": "gone"}), {"old_copies": GroupCopies(unusable={"a": "gone"})}),
         (of_group(pull_request=PullRequestLink(number=1)), {"pull_request": PullRequestLink(number=1)}),
-        (of_group(command=StatedCommand()), {"command": StatedCommand(), "changes": 1}),
-        (of_group(history=GroupHistory(number=1)), {"history": GroupHistory(number=1)}),
+        (
+            of_group(command=StatedCommand()),
+            {"old_copies": GroupCopies(command=StatedCommand()), "changes": 1},
+        ),
+        (
+            of_group(history=GroupHistory(number=1)),
+            {"old_copies": GroupCopies(history=GroupHistory(number=1))},
+        ),
         (of_group(history=GroupHistory(is_approved=True)), {}),
-        (of_group(told=("a", "a")), {"told": ("a",), "changes": 1}),
+        (of_group(told=("a", "a")), {"old_copies": GroupCopies(told=("a",)), "changes": 1}),
+        (of_group(wakes_group=True), {"changes": 1}),
         (TargetChanged(finished=MARK), {"finished": MARK}),
         (TargetChanged(settled="digest"), {"settled": "digest"}),
         (TargetChanged(is_applied=True, problem="p"), {"is_applied": True, "problem": "p", "changes": 1}),

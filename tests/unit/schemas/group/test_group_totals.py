@@ -1,12 +1,12 @@
-"""Which finished tickets leave the working set of their group, and what its history keeps of them."""
+"""What the totals of a group keep of finished tickets and erased jobs."""
 
 import pytest
 from msgspec.structs import replace
 
 from codeconvoy.schemas.budget import Amounts, Ledger, began
-from codeconvoy.schemas.group.history import RECENT_TICKETS, is_finished, plan_handover, plan_history
 from codeconvoy.schemas.group.life import TargetStep, WhoseTurn
 from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup, MemberPull
+from codeconvoy.schemas.group.totals import RECENT_TICKETS, is_finished, plan_erasure, plan_totals
 from codeconvoy.schemas.group_records import FinishMark
 from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import JobStatus, TargetChanged
@@ -59,11 +59,11 @@ def test_the_ticket_with_the_oldest_news_is_counted_and_then_marked():
         "url": PullRecord([PullJob(job_id="0", workspace="w", notes=PullNotes(report=PullReport(at=99)))])
     }
     steps = {job.target: MERGED for job in members}
-    fact = plan_history(JobGroup(members), pulls, steps)["1"]
-    assert (fact.at, fact.history.counts, fact.history.spent.nano_usd) == (0, {"merged": 1}, 1)
-    group = JobGroup(members, fact.history)
+    record = plan_totals(JobGroup(members), pulls, steps)["group/backlog/"].record
+    assert (record.totals.counts, record.totals.spent.nano_usd) == ({"merged": 1}, 1)
+    group = JobGroup(members, record)
     mark = FinishMark(number=1, state="merged", revision="")
-    assert plan_history(group, pulls, steps) == {"1": TargetChanged(finished=mark)}
+    assert plan_totals(group, pulls, steps) == {"1": TargetChanged(finished=mark)}
     assert (group.ledger.total.nano_usd, group.earlier_tickets) == (len(members), {})
 
 
@@ -73,22 +73,36 @@ def test_a_ticket_returns_with_a_new_revision():
     assert [job.has_left for job in jobs] == [False, True, False]
 
 
-@pytest.mark.parametrize("killed_after", range(4))
 @pytest.mark.parametrize(
     ("step", "counts"), [(MERGED, {"merged": 1}), (TargetStep("ready", WhoseTurn.USER), {})]
 )
-def test_a_handover_counts_each_cost_once_also_if_it_is_repeated(killed_after, step, counts):
-    jobs = {"0": member(0, group=GroupSpec(name="backlog", usd=5), revision="1"), "1": member(1)}
-    group = JobGroup([*jobs.values()])
-    for length in (killed_after, None):
-        for facts in [*plan_handover(group, dict.fromkeys(jobs, step), {"0"}, jobs["1"])][:length]:
-            if "0" in facts:
-                jobs["0"] = replace(jobs["0"], finished=facts["0"].finished)
-            group = JobGroup([*jobs.values()], facts["1"].history if "1" in facts else group.history)
-            assert group.ledger.total.nano_usd == 2
-    with_same_id = JobGroup([jobs["1"], member(0)], group.history)
+def test_an_erasure_counts_each_cost_once_also_if_it_is_repeated(step, counts):
+    jobs = [member(0, group=GroupSpec(name="backlog", usd=5), revision="1"), member(1)]
+    group = JobGroup(jobs)
+    for _ in range(2):
+        group = JobGroup(jobs, plan_erasure(group, dict.fromkeys("01", step), {"0"}).record)
+        assert (group.ledger.total.nano_usd, group.earlier_tickets) == (2, {})
+    assert JobGroup(jobs[1:], group.stored).earlier_tickets == counts
+    with_same_id = JobGroup([jobs[1], member(0, submitted_at=9)], group.stored)
     assert (with_same_id.spec.usd, with_same_id.ledger.total.nano_usd) == (5, 3)
-    assert group.history.counts == counts
+
+
+def test_a_ticket_of_which_a_job_stays_is_not_counted_as_finished():
+    jobs = [member(0), member(0, job_id="fix")]
+    assert plan_erasure(JobGroup(jobs), {"0": MERGED}, {"0"}).record.totals.counts == {}
+
+
+def test_no_fact_is_written_for_a_job_that_is_being_erased():
+    members = [*map(member, range(RECENT_TICKETS + 1))]
+    steps = {job.target: MERGED for job in members}
+    record = plan_erasure(JobGroup(members), steps, {"0"}).record
+    assert plan_totals(JobGroup(members, record), {}, steps) == {}
+
+
+def test_the_erasure_of_tickets_that_have_left_lists_none_of_them():
+    left = member(0, finished=FinishMark(number=1, state="merged", revision="old"), revision="old")
+    totals = plan_erasure(JobGroup([left, member(1)]), dict.fromkeys("01", MERGED), {"0"}).record.totals
+    assert (totals.marks, totals.spent.nano_usd) == ({}, 0)
 
 
 @pytest.mark.parametrize(("budgets", "usd"), [([None], 0), ([0, 5], 0), ([None, 5, 0, 8, 2], 8)])

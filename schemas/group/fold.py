@@ -1,0 +1,113 @@
+"""Folds the facts about a group into its record, which is where its budget is kept.
+
+A group has its own key on `jobs`, so its `GroupRecord` outlives any of its jobs. The budget is `limits.usd`.
+The spending is `totals.spent`, plus the ledgers of the jobs that the totals don't include yet.
+
+Each fact is a part of a record, and is merged field by field: a later version replaces an earlier one, and
+rules add up. So a fact may be repeated, or arrive late. That includes a copy of the whole record, which
+`convoy prune` appends before it deletes the older facts.
+
+A job's submission can name limits too. A git worker records them, and until then readers merge them in.
+
+For example, a group has a budget of $300, and two jobs that have cost $2 and $5:
+
+1. Before `convoy forget` erases the first job, it records the totals: $2, with that job's id. Readers then
+   leave out the job's own ledger. So the group has spent $7, whether or not the command gets any further.
+2. Erasing the second job raises the totals to $7 in the same way. The budget is still $300.
+3. No job is left, so `GroupEmptied` follows. It deletes the rules and the command, which may be secret. The
+   budget and the totals stay, so a later job of the group has $293.
+"""
+
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.group_records import GroupRecord, GroupTotals, StatedCommand, UnusableTargets
+from codeconvoy.schemas.job_facts import GroupEmptied, GroupFact
+from codeconvoy.schemas.job_spec import GroupSpec
+
+BEFORE_ANY_JOB = -1
+"""The version of limits that the next submission replaces, even if it only copies others."""
+
+Numbered = TypeVar("Numbered", GroupTotals, StatedCommand)
+
+
+def fold(record: GroupRecord, fact: GroupFact) -> GroupRecord:
+    if isinstance(fact, GroupEmptied):
+        return keep_budget(record)
+    return merge(record, fact.record)
+
+
+def merge(record: GroupRecord, part: GroupRecord) -> GroupRecord:
+    """Add a part to a record. If both have the same version of a field, the part's applies."""
+    limits, stated_at = _merge_limits(record, part)
+    command = record.command or part.command
+    if record.command and part.command:
+        command = _latest(record.command, part.command)
+    return GroupRecord(
+        limits=limits,
+        stated_at=stated_at,
+        told=_union(record.told, part.told),
+        command=command,
+        is_approved=record.is_approved or part.is_approved,
+        unusable=_merge_unusable(record.unusable, part.unusable),
+        totals=_latest(record.totals, part.totals),
+        settled=part.settled or record.settled,
+    )
+
+
+def keep_budget(record: GroupRecord) -> GroupRecord:
+    """Return what stays without a job. A group that has no tickets and has used no budget leaves nothing."""
+    limits = record.limits
+    totals = record.totals
+    if limits is None or not (totals.has_tickets or (limits.usd and totals.spent.usd)):
+        return GroupRecord()
+    budget = GroupSpec(name=limits.name, usd=limits.usd, asked_usd=limits.asked_usd)
+    return GroupRecord(limits=budget, stated_at=BEFORE_ANY_JOB, totals=replace(totals, marks={}))
+
+
+def name_revision(record: GroupRecord) -> str:
+    """Return a text that changes whenever the record may give a target further work."""
+    if record.stated_at <= 0 and record.command is None and not record.told:
+        return ""
+    number = record.command.number if record.command else 0
+    return f"{record.stated_at} {number} {len(record.told)}"
+
+
+def is_settled(record: GroupRecord) -> bool:
+    return name_revision(record) in ("", record.settled)
+
+
+def _merge_limits(record: GroupRecord, part: GroupRecord) -> tuple[GroupSpec | None, int]:
+    """Return the later limits, and their version. Leaving out the budget or a rule does not lift it."""
+    if part.limits is None:
+        return record.limits, record.stated_at
+    if record.limits is None:
+        return part.limits, part.stated_at
+    earlier, later = record.limits, part.limits
+    if part.stated_at < record.stated_at:
+        earlier, later = later, earlier
+    limits = replace(
+        later,
+        usd=later.usd or earlier.usd,
+        asked_usd=earlier.asked_usd if later.asked_usd is None else later.asked_usd,
+        rules=_union(earlier.rules, later.rules),
+    )
+    return limits, max(record.stated_at, part.stated_at)
+
+
+def _merge_unusable(first: UnusableTargets, second: UnusableTargets) -> UnusableTargets:
+    if first.number == second.number:
+        return replace(first, reasons=first.reasons | second.reasons)
+    return first if first.number > second.number else second
+
+
+def _latest(first: Numbered, second: Numbered) -> Numbered:
+    return first if first.number > second.number else second
+
+
+def _union(earlier: tuple[str, ...], later: tuple[str, ...]) -> tuple[str, ...]:
+    """Return each rule once. A list of all keeps its order, which the rest of a pruned log can't show."""
+    if set(earlier) <= set(later):
+        earlier = ()
+    return tuple(dict.fromkeys((*earlier, *later)))

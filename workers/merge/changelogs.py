@@ -12,13 +12,20 @@ _PLAIN_TEXT = re.compile(r"|\.(?:te?xt|a(?:scii)?doc|rdoc|org|pod|textile|mdx|lo
 _DOCUMENT_NAME = re.compile(r"change|history|news|release|whats.?new", re.IGNORECASE)
 _NAME = re.compile(r"\b(?:change.?log|changes|history|news|release.?notes|whats.?new)\b", re.IGNORECASE)
 _VERSION = re.compile(rb"\d{1,9}(?:\.\d+)+(?:[-.]?[a-z]+\.?\d+)?")
-_UNPUBLISHED = re.compile(rb"unreleased|not (?:yet )?released|upcoming|dev|tbd|\?\?|xx", re.IGNORECASE)
+_NUMBER_OR_DATE = re.compile(rb"\d{1,9}(?:-\d\d-\d\d)?")
+_UNPUBLISHED = re.compile(
+    rb"unreleased|not (?:yet )?released|upcoming|tbd|\?\?|xx"
+    rb"|(?<![a-z])dev(?:el)?(?![a-z])|(?:in |\()development",
+    re.IGNORECASE,
+)
+_SECTION = re.compile(rb"^#+ +\[?(?:change.?log|unreleased)\b", re.IGNORECASE | re.MULTILINE)
 _HEADING = re.compile(
-    rb"""^(?=.{0,200}(?:\d\.\d|unreleased)) (?:
+    rb"""^ (?:\#+[ ]+\[?)? (?:(?:v|version[ ]|release[ ])\d+|\d{4}-\d\d-\d\d) \]?(?:\r?$|[ ]+[-(])
+    | ^(?=.{0,200}(?:\d\.\d|unreleased)) (?:
         [\#=] | h\d\. | [ \t]*<(?:h\d|release)                           # with markup
       | \w.*\n[=~^*+-]{3}                                                # underlined
       | (?:\*+[ ]?)? \[? (?:version[ ]|release[ ])? (?:v?\d+\.\d|unreleased)
-      | (?:\*[ ]noteworthy[ ])? changes[ ](?:in|for|with)[ ]
+      | (?:\*[ ]noteworthy[ ])? (?:changes|what.{1,3}s[ ]new)[ ](?:in|for|with)[ ]
       | \w[\w.+-]*[ ]\(?v?\d+\.\d\S* (?:\r?$|[ ]+[-(\d]|(?<=\))[ ])       # shop 1.2 (2027-01-03)
       | [\d?]{2}.{0,8}[\d?]{2}                                           # 03 Jan 2027, shop 1.2
     )""",
@@ -47,8 +54,10 @@ def is_changelog(path: str, text: bytes) -> bool:
 
 
 def lists_releases(path: str, text: bytes) -> bool:
-    """Return whether a file is a changelog, in prose or in markup."""
+    """Return whether a file is a changelog in prose or in markup, or has one as a section."""
     file = PurePosixPath(path)
+    if file.suffix.lower() in DOCUMENTS and _SECTION.search(text):
+        return True
     return is_changelog(path, text) or bool(file.suffix in (".html", ".xml") and _NAME.search(file.name))
 
 
@@ -78,7 +87,7 @@ def _lines_by_release(text: bytes) -> Iterator[tuple[ChangelogRelease, bytes]]:
     release = ChangelogRelease()
     for line in re.finditer(rb".+", text):
         if starts_release(text, line.start()):
-            version = _VERSION.search(line[0])
+            version = _VERSION.search(line[0]) or _NUMBER_OR_DATE.search(line[0])
             release = ChangelogRelease(
                 version[0].decode() if version else "", not _UNPUBLISHED.search(line[0])
             )

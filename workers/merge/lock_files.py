@@ -6,7 +6,7 @@ REGENERATE = "take one side, and generate it again with the package manager"
 
 _LOCK_FILE = re.compile(
     r"(?:\.lock(?:b|file)?|[.-]lock\.(?:json|ya?ml|toml|hcl)|shrinkwrap\.(?:json|yaml)"
-    r"|(?:^|/)(?:go(?:\.work)?\.sum|pylock(?:\.[^./]+)?\.toml|Package\.resolved))$"
+    r"|(?:^|/)(?:go(?:\.work)?\.sum|pylock(?:\.[^./]+)?\.toml|(?:Package|Cartfile)\.resolved))$"
 )
 
 

@@ -58,7 +58,7 @@ def objections(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
     held = tuple(side for side in (sides.ours, sides.theirs) if side is not None)
     if merged in held:
         return ()
-    if lists_releases(path, merged) and (slip := find_slipped_entry(merged, sides)):
+    if lists_releases(path, sides.base or merged) and (slip := find_slipped_entry(merged, sides)):
         return (slip,)
     if doubled := doubled_names(path, merged, sides):
         return tuple(f"both sides add {name}" for name in doubled)

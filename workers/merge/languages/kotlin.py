@@ -19,6 +19,8 @@ from codeconvoy.workers.merge.languages.table import Syntax, each, kinds, types
 _TYPES = "class_declaration object_declaration companion_object"
 _FUNCTIONS = "function_declaration secondary_constructor"
 _COLLECTION = re.compile(r"(?:list|set|array|(map))Of(?:NotNull)?$", re.IGNORECASE)
+_WRAPPED_CONSTRUCTOR = re.compile(rb"(\bclass \w+(?:<[\w, :?]*>)?\r?)\n(?=[ \t]*(?:@?\w+ )*constructor\()")
+"""In a nested class, the grammar ends the declaration at this line break."""
 
 
 def _variable(node: Node) -> str:
@@ -65,6 +67,7 @@ def _continues(member: Sequence[Node], node: Node) -> bool:
 KOTLIN = Syntax(
     package="tree_sitter_kotlin",
     is_approximate=True,
+    mask=lambda source: _WRAPPED_CONSTRUCTOR.sub(rb"\1 ", source),
     lists=kinds(STATEMENT="source_file class_body block lambda_literal", ELEMENT="when_expression"),
     comma_lists=kinds(
         POSITIONAL="function_value_parameters class_parameters value_arguments",

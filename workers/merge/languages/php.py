@@ -54,7 +54,7 @@ PHP = Syntax(
     annotations=types("attribute"),
     rules={
         **each(f"{_TYPES} property_element enum_case", named()),
-        **each(_FUNCTIONS, labelled(lambda node: f"{name_of(node)}()")),
+        **each(_FUNCTIONS, labelled(lambda node: f"{name_of(node).lower()}()")),  # PHP ignores their case
         "const_element": labelled(lambda node: f"const {text_of(node.children[0])}"),
         "namespace_use_clause": labelled(_import),
         "array_element_initializer": labelled(_key),

@@ -1,5 +1,7 @@
 """The table of Ruby, where most declarations are calls."""
 
+from collections.abc import Iterator, Sequence
+
 from tree_sitter import Node
 
 from codeconvoy.workers.merge.languages.labels import by_field, labelled, name_of, text_of
@@ -30,6 +32,13 @@ def _refine(node: Node) -> str:
 
 def _method(node: Node) -> str:
     return ".".join(filter(None, (by_field("object")(node), name_of(node))))
+
+
+def _readers(node: Node, marks: Sequence[Node]) -> Iterator[str]:
+    """Yield the methods that `attr_reader :a, :b` defines."""
+    arguments = node.child_by_field_name("arguments")
+    if arguments and _callee(node) in ("attr_reader", "attr_accessor"):
+        yield from (text_of(name).lstrip(":") for name in arguments.named_children)
 
 
 def _constant(node: Node) -> str:
@@ -68,6 +77,7 @@ RUBY = Syntax(
     # A class has neither a label nor a scope, since it may be reopened.
     rules={
         **each("method singleton_method", labelled(_method)),
+        "call": _readers,
         "assignment": labelled(_constant),
         "pair": labelled(lambda node: (node.children[0].text or b"").decode(errors="replace").lstrip(":")),
     },

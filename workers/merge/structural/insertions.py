@@ -36,6 +36,7 @@ _ENDS_BLOCK = re.compile(
 _KEY = re.compile(
     rb"""
       (<[\w:.-]+)[^>]*?[\s:](?:name|id|key|Include|Update)=["']([^"']+)
+    | <(?:script|link)[ ][^>]*?(?:src|href)=["']([^"']+?)[@/-]v?\d+\.\d  # a library, before its version
     | (msgid[ ].+ | <key>.+?< | \d+\.[ ] | [.\#][^{]+(?=\{) | [^{]+(?=\{$) | (?:ENV[ ]|ARG[ ]|set\()\w+)
     | (?:export[ ])? ("[^"]+"|'[^']+'|[\w$@./%\x80-\xff-]+) (\[\w+\])?
       (?: \s*(?:[?:~<>!]?=|[<>]\d|:\s|$) | :(?![:/]) )

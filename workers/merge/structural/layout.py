@@ -93,7 +93,8 @@ class ListWriter:
         # Both sides have begun a group here. One blank line above it is enough.
         above = self._previous.get(slot.item)
         was_first = above is not None and above.kind is ItemKind.PROSE and above.rank > 0
-        is_second = was_first or (has_blank and not slot.base)
+        ends_long_entry = before.item.rank < slot.item.rank and before.item.gap.count(b"\n") > 1
+        is_second = (was_first or (has_blank and not slot.base)) and not ends_long_entry
         if is_second and _is_dense(slot.item) and before.item.kind is slot.item.kind and not self._is_loose:
             return b"".join((gap + b".").splitlines(keepends=True)[-2:])[:-1]
         return gap
@@ -113,6 +114,8 @@ class ListWriter:
         if item in self._previous:
             return item.gap
         following = self._next.get(item)
+        if following and item.kind is ItemKind.PROSE and item.rank > 0:
+            return following.gap  # a heading gets as much space above it as below
         while following and item.kind is ItemKind.PROSE and following.rank < item.rank:
             following = self._next.get(following)
         if following and following.kind is item.kind and following.rank == item.rank:

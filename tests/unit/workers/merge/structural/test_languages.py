@@ -49,6 +49,7 @@ MERGED = [
     ("statements", "web.php", "<?php\n«¦Route::get('/b', B::class);\n¦Route::get('/c', C::class);\n»"),
     ("options", "a.php", "<?php\nreturn [\n  'a' => 1,\n«¦  'b' => 2,\n¦  'c' => 3,\n»];\n"),
     ("fields parameters parts", "a.php", "<?php\nfunction f($a«¦, $b = 1¦, $c = 1») {\n«¦  $this->b = $b;\n¦  $this->c = $c;\n»}\n"),
+    ("definitions", "a.kt", "class A {\n  class B\n  internal constructor(val x: Int) {\n  }\n}\n«¦\nfun b() {}\n¦\nfun c() {}\n»"),
     ("imports", "a.kt", "package p\n\nimport n.A\n«¦import n.B\n¦import n.C\n»"),
     ("declarations", "a.kt", "fun a() {}\n«¦fun Int.f() {}\n¦fun Long.f() {}\n»"),
     ("fields", "a.kt", "class A {\n«¦  private val b = 2\n¦  private val c: Int = 3\n»}\n"),
@@ -79,6 +80,8 @@ MERGED = [
     ("declarations", "a.hpp", "class A {\n public:\n«¦  int f(int a);\n¦  int f(int a) const;\n» private:\n  int x;\n};\n"),
 ]
 REFUSED = [
+    ("both sides add A.slug", "a.rb", "class A\n  def a; end\n«¦  attr_reader :slug\n¦  def slug; end\n»end\n"),
+    ("both sides add A.tojson", "a.php", "<?php\nclass A {\n«¦  function toJSON() {}\n¦  function toJson() {}\n»}\n"),
     ("both sides add A.F", "A.cs", "class A {\n«¦  void F(int a) {}\n¦  void F(int b = 1) {}\n»}\n"),
     ("'2'", "A.cs", "enum E {\n  A = 1,\n«¦  B = 2,\n¦  C = 2,\n»}\n"),
     ("'2'", "A.cs", "class A {\n«¦  const int B = 2;\n¦  const int C = 2;\n»}\n"),

@@ -41,6 +41,8 @@ INSERTIONS = [
     ("list", "«b\n¦c\nb\n¦¦c\n»a\n"),
 ]
 CHANGELOGS = [
+    ("CHANGELOG.md", "«¦*   B.\n\n    *Bob*\n\n¦*   C.\n\n    *Cy*\n\n»*   A.\n\n    *Ann*\n"),
+    ("CHANGELOG.md", "«¦## 8.1\n\n¦*   C.\n\n¦*   C.\n\n## 8.1\n\n»*   A.\n"),
     ("CHANGES", "Unreleased\n\n«¦- b\n¦- c\n»- a\n"),
     ("doc/NEWS", "shop 1.1 (unreleased)\n«¦* Support Python 3.14\n  too\n¦* Drop Python 3.9\n»\nshop 1.0\n"),
     (
@@ -82,6 +84,12 @@ TRAPS = [
     ("g:b", "build.gradle", "a\n«¦api 'g:b:1.0'\n¦api 'g:b:2.1'\n»"),
     ("set 'ENV B'", "Dockerfile", "FROM a\n«¦ENV B 1\n¦ENV B=2\n»"),
     ("set '2'", "a.csv", "1,a\n«¦2,b\n¦2,c\n»"),
+    (
+        "set '/chart'",
+        "a.html",
+        '<head>\n«¦<script src="/chart@3.9"></script>\n¦<script src="/chart@4.4"></script>\n»',
+    ),
+    ("lock file", "Cartfile.resolved", "a\n«¦b\n¦c\n»"),
     ("set 'port'", "a.conf", "a 1\n«¦port 80\n¦port 81\n»"),
     ("continues a block", "a.ini", "[a]\n«¦[b]\nx = 1\n¦y = 2\n»"),
     ("continues a block", "Makefile", "a:\n\ta\n«¦\tx\nb:\n\tb\n¦\ty\nc:\n\tc\n»"),
@@ -157,6 +165,11 @@ def test_a_trap_is_an_ordinary_conflict(expected, path, example):
         ("NEWS", "«?? ??? ????¦03 Jan 2027¦?? ??? ????», shop 1.1", True),
         ("debian/changelog", "shop (1.1) «UNRELEASED¦stable¦UNRELEASED»; urgency=low", True),
         ("readme.txt", "= «Unreleased¦1.1¦Unreleased» =", True),
+        ("ChangeLog", "«Unreleased¦What's new in version 1.1¦Unreleased»", True),
+        ("CHANGELOG.md", "# «Unreleased¦1.1 - Development server for devices¦Unreleased»", True),
+        ("README.md", "## «Unreleased¦1.1¦Unreleased»", True),
+        ("CHANGELOG.md", "## «1.0¦1.1¦1.0».dev0", False),
+        ("CHANGELOG.md", "## «1.0¦1.1¦1.0» (in development)", False),
         ("CHANGELOG.md", "## «1.1¦[1.1]¦1.1»", False),
         ("CHANGELOG.md", "## «1.1¦2.0¦1.1» (unreleased)", False),
         ("guide.md", "## «1.0¦1.1¦1.0» Install", False),
@@ -165,3 +178,9 @@ def test_a_trap_is_an_ordinary_conflict(expected, path, example):
 def test_a_clean_merge_lets_no_entry_slip_into_a_published_release(path, heading, slips):
     refusal = merge_files(*versions(heading + "\n\n- a\n«¦¦- b\n»")[:3], path).refusal
     assert refusal == ("'- b' would move to another release, 1.1" if slips else "")
+
+
+@pytest.mark.parametrize(("heading", "version"), [("v27", "27"), ("[2027-01-04]", "2027-01-04")])
+def test_a_release_may_have_one_number_or_only_a_date(heading, version):
+    example = f"# «Unreleased¦{heading}¦Unreleased»\n\n- a\n«¦¦- b\n»"
+    assert merge_files(*versions(example)[:3], "NEWS.md").refusal.endswith(f"another release, {version}")

@@ -1,21 +1,24 @@
 """Folds the facts about a group into its record, which is where its budget is kept.
 
-A group has its own key on `jobs`, so its `GroupRecord` outlives any of its jobs. The budget is `limits.usd`.
-The spending is `totals.spent`, plus the ledgers of the jobs that the totals don't include yet.
+A group has its own key on the Kafka topic `jobs`, so its `GroupRecord` outlives any of its jobs. The budget
+is `limits.usd`. The spending is `totals.spent`, plus the ledgers of the jobs that the totals don't include.
 
 Each fact is a part of a record, and is merged field by field: a later version replaces an earlier one, and
-rules add up. So a fact may be repeated, or arrive late. That includes a copy of the whole record, which
-`convoy prune` appends before it deletes the older facts.
+the rules for agents add up. So a fact may be repeated, or arrive late. That includes a copy of the whole
+record, which `convoy prune` appends before it deletes the older facts.
 
-A job's submission can name limits too. A git worker records them, and until then readers merge them in.
+A job's submission can name limits too. Readers merge those in until the fleet has added them to the record.
 
 For example, a group has a budget of $300, and two jobs that have cost $2 and $5:
 
 1. Before `convoy forget` erases the first job, it records the totals: $2, with that job's id. Readers then
-   leave out the job's own ledger. So the group has spent $7, whether or not the command gets any further.
+   leave out the job's own ledger. So the group has spent $7, even if `forget` is killed at this point.
 2. Erasing the second job raises the totals to $7 in the same way. The budget is still $300.
-3. No job is left, so `GroupEmptied` follows. It deletes the rules and the command, which may be secret. The
-   budget and the totals stay, so a later job of the group has $293.
+3. No job is left, so this `forget`, or else the next one, writes `GroupEmptied`. That deletes the rules and
+   the goal, which may be secret. The budget and the totals stay, so a later job of the group has $293.
+
+In the last step, a group leaves nothing if it has no budget or has spent nothing, unless its jobs were for
+tickets: `convoy tickets` goes on adding to its totals.
 """
 
 from typing import TypeVar
@@ -27,7 +30,7 @@ from codeconvoy.schemas.job_facts import GroupEmptied, GroupFact
 from codeconvoy.schemas.job_spec import GroupSpec
 
 BEFORE_ANY_JOB = -1
-"""The version of limits that the next submission replaces, even if it only copies others."""
+"""The `stated_at` of an emptied group, so that the limits of its next job apply."""
 
 Numbered = TypeVar("Numbered", GroupTotals, StatedCommand)
 
@@ -57,7 +60,7 @@ def merge(record: GroupRecord, part: GroupRecord) -> GroupRecord:
 
 
 def keep_budget(record: GroupRecord) -> GroupRecord:
-    """Return what stays without a job. A group that has no tickets and has used no budget leaves nothing."""
+    """Return the record of a group whose last job is erased."""
     limits = record.limits
     totals = record.totals
     if limits is None or not (totals.has_tickets or (limits.usd and totals.spent.usd)):
@@ -66,8 +69,8 @@ def keep_budget(record: GroupRecord) -> GroupRecord:
     return GroupRecord(limits=budget, stated_at=BEFORE_ANY_JOB, totals=replace(totals, marks={}))
 
 
-def name_revision(record: GroupRecord) -> str:
-    """Return a text that changes whenever the record may give a target further work."""
+def compute_revision(record: GroupRecord) -> str:
+    """Return a text that changes whenever the record may call for another job."""
     if record.stated_at <= 0 and record.command is None and not record.told:
         return ""
     number = record.command.number if record.command else 0
@@ -75,7 +78,7 @@ def name_revision(record: GroupRecord) -> str:
 
 
 def is_settled(record: GroupRecord) -> bool:
-    return name_revision(record) in ("", record.settled)
+    return compute_revision(record) in ("", record.settled)
 
 
 def _merge_limits(record: GroupRecord, part: GroupRecord) -> tuple[GroupSpec | None, int]:
@@ -107,7 +110,7 @@ def _latest(first: Numbered, second: Numbered) -> Numbered:
 
 
 def _union(earlier: tuple[str, ...], later: tuple[str, ...]) -> tuple[str, ...]:
-    """Return each rule once. A list of all keeps its order, which the rest of a pruned log can't show."""
-    if set(earlier) <= set(later):
+    """Return each rule once."""
+    if set(earlier) <= set(later):  # after a cut, only the copy of the whole record has the original order
         earlier = ()
     return tuple(dict.fromkeys((*earlier, *later)))

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import ALLOW_CI_CHANGES, as_wanted, with_merge_switch
-from codeconvoy.schemas.group.fold import name_revision
+from codeconvoy.schemas.group.fold import compute_revision
 from codeconvoy.schemas.group.life import AdmitJob, CancelJob, StartJob, TargetStep, plan_group
 from codeconvoy.schemas.group.record import GroupTarget, JobGroup
 from codeconvoy.schemas.group.totals import plan_totals
@@ -108,7 +108,7 @@ def _bookkeeping(
     record = group.record
     due: list[AddressedFact] = []
     if not any(step.is_busy for step in steps.values()):
-        record = replace(record, settled=name_revision(record))
+        record = replace(record, settled=compute_revision(record))
         due += ((job.job_id, TargetChanged(settled=job.unsettled)) for job in group.members if job.unsettled)
     if record != group.stored:
         due.append((group.key, GroupRecorded(record=record)))

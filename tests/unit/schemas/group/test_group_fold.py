@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.schemas.budget import Amounts
-from codeconvoy.schemas.group.fold import fold, is_settled, merge, name_revision
+from codeconvoy.schemas.group.fold import compute_revision, fold, is_settled, merge
 from codeconvoy.schemas.group_records import GroupRecord, GroupTotals, StatedCommand, UnusableTargets
 from codeconvoy.schemas.job_facts import GroupEmptied
 from codeconvoy.schemas.job_spec import GroupSpec
@@ -81,7 +81,7 @@ def test_without_a_job_only_a_used_budget_or_a_backlog_stays(usd, totals, is_kep
     ],
 )
 def test_the_fleet_looks_again_at_what_can_start_work(before, part, wakes):
-    settled = merge(before, GroupRecord(settled=name_revision(before)))
+    settled = merge(before, GroupRecord(settled=compute_revision(before)))
     assert is_settled(merge(settled, part)) is not wakes
 
 

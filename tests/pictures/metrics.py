@@ -30,6 +30,7 @@ GOALS_BY_JOB = {"orders": 10, "prices": 8, "invoices": 6}
 SCRAPE_SECONDS = 4
 PAUSE_SECONDS = 25
 END_SECONDS = 900
+MARGIN = 4
 WORK = """
 set -- "$1" $(printf '%s\\n' "$goal" | sed -n 's/^Write module \\(.*\\) of size \\([0-9]*\\).*/\\1 \\2/p')
 sleep "$3"
@@ -49,8 +50,11 @@ def save_graph(page, url, seconds):
     options = {"expr": QUERY, "tab": 0, "stacked": 1, "range_input": f"{seconds}s", "step_input": 1}
     page.goto(f"{url}/classic/graph?{urlencode({f'g0.{name}': value for name, value in options.items()})}")
     page.locator(".legend li").first.wait_for()
+    graph = page.locator(".graph_area").bounding_box()
     legend = page.locator(".legend").bounding_box()
-    clip = {"x": 0, "y": 0, "width": DESKTOP["width"], "height": legend["y"] + legend["height"] + 12}
+    top = graph["y"] - MARGIN  # Prometheus's form is above it
+    height = legend["y"] + legend["height"] + MARGIN - top
+    clip = {"x": graph["x"], "y": top, "width": graph["width"], "height": height}
     page.screenshot(path=PICTURE, full_page=True, clip=clip)
 
 

@@ -31,7 +31,7 @@ from tests.support.models.llm_shapes import Said
 from tests.support.pages import ROOT
 from tests.support.processes.fleets import until
 from tests.support.processes.tmux import terminal
-from tests.support.samples.git_repos import repository
+from tests.support.samples.git_repos import commit, repository
 from tests.support.servers.ports import CLOSED
 
 PICTURE = ROOT / "docs" / "pictures" / "run.svg"
@@ -87,9 +87,9 @@ STEPS = {
     ),
     ANSWER: ("RUN echo 'RATES = {}' > rates.py", "SAY Store the rate with each order"),
 }
-RUN = """convoy run --agent claude-code --agent codex --check "python3 -m compileall -q ." --budget 20 \\
-    --workspace launch {} \\
-    {}"""
+SETTINGS = b'agent = ["claude-code", "codex"]\ncheck = "python3 -m compileall -q ."\nbudget = 20\n'
+"""With these in `convoy.toml`, the command needs no flags, like the one in the README."""
+RUN = "convoy run {} \\\n    {}"
 ROLES = """
 [roles.claude-code]
 model = "claude-sonnet-4-5"
@@ -167,6 +167,7 @@ def main() -> None:
         shop(partial(model, is_recorded=is_recorded)) as (repo, environment),
         terminal(repo, environment, COLUMNS, ROWS) as shell,
     ):
+        commit(repo, {"convoy.toml": SETTINGS}, "Set up codeconvoy")
         shell.run(run.replace("\\\n", ""))
         shell.shows("3 of 5 ready", "Press a to answer", seconds=START_SECONDS)
         asking = shell.screen(with_colours=True)
@@ -180,7 +181,7 @@ def main() -> None:
     for screen in (asking, ended):
         # The preamble has the address and the token of a board that is gone.
         lines = Text.from_ansi(screen).split("\n")
-        first = next(number for number, line in enumerate(lines) if line.plain.startswith("convoy/launch"))
+        first = next(number for number, line in enumerate(lines) if line.plain.startswith("convoy/shop"))
         console.print(*(line for line in lines[first:] if line.plain.strip() != "$"), sep="\n", end="\n\n")
     PICTURE.parent.mkdir(exist_ok=True)
     svg = console.export_svg(title="codeconvoy", theme=DIMMED_MONOKAI, unique_id="run")

@@ -3,6 +3,7 @@
     make picture
 
 Gitea, the fleet and Claude Code are real. The model is a local server, and this script is the maintainer.
+The agent asks no question: the status comment is edited in place, so its last state would be above one.
 """
 
 import json
@@ -16,7 +17,7 @@ from tempfile import TemporaryDirectory
 
 from tests.pictures.run import ANSWER, CHARACTERS_OF_A_TOKEN, PICTURE, PRICES, START_SECONDS, STEPS, shop
 from tests.soak.backlog.scenario import forge_access
-from tests.support.models.agent_model import perform, prompts_in
+from tests.support.models.agent_model import perform
 from tests.support.models.llm_server import Asked
 from tests.support.models.llm_shapes import Said
 from tests.support.processes.browser import chromium, opened
@@ -28,16 +29,12 @@ REPOSITORY = "maintainer/shop"
 API = f"/repos/{REPOSITORY}"
 BOT = "convoy-bot"
 SETTINGS = b'agent = "claude-code"\ncheck = "python3 -m compileall -q ."\nbudget = 20\n'
-QUESTION = "Orders store only euros. Should I use today's rate, or the one at the time of the order?"
+ISSUE = "Customers in the US see only euros. Use the exchange rate at the time of the order."
 MARGIN = 12
 
 
 def model(asked: Asked) -> Said:
-    """Ask for a decision, and make the change once it is given."""
-    if ANSWER in prompts_in(asked):
-        said = perform(asked, "\n".join(STEPS[ANSWER]))
-    else:
-        said = Said(f"## Question\n{QUESTION}")
+    said = perform(asked, "\n".join(STEPS[ANSWER]))
     return replace(said, usage=(len(json.dumps(asked.body)) // CHARACTERS_OF_A_TOKEN, 0, 200))
 
 
@@ -62,16 +59,14 @@ def intake(directory: Path, environment: Mapping[str, str]) -> Iterator[None]:
 
 
 def work_on_issue(maintainer: Person) -> str:
-    """Label an issue, answer the agent, and wait for the pull request. Return the issue's URL."""
-    issue = maintainer("POST", f"{API}/issues", title=PRICES, body="Customers in the US see only euros.")
+    """Label an issue, and wait for the pull request. Return the issue's URL."""
+    issue = maintainer("POST", f"{API}/issues", title=PRICES, body=ISSUE)
     path = f"{API}/issues/{issue['number']}"
 
     def comments() -> str:
         return "\n".join(comment["body"] for comment in maintainer("GET", f"{path}/comments"))
 
     maintainer("POST", f"{path}/labels", labels=["convoy"])
-    until(lambda: "The agent has a question" in comments(), comments, START_SECONDS)
-    maintainer("POST", f"{path}/comments", body=f"/convoy {ANSWER}.")
     until(lambda: "Pull request open" in comments(), comments, START_SECONDS)
     return str(issue["html_url"])
 

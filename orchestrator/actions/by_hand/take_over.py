@@ -3,6 +3,8 @@
 import asyncio
 import os
 import shlex
+from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -89,9 +91,19 @@ async def open_job(fleet: Fleet, job: JobState, data: Path, here: Path) -> Opene
         _fetch(repository, source.repo.path, commit)
         version = WorktreeVersion(base.commit, commit, commit)
         held_back, more = _open(worktree, repository, version, is_result=True)
-        return Opened(job.job_id, "", worktree.path, "", held_back, (*changes.notes, *notes, *more))
+        notes = (*changes.notes, *notes, *more, *_describe_edits_left(repository))
+        return Opened(job.job_id, "", worktree.path, "", held_back, notes)
 
     return await asyncio.to_thread(write)
+
+
+def _describe_edits_left(repository: Path) -> Iterator[str]:
+    """Yield a note for each worktree of a job or a task with the user's work, which no result gets."""
+    for older in Worktree.all_of(pygit2.Repository(str(repository))):
+        with suppress(BadInput):  # a worktree that can't be read is no reason to refuse
+            if older.is_of_one_job and older.has_unsaved_work():
+                files = first_names(older.edited_files(), _NAMED) or "commits that no branch has"
+                yield f"This worktree lacks the edits that you have left in {older.path}: {files}"
 
 
 async def open_task(fleet: Fleet, state: TaskState, data: Path, here: Path) -> Opened:

@@ -77,6 +77,11 @@ class Worktree:
         return (self.path / ".git").exists()
 
     @property
+    def is_of_one_job(self) -> bool:
+        """Whether it is named after the id of a job or a task, and not after a branch."""
+        return re.fullmatch(f"[0-9a-f]{{{SHORT_ID}}}", self.path.name) is not None
+
+    @property
     def _saved(self) -> str:
         return f"{OPENED_REFS}/{self.path.name}"
 

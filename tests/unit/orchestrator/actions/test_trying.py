@@ -8,7 +8,7 @@ import pytest
 
 from codeconvoy.orchestrator.actions.preview.application import Application, StartCommand, read_application
 from codeconvoy.orchestrator.actions.preview.running import AppPreview
-from codeconvoy.orchestrator.actions.project.worktrees import Worktree
+from codeconvoy.orchestrator.actions.project.worktrees import Worktree, WorktreeVersion
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.ui.board.listening import listen_for_preview
@@ -105,6 +105,24 @@ def test_in_a_container_it_takes_a_published_port():
         assert listener.getsockname() == ("0.0.0.0", *settings.published_ports)
         with pytest.raises(BadInput, match="in use"):
             listen_for_preview(settings)
+
+
+def test_edits_in_an_older_worktree_are_named(jobs):
+    head = git(jobs.repo, "rev-parse", "HEAD").strip()
+    edited, committed, untouched, unreadable, other_branch = (
+        Worktree(Worktree.of_job(jobs.settings.data, "").path / name)
+        for name in ("0000000a", "0000000b", "0000000c", "0000000d", "release-5f0c81")
+    )
+    for older in (edited, committed, untouched, unreadable, other_branch):
+        older.open(jobs.repo, WorktreeVersion(head, head, head))
+    for older in (edited, unreadable, other_branch):
+        (older.path / "lock").write_text("mine")
+    git(committed.path, "commit", "-q", "--allow-empty", "-m", "Mine")
+    git(jobs.repo, "update-ref", "-d", unreadable._saved)
+    assert [note.partition(" left in ")[2] for note in open_result(jobs, jobs.run("a:1")).notes] == [
+        f"{edited.path}: lock",
+        f"{committed.path}: commits that no branch has",
+    ]
 
 
 def test_one_worktree_gets_each_result_and_keeps_what_is_the_users(jobs):

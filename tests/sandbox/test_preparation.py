@@ -128,13 +128,14 @@ def test_an_agent_is_followed_as_without_prepared_files(project, any_size):
             checkout = await checkouts.open("w", sandbox.checkout, number)
             await checkout.add_generated(partial(result.install, sandbox))
             assert (await checkout.move_to(number + 1)).updated == ("src/a.py",)
-            script = "cat b.py left deps/made ~/go/mod; echo x | tee -a changed src/a.py; git add added"
+            script = "cat b.py left deps/made ~/go/mod; echo x | tee -a changed src/a.py; git add -f added"
             session = await sandbox.start(["sh", "-ec", script], read_only=checkout.tree.shared)
             assert await session.wait() == 0, session.errors()
             return await checkout.collect()
 
     collected = asyncio.run(work())
-    assert {edit.path for edit in collected.edits} == {"changed", "added", "src/a.py"}
+    assert {edit.path for edit in collected.edits} == {"added", "src/a.py"}
+    assert "changed" in collected.ignored
     assert list(collected.reads) == ["b.py"]
 
 

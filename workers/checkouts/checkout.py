@@ -4,7 +4,8 @@ The program may change anything there, also `.git`: nothing here relies on it.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Mapping
+import os
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from functools import partial
 from pathlib import Path
 
@@ -22,8 +23,12 @@ from codeconvoy.workers.prepared.prepared import Prepared
 from codeconvoy.workers.sandbox.access_times import TICK_SECONDS
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox
+from codeconvoy.workers.snapshots.ignored import literal_pattern
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange, with_edits
+
+_EXCLUDES = ".git/info/exclude"
+_MAX_EXCLUDES_BYTES = 64 * 1024**2
 
 
 class Checkout:
@@ -149,13 +154,20 @@ class Checkout:
         await self.add_generated(partial(prepared.install, sandbox))
 
     async def add_generated(self, write: Callable[[], Awaitable[None]]) -> None:
-        """Let `write` add files that are not edits, unless the program changes them or adds them to git."""
+        """Let `write` add files. They count as ignored, so only `git add --force` makes them edits."""
         before = await asyncio.to_thread(self._work.list)
         await write()
         after = await asyncio.to_thread(self._work.list)
         self._work.known.note_generated(after.files, before.files)
         self._work.known.note_prepared(after.ignored)
+        await asyncio.to_thread(self.exclude, self._work.known.generated)
         await asyncio.sleep(TICK_SECONDS)  # every later change has a later time
+
+    def exclude(self, paths: Iterable[str]) -> None:
+        """Keep the program's own `git add --all` from adding files, and `git clean` from removing them."""
+        if rules := os.fsencode("".join(f"/{literal_pattern(path)}\n" for path in paths)):
+            with updating(), Directory(self.path) as directory:
+                directory.write(_EXCLUDES, (directory.read(_EXCLUDES, _MAX_EXCLUDES_BYTES) or b"") + rules)
 
     def write_edits(self, edits: Collection[FileChange]) -> None:
         """Write and delete files while no program runs. They count even if git would ignore them.

@@ -76,6 +76,12 @@ async def collect(work: CheckoutFiles, limit: int) -> Collected:
 
 def _collect_files(work: CheckoutFiles, limit: int) -> Collected:
     listing = work.list()
+    # git ignores the files of `prepare`. Moving the checkout still merges them, so `list` keeps them.
+    for path in listing.files.keys() & work.known.generated:
+        is_tracked = path in work.tree.files or path in work.index.added
+        if not (is_tracked or work.known.is_generated(path, listing.files[path])):
+            del listing.files[path]
+            listing.ignored.add(path)
     edits = find_edits(work, listing, limit)
     edited = {edit.path for edit in edits.changes}
     reads = work.known.read_in(work.tree)

@@ -56,6 +56,10 @@ class KnownVersions:
         for path in files.keys() - others:
             self._generated[path] = _Stamp(files[path].st_ino, files[path].st_mtime_ns)
 
+    @property
+    def generated(self) -> Collection[str]:
+        return self._generated.keys()
+
     def is_generated(self, path: str, status: os.stat_result) -> bool:
         if path.endswith((".so", ".node")):  # the check compiles an extension module again
             return path in self._generated

@@ -1,14 +1,10 @@
 """Lends the user's untracked instructions to a checkout. They never become part of its change."""
 
-import os
 from collections.abc import Iterator, Mapping
 
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.coding.programs.personal.copies import Copy
 from codeconvoy.workers.sandbox.directory import Directory
-from codeconvoy.workers.snapshots.ignored import MAX_RULES_BYTES, literal_pattern
-
-_EXCLUDES = ".git/info/exclude"
 
 
 def lend_files(checkout: Checkout, files: Mapping[str, Copy]) -> dict[str, Copy]:
@@ -21,9 +17,7 @@ def lend_files(checkout: Checkout, files: Mapping[str, Copy]) -> dict[str, Copy]
         }
         for path, copy in lent.items():
             directory.write(path, copy.content, mode=copy.mode)
-        # Else the agent's own `git add --all` would commit them, and `git clean` would remove them.
-        rules = os.fsencode("".join(f"/{literal_pattern(path)}\n" for path in lent))
-        directory.write(_EXCLUDES, (directory.read(_EXCLUDES, MAX_RULES_BYTES) or b"") + rules)
+    checkout.exclude(lent)
     checkout.secrets.paths |= frozenset(lent)
     return lent
 

@@ -222,6 +222,50 @@ def test_the_files_of_prepare_are_not_the_work_of_the_agent(rounds):
     assert rounds.play(f"w {MONEY} _version.py; {EDIT}", ":", set_up=prepare).ignored_files == (MONEY,)
 
 
+def prepare_unignored(work):
+    async def install():
+        as_agent(work.checkout, f"{WRITE}; w env 'local [1].txt' config/local.yml")
+
+    asyncio.run(work.checkout.add_generated(install))
+
+
+@pytest.mark.parametrize(
+    ("script", "added", "listed"),
+    [
+        ("git add --all; git commit -qm Work", set(), ()),
+        ("echo PORT=1 >> env", set(), ("env",)),
+        ("echo PORT=1 >> env; git add --all", set(), ("env",)),
+        (
+            "git add --force config/local.yml; echo PORT=1 >> env; git add -f env",
+            {"config/local.yml", "env"},
+            (),
+        ),
+        ("w config/own.yml; git add --all", {"config/own.yml"}, ()),
+    ],
+)
+def test_a_file_of_prepare_counts_as_ignored(rounds, script, added, listed):
+    result = rounds.play(f"{EDIT}; {script}", set_up=prepare_unignored)
+    assert (rounds.edited, result.ignored_files) == ({"a.py", *added}, listed)
+    assert all(b"PORT=1" in rounds.kept[path] for path in listed)
+
+
+def test_an_agent_is_asked_about_its_edit_of_a_source_file_that_prepare_has_made(rounds):
+    path = "config/local.yml"
+    rounds.play(f"{EDIT}; echo 'port: 1' >> {path}", f"git add --force {path}", set_up=prepare_unignored)
+    assert f"as they are: {path}. " in rounds.told[1]
+    assert rounds.edited == {"a.py", path}
+
+
+def test_a_file_of_prepare_is_an_ordinary_one_once_it_has_landed(rounds):
+    def land(work):
+        prepare_unignored(work)
+        rounds.agent.world.edit({"env": b"PORT=2\n"})
+        asyncio.run(work.checkout.move_to(work.checkout.snapshot + 1))
+
+    rounds.play("echo HOST=a >> env", set_up=land)
+    assert rounds.edited == {"env"}
+
+
 def test_a_draft_keeps_no_secret_and_only_as_much_as_fits(rounds, monkeypatch):
     monkeypatch.setattr(unseen_files, "MAX_IGNORED_BYTES", 1000)
 

@@ -167,4 +167,4 @@ class Agent:
 
 
 def follow(work):
-    return asyncio.run(work._updates.follow_workspace(asyncio.run(work.checkout.collect())))
+    return asyncio.run(work._read_news(asyncio.run(work.checkout.collect())))

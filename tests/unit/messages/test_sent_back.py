@@ -224,6 +224,15 @@ def test_changes_while_it_runs(author, message):
     message("sent_back/changed_while_running", follow(editing))
 
 
+def test_news_asks_an_agent_without_an_assessment_to_quote_resolved_caveats(author):
+    editing = author.agent.begin(author.edit)
+    editing.run.program.preset = replace(editing.run.program.preset, events=None)
+    author.edit(editing.checkout.path)
+    assert not follow(editing)
+    author.land_in_core()
+    assert "quote those that no longer hold under '## Resolved'" in follow(editing)
+
+
 def test_undone_work(author, message):
     editing = author.agent.begin(author.edit)
     author.land("timeout")
@@ -239,7 +248,7 @@ def test_a_file_that_was_merged_while_it_runs(author, message):
     author.land("timeout")
     text = follow(editing)
     message("sent_back/merged_while_running", text)
-    assert b"step=19" in author.agent.library[text.split()[-1]]
+    assert b"step=19" in author.agent.library[text.splitlines()[-3].split()[-1]]
 
 
 @pytest.mark.extended

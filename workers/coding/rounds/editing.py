@@ -59,7 +59,7 @@ from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording.first_message import paragraphs
 from codeconvoy.workers.coding.wording.hand_edits import EDITED_BY_HAND, edited_by_hand_message
-from codeconvoy.workers.coding.wording.message_form import open_points_message
+from codeconvoy.workers.coding.wording.message_form import late_news_message, open_points_message
 from codeconvoy.workers.coding.wording.messages import stacked_message, still_red_message
 from codeconvoy.workers.coding.wording.script_message import AFTER_SCRIPT, unchanged_summary
 from codeconvoy.workers.coding.wording.undo_notice import UndoNotice
@@ -244,9 +244,15 @@ class EditRound:
         message = paragraphs(message, self._opening.ask_for_revision())
         self._judge.restore_assessment()
         outcome: Reconciled | Asked = await self.run.complete(
-            description, self._judge_turn, self._with_open_points(message), self._updates.follow_workspace
+            description, self._judge_turn, self._with_open_points(message), self._read_news
         )
         return outcome
+
+    async def _read_news(self, collected: Collected) -> str:
+        news = await self._updates.follow_workspace(collected)
+        if news and collected.edits:  # without edits, it has no report yet
+            return paragraphs(news, late_news_message(with_file=self._state.is_asked_to_assess))
+        return news
 
     async def _judge_turn(self, ended: Ended) -> Reconciled | Asked | Objection:
         self._is_unjudged = False

@@ -53,7 +53,9 @@ def report_after(earlier: AgentReport | None, ending: TurnEnding) -> AgentReport
         report = replace(report, caveats=caveats, notes=(), is_incomplete=is_incomplete)
         points = ()
     for message in ending.messages:
-        report = _add_message(report.without(set(_resolved(message, points))), message, ending)
+        # The points of this turn have no numbers yet, so they can only be quoted.
+        resolved = {*_find_numbered(message, points), *message.items(Section.RESOLVED)}
+        report = _add_message(report.without(resolved), message, ending)
         rows += report.rows
     current = [text for _, text in report.rows]
     replaced = [(label, text) for label, text in rows if not any(text in kept for kept in current)]
@@ -140,8 +142,7 @@ def _if_changed(text: str) -> str:
     return "" if _UNCHANGED.fullmatch(text) else text
 
 
-def _resolved(message: LastMessage, points: Sequence[str]) -> Iterator[str]:
+def _find_numbered(message: LastMessage, points: Sequence[str]) -> Iterator[str]:
     named = " ".join(_RESOLVED.findall(message.text(Section.RESOLVED)))
     numbers = set(map(int, re.findall(r"\d+", named)))
-    quoted = message.items(Section.RESOLVED)
-    return (point for number, point in enumerate(points, 1) if number in numbers or point in quoted)
+    return (point for number, point in enumerate(points, 1) if number in numbers)

@@ -70,6 +70,15 @@ def open_points_message(points: Sequence[str], *, with_file: bool) -> str:
     return f"The user is still shown these points of your earlier report. {advice}\n{numbered}"
 
 
+def late_news_message(*, with_file: bool) -> str:
+    """Ask an agent to keep its report true, since news may arrive while it writes that."""
+    if with_file:
+        advice = f"keep them true in {ASSESSMENT_PATH}, and don't repeat them in a message"
+    else:
+        advice = f"quote those that no longer hold under '{Section.RESOLVED}', and don't repeat the others"
+    return f"If you have already written your caveats, {advice}."
+
+
 def _listed(sections: dict[Section, str]) -> str:
     # The quotes keep a program that prints its prompt from writing these headings.
     return "\n".join(f"* '{section}': {content}" for section, content in sections.items())

@@ -70,6 +70,13 @@ def test_plain_messages_are_kept_whole_and_can_be_resolved():
     )
 
 
+def test_the_reply_to_news_can_resolve_a_caveat_of_the_same_turn():
+    messages = [read_last_message(text) for text in (HALF, "## Resolved\n- No migration")]
+    report = report_after(None, TurnEnding(messages, has_edits=True))
+    assert (report.caveats, report.notes) == (("Slow",), ())
+    assert "No migration" in report.earlier[0]
+
+
 def test_a_report_outlasts_the_reply_to_news_in_the_same_turn():
     progress = Progress()
     for text in (HALF, "That changes nothing."):

@@ -241,6 +241,13 @@ def test_a_stopped_check_is_refused_if_it_was_waiting_for_edits(tmp_path, monkey
     assert (result.executed, "CI=true" in result.remedy) == (executed, not executed)
 
 
+def test_a_committed_file_that_the_check_rewrites_is_named(tmp_path):
+    check = "echo more >> test.sh; touch .gitignore new.txt"
+    result = preflight(tmp_path, check, prepare="echo more >> requirements.txt")
+    assert result.passed
+    assert "Warning: the check rewrites 'test.sh', which" in result.reason
+
+
 def test_an_agents_settings_in_watch_mode_are_refused_before_anything_runs(tmp_path):
     settings = load_settings(cache=tmp_path / "cache")
     tree = local_tree(settings, str(repository(tmp_path / "repo", FILES)), "HEAD")

@@ -103,6 +103,24 @@ def test_a_stopped_rework_has_only_its_own_edits_and_is_retried_without_a_turn(f
     assert job.count_turns(ended["branch"]) == [1, 2, 2]
 
 
+def test_a_stopped_rework_is_rescued_after_the_one_below_it_has_landed(fleet, tmp_path, monkeypatch):
+    job = StackedJob(fleet, tmp_path, monkeypatch)
+    job.stop(job.upper)
+    job.finish()
+    fleet.convoy("task", "rescue", job.upper.task.task_id).good()
+    assert job.count_turns(fleet.job(job.job_id).published.branch) == [1, 2, 2]
+
+
+def test_the_rescue_of_a_rework_names_its_conflict_if_the_one_below_it_is_gone(fleet, tmp_path, monkeypatch):
+    job = StackedJob(fleet, tmp_path, monkeypatch)
+    job.stop(job.upper)
+    job.stop(job.lower)
+    assert job.finish() == [1]
+    refusal = fleet.convoy("task", "rescue", job.upper.task.task_id).err
+    assert "open conflicts in line" in refusal
+    assert "convoy retry" in refusal
+
+
 def test_a_stacked_round_that_is_delivered_again_continues_its_draft(fleet, tmp_path, monkeypatch):
     complete = EditRound.complete
     outages = [Unavailable("log", "it is away", "Wait")]

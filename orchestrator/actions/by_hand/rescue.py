@@ -16,10 +16,12 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
-from codeconvoy.schemas.proposals import GIT_HEAD, Terms
+from codeconvoy.schemas.proposals import GIT_HEAD, Proposed, Terms
 from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.votes import PERSON
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
+from codeconvoy.workers.runtime.projection.task_records import latest_draft
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +49,8 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
         remedy = "`convoy task show TASK --diff` shows its draft"
         raise BadInput("TASK", f"task {task.task_id} is {state.status}, not failed or cancelled", remedy)
     draft, left_out = await read_draft(fleet, state)
+    if draft.stacked_on:
+        draft = await _read_unstacked(fleet, task) or draft
     if excess := excess_of(draft):
         raise BadInput("TASK", f"its edits are too large: {excess}", patch_hint(task.task_id))
     if not draft.edits:
@@ -95,3 +99,14 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
     landed = answer.kind is AnswerKind.LANDED
     published = (await publish(fleet, task.workspace, answer.change)).phrase if landed else ""
     return Rescued(task_id, answer, published, {file.path: file.reason for file in left_out})
+
+
+async def _read_unstacked(fleet: Fleet, task: Task) -> Proposed | None:
+    """Return a task's draft without the queued changes that it was made on, unless these have landed."""
+    from codeconvoy.workers.checkouts.checkouts import Checkouts  # needs Linux
+    from codeconvoy.workers.coding.rounds.stacked_drafts import unstack_draft
+
+    if (stored := await latest_draft(fleet.records(), task)) is None:
+        return None
+    draft = (await unstack_draft(Checkouts(fleet.files()), fleet.records(), stored)).proposal.payload
+    return draft if isinstance(draft, Proposed) else None

@@ -66,6 +66,9 @@ def test_the_commands_print_what_the_page_shows(shell, tmp_path):
         assert match, f"$ {command}\n{output}\nThe page shows:\n{printed}"
         for shown, real in zip(re.findall(ID, printed), match.groups(), strict=True):
             assert real_ids.setdefault(shown, real) == real, f"{shown} means two ids on the page"
+    shown_ids = {}
+    for shown, real in real_ids.items():
+        assert shown_ids.setdefault(real[:6], shown[:6]) == shown[:6], f"{shown} has another id elsewhere"
 
     [shop] = tmp_path.glob("tmp.*/shop")
     assert git(shop, "log", "--format=%s", "main").splitlines() == [

@@ -110,7 +110,10 @@ def model(asked: Asked, is_recorded: threading.Event) -> Said:
         asked, "\n".join(step for goal, steps in STEPS.items() if goal in prompts for step in steps)
     )
     usage = (len(json.dumps(asked.body)) // CHARACTERS_OF_A_TOKEN, 0, 200)
-    return replace(said, text=said.text.replace("<br>", "\n"), usage=usage)
+    text = said.text.replace("<br>", "\n")
+    if text and ":" not in text:  # without headings, the summary would repeat each goal's last words
+        text = f"## Summary\n{text}\n## Caveats\nNone"
+    return replace(said, text=text, usage=usage)
 
 
 @contextmanager

@@ -240,7 +240,7 @@ def prepare_unignored(work):
             {"config/local.yml", "env"},
             (),
         ),
-        ("w config/own.yml; git add --all", {"config/own.yml"}, ()),
+        ("w config/own.yml node_modules/x.js; git add --all", {"config/own.yml"}, ()),
     ],
 )
 def test_a_file_of_prepare_counts_as_ignored(rounds, script, added, listed):

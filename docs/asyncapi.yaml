@@ -179,7 +179,7 @@ channels:
         bindingVersion: 0.5.0
   jobs:
     address: convoy.jobs
-    description: Every fact about a job, kept for ever.
+    description: Every fact about a job or a group, kept for ever.
     messages:
       jobs:
         contentType: application/avro
@@ -191,7 +191,7 @@ channels:
           kafka:
             key:
               type: string
-              description: job id.
+              description: job id, or group/NAME/OWNER.
             bindingVersion: 0.5.0
     bindings:
       kafka:

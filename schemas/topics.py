@@ -111,7 +111,7 @@ class Topics:
 
     @property
     def jobs(self) -> str:
-        """Every fact about a job, kept for ever. Key: job id."""
+        """Every fact about a job or a group, kept for ever. Key: job id, or group/NAME/OWNER."""
         return f"{self.prefix}.jobs"
 
     @property

@@ -1,13 +1,16 @@
 """What a group reports about the targets for which a command could not do all that was asked."""
 
 import asyncio
+from functools import reduce
 from unittest.mock import AsyncMock, Mock
 
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.client import groups
 from codeconvoy.orchestrator.views.groups.group import view_group
+from codeconvoy.schemas.group.fold import fold
 from codeconvoy.schemas.group.record import JobGroup, member_of
+from codeconvoy.schemas.group_records import GroupRecord
 from codeconvoy.schemas.job_facts import GroupChanged, JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec
 from codeconvoy.schemas.results import PullRequestLink
@@ -35,8 +38,14 @@ def test_an_old_log_shows_the_pull_request_that_was_opened_by_hand():
 def test_a_target_without_a_job_stays_in_the_table_until_a_command_leaves_it_out(monkeypatch):
     world = JobWorld(SPEC)
     steering = steering_of(world, **READY)
-    write_fact = AsyncMock(side_effect=lambda _fleet, _job_id, fact, _key: world.say(fact))
+    write_fact = AsyncMock()
     monkeypatch.setattr(groups, "write_fact", write_fact)
+
+    async def find():
+        record = reduce(fold, (call.args[2] for call in write_fact.await_args_list), GroupRecord())
+        return JobGroup([replace(member_of(world.state), **READY)], record)
+
+    steering.find = find
 
     def status():
         return view_group(asyncio.run(steering.read()), {})

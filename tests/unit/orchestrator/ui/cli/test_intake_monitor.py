@@ -47,9 +47,8 @@ def report(**finished):
     link = PullRequestLink(number=2, url=URL)
     first = PullJob(job_id="a", workspace="", status=JobStatus.SUCCEEDED, ended_at=100_000, link=link)
     pull = PullRecord([first, replace(first, job_id="b", ended_at=500_000)])
-    return PollReport(
-        TicketBacklog(JobGroup([member], GroupRecord(totals=GroupTotals(counts=finished))), {URL: pull})
-    )
+    record = GroupRecord(totals=GroupTotals(number=1, counts=finished))
+    return PollReport(TicketBacklog(JobGroup([member], record), {URL: pull}))
 
 
 def value(monitor, name, **labels):

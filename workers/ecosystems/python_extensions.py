@@ -43,7 +43,11 @@ def with_rebuild(
     if further := [entry for entry in needed if entry not in ("setuptools", "wheel")]:
         steps.append(f"{pip} install -q {shlex.join(further)}")
     packages = " ".join(f"-e {shlex.quote(f'./{folder}'.rstrip('/'))}" for folder in folders)
-    build = f"{pip} install -q --no-index --no-deps --no-build-isolation --force-reinstall {packages}"
+    options = "--no-index --no-deps --no-build-isolation --force-reinstall"
+    # Otherwise pip before 25.3 runs `setup.py develop`, which starts a second pip that downloads setuptools.
+    if pip != "uv pip":
+        options += " --use-pep517"
+    build = f"{pip} install -q {options} {packages}"
     if python.endswith("/python"):  # backends start programs such as maturin and ninja by name
         build = f'PATH="$PWD/{python.removesuffix("/python")}:$PATH" {build}'
     return replace(kind, prepare=" && ".join(steps)).after(build)

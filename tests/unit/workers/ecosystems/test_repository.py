@@ -149,6 +149,12 @@ def test_the_check_compiles_again_what_the_install_has_compiled(files, build):
     assert default_inputs(joined.prepare)
 
 
+@pytest.mark.parametrize(("lock", "has_option"), [({}, True), ({"uv.lock": ""}, False)])
+def test_pip_rebuilds_without_setup_py_develop_which_needs_the_network(lock, has_option):
+    check = commands({"setup.py": "ext_modules"} | lock | TESTS).check
+    assert ("--use-pep517" in check) is has_option
+
+
 MEMBERS = dict.fromkeys(("p/a/package.json", "p/b/package.json"), package("vitest run"))
 
 

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from codeconvoy.orchestrator.fleet.wording import duration
 from codeconvoy.schemas.named_checks import check_commands
 from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup
+from codeconvoy.workers.checks.runs.causes import has_test_count
 
 
 def command_rows(settings: ProjectSettings) -> Iterator[tuple[str, str]]:
@@ -17,9 +18,10 @@ def command_rows(settings: ProjectSettings) -> Iterator[tuple[str, str]]:
         yield "services", ", ".join(settings.services)
 
 
-def trial_rows(setup: ProjectSetup) -> Iterator[tuple[str, str]]:
+def trial_rows(setup: ProjectSetup, output: str = "") -> Iterator[tuple[str, str]]:
+    """Yield what a trial has shown. `output` is that of its check, if it was kept."""
     yield "tests", str(setup.counts or "not counted, since there is no test report")
-    if setup.settings.check and setup.counts is None:
+    if setup.settings.check and setup.counts is None and not has_test_count(output):
         yield "warning", "the check may run no test: break some code, and see whether it fails"
     yield "time", f"{duration(setup.seconds)} for the check, {duration(setup.scratch_seconds)} from scratch"
     if setup.broken_file:

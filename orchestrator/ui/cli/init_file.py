@@ -63,7 +63,7 @@ def write_detected(
     setup_trial.report(detected)
     rows = list(command_rows(detected.setup.settings))
     if detected.defaults.check and not detected.result.timed_out:
-        rows += trial_rows(detected.setup)
+        rows += trial_rows(detected.setup, detected.result.detail)
     if advises_agent:
         rows.append(
             ("advice", f"if CI tests more, let an agent write the file: convoy init --force {AGENT_SETUP}")

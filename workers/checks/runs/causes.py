@@ -36,6 +36,12 @@ _TOTALS = re.compile(
     r"(?i).*\b\d+ (?:passed|failed|passing|failing|failures?|errors?|problems?|tests? (?:failed|completed))\b"
     r"|\W*(?:Ran \d+ tests?|FAILED \(|(?:tests|pass|fail) \d+$|(?:\w+\] )?Tests run: |FAIL\s+\S+\s+[\d.]+s$)"
 )
+_TEST_COUNT = re.compile(
+    r"(?i)(?<![\w.])[1-9]\d* (?:tests?|examples?|specs?|runs|successes|passed|passing|failed|failing)\b"
+    r"(?! (?:skipped|ignored|deselected|files?|suites?)\b)"
+    r"|\b(?:tests(?: run| failed out of)?|pass(?:ed)?)[:= ] *[1-9]\d*(?:$|[,;])|^1\.\.[1-9]\d*$"
+)
+"""A count above zero, as in `Ran 81 tests`, `81 examples, 0 failures`, `Tests run: 81,` and TAP's `1..81`."""
 _MARKED = (*_SOURCE_ERRORS, _RAISED, r"E {2,}|> {2,}|Caused by: ")
 """Lines that belong to an error for certain, unlike those of a log."""
 _DETAIL = r"_{3,} .+ _{3,}$|\[\S+ failed\]$|\s*\S+\.\w+:\d+:(?: |$)"
@@ -142,6 +148,11 @@ def find_cause(output: str) -> str:
 
 def find_failed_tests(output: str) -> list[str]:
     return list(dict.fromkeys(match[1] for match in _matches(_FAILED_TESTS, _unmarked_lines(output))))
+
+
+def has_test_count(output: str) -> bool:
+    """Return whether a test runner has printed that it ran tests. This is a guess, fit only for advice."""
+    return any(map(_TEST_COUNT.search, plain_lines(output)))
 
 
 def find_source_errors(output: str) -> list[str]:

@@ -44,7 +44,10 @@ def fleet(tmp_path):
     with own_fleet(tmp_path, SHOP_KEY="not-for-the-application") as fleet:
         fleet.git("config", "user.name", "Ann")
         fleet.git("config", "user.email", "ann@example.org")
-        commit(fleet.repo, {"app.py": APP, "convoy.toml": b'agent = "script"\ncheck = "true"\n'})
+        commit(
+            fleet.repo,
+            {"app.py": APP, ".gitignore": b".env\n", "convoy.toml": b'agent = "script"\ncheck = "true"\n'},
+        )
         board = Command(fleet.repo, ["board"], fleet.environment)
         try:
             fleet.link = printed_link(board)
@@ -95,13 +98,17 @@ def test_from_no_start_command_to_apply(fleet):
     job = run(fleet, """echo first > page; echo 'start = "exit 9"' >> convoy.toml""")
     assert urlsplit(fleet.link).netloc in fleet.convoy("status", "-o", "json").stdout
     link = fleet.link.replace("/?", f"/results/{job}?")
+    (fleet.repo / ".env").write_text("KEY=made-up\n")
     with chromium() as browser, opened(browser, link) as page:
         field = page.get_by_label("The command that starts")
-        field.fill("cat missing.py")
+        field.fill("cat .env missing.py")
         field.press("Control+Enter")
         expect(page.locator("#preview-output pre")).to_contain_text("No such file")
         expect(page.locator("#preview .error")).to_be_visible()
         inspect(page, "preview")
+        page.get_by_role("button", name="Restart with .env").click()
+        expect(page.locator("#preview-output pre")).to_contain_text("KEY=made-up")
+        expect(page.locator("#preview .error")).to_be_visible()
         field.fill(f"{sys.executable} app.py localhost 5000")
         field.press("Control+Enter")
         assert_board_is_out_of_reach(page)

@@ -25,12 +25,12 @@ ready = "{sys.executable} -c 'import socket; socket.create_connection((None, 200
 
 @pytest.fixture
 def start(tmp_path):
-    repo = repository(tmp_path / "shop", {"app.py": APP, ".gitignore": b"page\n"})
+    repo = repository(tmp_path / "shop", {"app.py": APP, ".gitignore": b"page\n.env\n"})
 
-    def start(settings):
+    def start(settings, *options):
         (repo / "convoy.toml").write_text(settings)
         environment = {"PATH": os.environ["PATH"], "HOME": str(tmp_path)}
-        return Command(repo, ["shell", "--start", "--ref", "HEAD"], environment)
+        return Command(repo, ["shell", "--start", "--ref", "HEAD", *options], environment)
 
     return start
 
@@ -67,3 +67,31 @@ def test_a_failing_or_missing_command_is_reported(start):
     missing = start("").end()
     assert missing.returncode == 2
     assert "start = " in missing.stderr
+
+
+def test_only_the_application_gets_a_file_and_only_on_request(start, tmp_path):
+    secret = "made-up-for-development"
+    (tmp_path / "shop/.env").write_text(f"SHOP_KEY={secret}\n")
+    settings = """
+    prepare = "cat .env > page; echo OTHER_KEY=example > .env; echo BUILD_KEY is not set"
+    start = "set -u; . ./.env; echo key $SHOP_KEY, prepared $(cat page)."
+    """
+    given = start(settings, "--share", ".env").end()
+    assert given.returncode == 0, given.stderr
+    assert f"key {secret}, prepared .\n" in given.stderr
+    assert "lacks" not in given.stderr
+    stored = (file for file in (tmp_path / ".cache").rglob("*") if file.is_file())
+    assert {secret.encode() in file.read_bytes() for file in stored} == {False}
+
+    before, _, after = start(settings).end().stderr.partition("$ set -u")
+    assert "lacks your ignored file '.env'" in before
+    assert "lacks the variable SHOP_KEY and your ignored file '.env'.\nAdd `--share .env`" in after
+
+
+def test_a_variable_is_named_while_the_application_keeps_running(start):
+    command = start(f"start = \"printf %s_KEY SHOP; echo ' is not set'; {SERVE} 127.0.0.1 $PORT\"")
+    try:
+        until(lambda: "lacks the variable SHOP_KEY" in command.errors(), command.errors, SECONDS)
+        assert not command.has_ended()
+    finally:
+        command.kill()

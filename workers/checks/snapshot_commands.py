@@ -37,8 +37,10 @@ from codeconvoy.workers.prepared.fresh_clone import FreshClone
 from codeconvoy.workers.prepared.inputs import digest
 from codeconvoy.workers.prepared.prepared import Prepared
 from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS, Limits
 from codeconvoy.workers.sandbox.sandbox import Sandbox, Stdio
+from codeconvoy.workers.sandbox.toolchains.shared_files import SharedFile, place_files
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 _SIGNALLED = 128
@@ -361,18 +363,25 @@ class SnapshotCommands:
         prepared: Prepared | None,
         tools: Prepared | None = None,
         clone: FreshClone | None = None,
+        own_files: Sequence[SharedFile] = (),
     ) -> AsyncIterator[ProjectSandbox]:
         """Open a sandbox with a snapshot as `prepare` has left it, further `tools`, and the services.
+
+        Only this sandbox gets `own_files`. They replace any files at their paths, such as a `.env` that
+        `prepare` has copied from an example. The caller must store nothing of such a sandbox.
 
         Raises:
             Unavailable: there is no sandbox, or a service has failed.
         """
-        policy = self.preparations.policy
+        policy = self.preparations.policy.with_files(own_files)
         limits = _limits_on(tree, seconds, policy.check_memory_megabytes << 20)
         async with sandbox_for(tree, policy, limits, self.log, prepared, tools) as project:
             await fill_sandbox(tree, prepared, project.sandbox, clone)
             if tools is not None:
                 await tools.install(project.sandbox)
+            for path in place_files(own_files, tree.clone):
+                with Directory(project.sandbox.checkout) as checkout, suppress(IsADirectoryError):
+                    checkout.remove(path)
             await project.start_services(self.setup.services, self.setup.directory)
             yield project
 

@@ -63,6 +63,12 @@ _SHELL = r"^(?:\S*/)?(?:ba|da)?sh: (?:-c: )?(?:(?:line )?\d+: )?"
 _VARIABLE = r"""['"`$]?\b([A-Z][A-Z\d_]{2,})\b['"`]?"""
 _ENV = r"(?i:env(?:ironment)?[ _-]?var(?:iable)?s?)"
 _UNSET = r"(?:is |was )?(?:not (?:set|defined|found|provided)|unset|missing|required|must be (?:set|defined))"
+_UNSET_VARIABLE = (
+    rf"^environ: KeyError: {_VARIABLE}|{_ENV}:? {_VARIABLE} {_UNSET}|{_VARIABLE} {_ENV} {_UNSET}"
+    rf"|(?:(?i:missing|required) {_ENV}|{_ENV} {_UNSET}):? {_VARIABLE}|[Ss]et (?:the )?{_VARIABLE} {_ENV}"
+    r"""|\b([A-Z]+_[A-Z\d_]+)['"`]? (?:(?:is )?not set|must be set|not found\. Declare)"""
+    r"|\b(\w+): (?:parameter (?:null or )?not set|unbound variable)"
+)
 SYMPTOMS = (
     Symptom(
         Fault.CANNOT_START,
@@ -132,10 +138,7 @@ SYMPTOMS = (
     ),
     Symptom(
         Fault.ENVIRONMENT,
-        rf"^environ: KeyError: {_VARIABLE}|{_ENV}:? {_VARIABLE} {_UNSET}|{_VARIABLE} {_ENV} {_UNSET}"
-        rf"|(?:(?i:missing|required) {_ENV}|{_ENV} {_UNSET}):? {_VARIABLE}|[Ss]et (?:the )?{_VARIABLE} {_ENV}"
-        r"""|\b([A-Z]+_[A-Z\d_]+)['"`]? (?:(?:is )?not set|must be set|not found\. Declare)"""
-        r"|\b(\w+): (?:parameter (?:null or )?not set|unbound variable)",
+        _UNSET_VARIABLE,
         "Add {name} to the worker's CONVOY_SANDBOX_VARIABLES. "
         "If it is the address of a server, add [services.NAME] to convoy.toml instead",
         "the variable {name}",
@@ -178,6 +181,12 @@ def find_symptom(fault: Fault, output: str, names: Container[str] | None = None)
                 need, remedy = (text.format(name=name) for text in (symptom.need, symptom.remedy))
                 return Sighting(match.string.removeprefix("environ: "), need, remedy)
     return None
+
+
+def find_unset_variables(output: str) -> list[str]:
+    """Return the environment variables that an output reports as missing."""
+    matches = filter(None, map(re.compile(_UNSET_VARIABLE).search, error_lines(output)))
+    return [name for match in matches for name in match.groups() if name]
 
 
 def error_lines(output: str) -> Iterator[str]:

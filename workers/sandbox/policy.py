@@ -1,9 +1,10 @@
 """The worker's rules for all of its sandboxes. No job or repository can change them."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
 from codeconvoy.workers.sandbox.limits import CHECK_MEMORY_MEGABYTES, OVERLAY_FILES
+from codeconvoy.workers.sandbox.toolchains.shared_files import SharedFile
 from codeconvoy.workers.sandbox.toolchains.toolchains import SYSTEM_ONLY, Toolchains
 
 
@@ -27,6 +28,11 @@ class SandboxPolicy:
     def for_project(self, clone: str) -> "SandboxPolicy":
         """Return the policy under which paths into the user's clone lead to the checkout."""
         return replace(self, toolchains=replace(self.toolchains, project=clone))
+
+    def with_files(self, files: Iterable[SharedFile]) -> "SandboxPolicy":
+        """Return the policy under which a checkout also gets these ignored files."""
+        shared = (*self.toolchains.shared_files, *files)
+        return replace(self, toolchains=replace(self.toolchains, shared_files=shared))
 
 
 STRICT = SandboxPolicy()

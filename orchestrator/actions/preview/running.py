@@ -2,17 +2,20 @@
 
 import asyncio
 import socket
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 
 from codeconvoy.orchestrator.actions.preview.application import Application, NothingReady
 from codeconvoy.orchestrator.actions.preview.gateway import Gateway
+from codeconvoy.orchestrator.actions.preview.needs import UnmetNeeds, read_own_files
 from codeconvoy.orchestrator.actions.project.local_commands import local_commands, local_tree
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
+from codeconvoy.workers.checks.preflight.ignored_files import find_unshared_dotenvs
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.inbound import SandboxNetwork, enter_network
 from codeconvoy.workers.sandbox.streams import Streams
+from codeconvoy.workers.sandbox.toolchains.shared_files import place_files
 from codeconvoy.workers.snapshots.snapshots import describe_missing
 
 FOLLOW_SECONDS = 3.0
@@ -34,8 +37,16 @@ class AppPreview:
         echo: Callable[[bytes], None] | None = None,
         on_link: Callable[[str], None] = lambda link: None,
         on_use: Callable[[], None] = lambda: None,
+        own_files: Sequence[str] = (),
+        on_needs: Callable[[UnmetNeeds], None] = lambda needs: None,
     ) -> None:
-        """`echo` gets the output, and `on_link` each link once it works. `on_use` reports a connection."""
+        """`echo` gets the output, and `on_link` each link once it works. `on_use` reports a connection.
+
+        `own_files` are the absolute paths of the files that the user gives to this application alone.
+        `on_needs` gets each new diagnosis, and the last one again below the output of a failure.
+        """
+        self.own_files = own_files
+        self._on_needs = on_needs
         self._settings = settings
         self._gateway = Gateway(listener, self._connect)
         self._echo = echo
@@ -49,6 +60,8 @@ class AppPreview:
         """Why the present version has ended."""
         self.notes: tuple[str, ...] = ()
         """Sentences on how the present version differs from the result."""
+        self.needs = UnmetNeeds()
+        """What the present version lacks."""
 
     @property
     def links(self) -> dict[int, str]:
@@ -100,6 +113,7 @@ class AppPreview:
 
     async def _run(self, application: Application) -> CommandOutcome:
         self.failure = ""
+        self.needs = UnmetNeeds()
         self.log = CommandLog(self._echo, _LOG_BYTES)
         self.log.note(f"[starting the application at {application.commit[:12]}]")
         self._set_notes(application.notes)
@@ -108,20 +122,34 @@ class AppPreview:
         if tree.missing:
             self.log.note(f"[the checkout lacks {describe_missing(tree)}]")
         commands = await asyncio.to_thread(local_commands, self._settings, setup, self.log)
+        own_files = await asyncio.to_thread(read_own_files, self.own_files, tree.clone)
+        files = (*commands.preparations.policy.toolchains.shared_files, *own_files)
+        shared = list(place_files(files, tree.clone))
+        dotenvs = await asyncio.to_thread(find_unshared_dotenvs, tree, setup.directory, shared)
+        printed = CommandLog(self.log.write, _LOG_BYTES)
+
+        async def diagnose(*, repeats: bool = False) -> None:
+            output = printed.content().decode(errors="replace").partition("\n")[2]  # without the command
+            needs = await asyncio.to_thread(self.needs.after, output, tree, setup.directory, shared)
+            if repeats or needs != self.needs:
+                self._set_needs(needs)
+
         prepared = await commands.prepare(tree)
+        self._set_needs(UnmetNeeds(tree.clone, tuple(dotenvs)))
         warm = await commands.preparations.warm_start(
             setup.prepare, tree, prepared, directory=setup.directory
         )
-        async with commands.open(tree, _RUN_SECONDS, warm.files) as project:
+        async with commands.open(tree, _RUN_SECONDS, warm.files, own_files=own_files) as project:
             if (namespaces := project.sandbox.namespaces) is None:
                 reason = "without one, the application could read your files and the board's token"
                 raise Unavailable("Sandbox", reason, "Read the diff, and run it yourself after `convoy open`")
+            project.log = printed  # the messages of `prepare` and of services are not the application's
             async with enter_network(namespaces) as network:
-                scanning = asyncio.create_task(self._scan(network, services=network.find_servers()))
+                scanning = asyncio.create_task(self._scan(network, network.find_servers(), diagnose))
                 variables = {"PORT": str(self._gateway.port), "PYTHONUNBUFFERED": "1"}
                 try:
                     # Watchers such as esbuild's and Tailwind's exit at the end of their input.
-                    return await project.run(
+                    outcome = await project.run(
                         application.script,
                         variables,
                         directory=setup.directory,
@@ -132,9 +160,18 @@ class AppPreview:
                     scanning.cancel()
                     self._network = None
                     self._servers = {}
+        await diagnose(repeats=not outcome.has_passed)
+        return outcome
 
-    async def _scan(self, network: SandboxNetwork, services: Collection[int]) -> None:
-        """Keep track of the ports on which the application listens."""
+    def _set_needs(self, needs: UnmetNeeds) -> None:
+        self.needs = needs
+        if needs.reason:
+            self._on_needs(needs)
+
+    async def _scan(
+        self, network: SandboxNetwork, services: Collection[int], diagnose: Callable[[], Awaitable[None]]
+    ) -> None:
+        """Keep track of the ports on which the application listens, and of the errors of its requests."""
         self._network = network
         while True:
             known = self.links.values()
@@ -143,6 +180,7 @@ class AppPreview:
             for link in self.links.values():
                 if link not in known:
                     self._on_link(link)
+            await diagnose()
             await asyncio.sleep(FOLLOW_SECONDS if self._servers else _SCAN_SECONDS)
 
     async def _connect(self, port: int) -> Streams:

@@ -17,7 +17,7 @@ async def start_preview(visit: Visit, form: Form) -> ActionResult:
     if form.has("command"):
         command = await asyncio.to_thread(StartCommand.for_result, visit.options.settings, result.parts[-1])
         command.save_typed(form.text("command"))
-    await previews.start(result.inbox)
+    await previews.start(result.inbox, form.text("share"))
     return ActionResult("Starting the application.", result_url(result.latest.job_id))
 
 

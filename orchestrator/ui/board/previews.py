@@ -56,16 +56,22 @@ class Previews:
         except BadInput as error:
             return ShownPreview(started, problem=str(error))
 
-    async def start(self, inbox: BranchInbox) -> None:
-        """Start the preview of a result, in place of any that runs."""
+    async def start(self, inbox: BranchInbox, share: str = "") -> None:
+        """Start the preview of a result, in place of any that runs. It keeps the files of that one.
+
+        `share` adds one of the ignored files that the earlier preview has lacked.
+        """
         from codeconvoy.orchestrator.actions.preview.running import AppPreview  # needs Linux
 
         settings = self._options.settings
         job_id = inbox.result_job.job_id
         application = await self._read(job_id)
         async with self._lock:
+            earlier, _ = self._started.get(_identify(inbox), (None, None))
+            files = _choose_files(earlier, share)
             await self.stop(inbox)
-            preview = AppPreview(settings, listen_for_preview(settings), on_use=self._options.on_use)
+            listener = listen_for_preview(settings)
+            preview = AppPreview(settings, listener, on_use=self._options.on_use, own_files=files)
             task = asyncio.create_task(self._follow(preview, application, job_id))
             self._started[_identify(inbox)] = preview, task
 
@@ -92,6 +98,15 @@ class Previews:
             preview.failure = str(error)
         except Exception as error:  # noqa: BLE001 - nobody awaits this task, so only the page can report it
             preview.failure = f"The preview has failed with {error!r}"
+
+
+def _choose_files(earlier: "AppPreview | None", share: str) -> list[str]:
+    files = list(earlier.own_files) if earlier else []
+    if not share:
+        return files
+    if earlier is None or share not in earlier.needs.files:
+        raise BadInput("share", f"the application does not lack {share!r}", "Reload the page")
+    return [*files, f"{earlier.needs.clone}/{share}"]
 
 
 def _identify(inbox: BranchInbox) -> tuple[str, ...]:

@@ -1,9 +1,9 @@
-"""Names the ignored files of the user's clone, such as `.env`, that a failing check may lack."""
+"""Names the ignored files of the user's clone, such as `.env`, that a check or an application may lack."""
 
 import posixpath
 import re
 import shlex
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -27,6 +27,7 @@ _NO_FILE = re.compile(r"(?i)no such file|ENOENT|not ?found|n[o']t exist|(?:not|n
 _PLACE_OF_ERROR = re.compile(r"\bfrom .*|\S*(?:node_modules|site-packages)/\S*")
 _PATH = re.compile(r"[\w./@+-]*[./][\w./@+-]*\w")
 _DOTENV = re.compile(r"(?:.*/)?\.env(?:\.test)?(?:\.local)?")
+_DOTENV_OF_APPLICATION = re.compile(r"(?:.*/)?\.env(?:\.dev|\.development)?(?:\.local)?")
 _LOADS_DOTENV = re.compile(rb"(?i:dotenv)|(?<![\w.)\]])\.env\b")
 _NO_CODE = re.compile(
     r".*(?:ignore|lock|-lock\.\w+|\.(?:md|rst))|(?:.*/)?\.env.*"
@@ -53,6 +54,27 @@ def name_ignored_files(
     return checked
 
 
+def find_unshared_dotenvs(tree: SnapshotTree, directory: str, shared: Collection[str]) -> list[str]:
+    """Return the ignored files that applications load in development, and silently do without."""
+    paths = filter(_DOTENV_OF_APPLICATION.fullmatch, _nearby_paths(tree, directory))
+    return _select_lacking(paths, tree, shared)
+
+
+def find_needed_files(output: str, tree: SnapshotTree, directory: str, shared: Collection[str]) -> list[str]:
+    """Return the ignored files of the clone that an output reports as missing."""
+    return _select_lacking(_missing_paths(output, tree, directory), tree, shared)
+
+
+def _select_lacking(paths: Iterable[str], tree: SnapshotTree, shared: Collection[str]) -> list[str]:
+    def is_lacking(path: str) -> bool:
+        file = Path(tree.clone, path)
+        if not is_normal(path) or path in tree.files or path in shared or not _is_small_file(file):
+            return False
+        return tree.repositories.source.repo.path_is_ignored(path)
+
+    return list(filter(is_lacking, paths)) if tree.clone else []
+
+
 def _explain(
     checked: Checked,
     outcome: CommandOutcome,
@@ -60,12 +82,6 @@ def _explain(
     tree: SnapshotTree,
     shared: Collection[str],
 ) -> Checked:
-    def is_lacking(path: str) -> bool:
-        file = Path(tree.clone, path)
-        if not is_normal(path) or path in tree.files or path in shared or not _is_small_file(file):
-            return False
-        return tree.repositories.source.repo.path_is_ignored(path)
-
     def sharing(path: str) -> str:
         earlier = f"${SETTING}:" if commands.preparations.policy.toolchains.shared_files else ""
         return (
@@ -75,8 +91,8 @@ def _explain(
 
     setup = commands.setup
     report = outcome.junit
-    needed = next(filter(is_lacking, _missing_paths(outcome.excerpt, tree, setup.directory)), "")
-    nearby = [path for path in _nearby_paths(tree, setup.directory) if is_lacking(path)]
+    needed = next(iter(find_needed_files(outcome.excerpt, tree, setup.directory, shared)), "")
+    nearby = _select_lacking(_nearby_paths(tree, setup.directory), tree, shared)
     dotenv = next(filter(_DOTENV.fullmatch, nearby), "")
     has_passing_tests = outcome.tests_passed or (report is not None and report.tests > len(report.failed))
     is_unexplained = not (needed or has_passing_tests or find_source_errors(outcome.excerpt))

@@ -1,6 +1,7 @@
 """`convoy shell`: the sandbox of a check, for a person."""
 
 import asyncio
+import os
 import shlex
 from contextlib import nullcontext
 from dataclasses import replace
@@ -46,6 +47,12 @@ def shell(
     runs_application: Annotated[
         bool, typer.Option("--start", help="Run the application of your branch's result, and print its link.")
     ] = False,
+    share: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="FILE", help="With --start: give an ignored file to the application, and to no agent."
+        ),
+    ] = None,
 ) -> None:
     """Open a shell, or run a command, in the sandbox that checks run in.
 
@@ -59,13 +66,17 @@ def shell(
     convoy shell
     convoy shell "npm test"
     convoy shell --start
+    convoy shell --start --share .env
     ```
     """
     settings = load_settings()
+    if share and not runs_application:
+        raise BadInput("--share", "only an application gets such a file", "Add --start")
+    files = [os.path.abspath(file) for file in share or ()]
     words = command or []
     line = words[0] if len(words) == 1 else shlex.join(words)
     if runs_application and ref is None and not include_uncommitted:
-        raise typer.Exit(preview_result(settings, line, prepare))
+        raise typer.Exit(preview_result(settings, line, prepare, files))
     ref = "HEAD" if ref is None else ref
     start = starting_point(settings.cache, ref, include_uncommitted=include_uncommitted)
     file, defaults = project_defaults()
@@ -80,7 +91,8 @@ def shell(
     )
     if runs_application:
         line = line or StartCommand(settings.data, start.path).require()
-        raise typer.Exit(preview_commit(settings, Application(start.repository, start.ref, line, setup)))
+        application = Application(start.repository, start.ref, line, setup)
+        raise typer.Exit(preview_commit(settings, application, files))
     tree = local_tree(settings, start.repository, start.ref)
     if tree.missing:
         stderr().print(plain(f"Warning: the checkout lacks {describe_missing(tree)}"))

@@ -7,6 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from codeconvoy.orchestrator.actions.preview.application import Application, StartCommand, read_application
+from codeconvoy.orchestrator.actions.preview.needs import UnmetNeeds
 from codeconvoy.orchestrator.actions.preview.running import AppPreview
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
 from codeconvoy.orchestrator.client.steering import Steering
@@ -75,7 +76,8 @@ def test_an_obstacle_to_starting_is_shown_only_if_the_application_does_not_run()
     template = Renderer(str, is_read_only=False)._templates.get_template("preview.html")
 
     def show(failure):
-        preview = ShownPreview(Mock(links={}, notes=(), failure=failure), problem="the obstacle")
+        started = Mock(links={}, notes=(), failure=failure, own_files=(), needs=UnmetNeeds())
+        preview = ShownPreview(started, problem="the obstacle")
         return template.module.try_step(Mock(latest=Mock(job_id="job")), preview)
 
     assert "the obstacle" not in show("")

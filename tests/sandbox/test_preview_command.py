@@ -95,3 +95,9 @@ def test_a_variable_is_named_while_the_application_keeps_running(start):
         assert not command.has_ended()
     finally:
         command.kill()
+
+
+def test_a_plain_shell_takes_no_file(tmp_path):
+    refused = Command(tmp_path, ["shell", "--share", ".env", "true"], {"HOME": str(tmp_path)}).end()
+    assert refused.returncode == 2
+    assert "Add --start" in refused.stderr

@@ -43,7 +43,7 @@ class AppPreview:
         """`echo` gets the output, and `on_link` each link once it works. `on_use` reports a connection.
 
         `own_files` are the absolute paths of the files that the user gives to this application alone.
-        `on_needs` gets each new diagnosis, and the last one again below the output of a failure.
+        `on_needs` gets each new diagnosis, and that of the start again below the output of a failure.
         """
         self.own_files = own_files
         self._on_needs = on_needs
@@ -135,7 +135,8 @@ class AppPreview:
                 self._set_needs(needs)
 
         prepared = await commands.prepare(tree)
-        self._set_needs(UnmetNeeds(tree.clone, tuple(dotenvs)))
+        at_start = UnmetNeeds(tree.clone, tuple(dotenvs))
+        self._set_needs(at_start)
         warm = await commands.preparations.warm_start(
             setup.prepare, tree, prepared, directory=setup.directory
         )
@@ -160,7 +161,7 @@ class AppPreview:
                     scanning.cancel()
                     self._network = None
                     self._servers = {}
-        await diagnose(repeats=not outcome.has_passed)
+        await diagnose(repeats=self.needs == at_start and not outcome.has_passed)
         return outcome
 
     def _set_needs(self, needs: UnmetNeeds) -> None:

@@ -19,8 +19,8 @@ IGNORED = (".env", ".env.test", ".env.production", "web/.env.development.local",
 @pytest.fixture(scope="module")
 def tree(tmp_path_factory):
     folder = tmp_path_factory.mktemp("needs")
-    files = {".gitignore": b".env*\nlocal.json\n", "web/app.py": b""}
-    repo = repository(folder / "shop", files)
+    repo = repository(folder / "shop", {"web/app.py": b"", "local.json": b"tracked"})
+    (repo / ".gitignore").write_text(".env*\nlocal.json\n")
     for path in (*IGNORED, "untracked.json"):
         (repo / path).write_text("KEY=1")
     return read_commit(str(repo), "HEAD", folder / "cache")
@@ -40,6 +40,7 @@ def test_only_the_unshared_files_for_development_are_named_at_the_start(tree):
         ("KeyError: 'SHOP_KEY'", ""),
         ("No such file: '../untracked.json'", ""),
         ("No such file: '../.env'", ""),
+        ("No such file: '../local.json'", ""),
         ("No such file: '/etc/passwd'", ""),
     ],
 )
@@ -59,6 +60,7 @@ def test_needs_are_named_once_and_stay_within_a_limit(tree):
     ("path", "cause"), [("absent", "No such file"), ("web", "not a regular file"), ("../key", "outside")]
 )
 def test_only_a_file_in_the_clone_can_be_given(tree, path, cause):
+    assert [file.content for file in read_own_files([f"{tree.clone}/.env"], tree.clone)] == [b"KEY=1"]
     with open(f"{tree.clone}/../key", "w"), pytest.raises(BadInput, match=cause):
         read_own_files([f"{tree.clone}/.env", f"{tree.clone}/{path}"], tree.clone)
 

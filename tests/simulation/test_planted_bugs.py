@@ -73,7 +73,7 @@ def is_found(shows: Shows, bug: str, seeds: Iterable[int]) -> bool:
     return any(shows(bug, seed) for seed in (FOUND_AT[bug], *seeds))
 
 
-@pytest.mark.parametrize("bug", sampled(PLANTED, 3))
+@pytest.mark.parametrize("bug", sampled(PLANTED, 1))
 def test_a_bug_in_an_engine_is_found(bug: str) -> None:
     assert is_found(shows, bug, range(MAX_SEEDS))
 

@@ -14,6 +14,7 @@ from tests.support.samples.git_repos import repository
 NO_NUMBER_TWICE = '[ -z "$(ls shop/migrations | cut -c 1-4 | uniq -d)" ]'
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("has_migrations", "turns"), [(False, {3}), (True, {5, 6})])
 def test_the_queue_lands_all_features_and_returns_only_clashing_migrations(
     tmp_path: Path, has_migrations: bool, turns: set[int]

@@ -49,6 +49,7 @@ def test_tasks_come_back(record: Task) -> None:
     assert CODEC.decode(CODEC.encode(record), Task) == record
 
 
+@pytest.mark.extended
 @pytest.mark.smoke
 @given(records(DeadLetter))
 def test_letters_come_back(record: DeadLetter) -> None:

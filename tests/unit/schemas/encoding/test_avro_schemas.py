@@ -70,6 +70,7 @@ def _readable(reader: str, writer: str) -> bool:
     return bool(found.compatibility is avro.compatibility.SchemaCompatibilityType.compatible)
 
 
+@pytest.mark.extended
 def test_the_current_schemas_read_every_released_one() -> None:
     schemas = SchemaSet.of_package()
     for kind, released in schemas.released:

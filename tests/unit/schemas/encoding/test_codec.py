@@ -17,6 +17,7 @@ from codeconvoy.schemas.events import Event, EventType, FileChanged
 from codeconvoy.schemas.proposals import MAX_EDITS, MAX_PROPOSAL_BYTES, Edit, ProposalRecord, Proposed
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import MAX_RECORD_BYTES, Topics
+from tests.support.extended import sampled
 from tests.support.golden import CURRENT, FOLDER, examples
 from tests.support.servers.ports import CLOSED
 
@@ -58,7 +59,7 @@ def test_the_marker_is_that_of_the_avro_specification(kind: type[Record]) -> Non
     assert value[2:10] == schema.fingerprint("CRC-64-AVRO")
 
 
-@pytest.mark.parametrize("name", list(RECORDS))
+@pytest.mark.parametrize("name", sampled(RECORDS, 5))
 def test_a_truncated_record_is_refused_at_every_byte(name: str) -> None:
     value = CODEC.encode(RECORDS[name])
     kind = type(RECORDS[name])

@@ -44,6 +44,7 @@ def summary(backlog, *tickets):
     return view_group(run(backlog.group(*tickets)), {}).summary
 
 
+@pytest.mark.extended
 def test_a_thousand_finished_tickets_cost_what_ten_do(backlog):
     def reads():
         run(backlog.settle())

@@ -415,6 +415,7 @@ def test_only_a_signed_result_is_merged_if_signatures_are_verified(tmp_path):
     result.apply()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("options", [(), ("--sparse",)])
 def test_a_partial_clone_fetches_before_it_has_agents_files(tmp_path, monkeypatch, options):
     monkeypatch.delenv("GIT_NO_LAZY_FETCH", raising=False)
@@ -433,6 +434,7 @@ def test_a_partial_clone_fetches_before_it_has_agents_files(tmp_path, monkeypatc
     assert not result.ran.exists()
 
 
+@pytest.mark.extended
 @ALL_WAYS
 def test_the_filter_of_other_files_does_not_run_once_the_agents_files_are_there(tmp_path, way):
     result = Result(tmp_path)
@@ -480,6 +482,7 @@ ANY_INDEX = pytest.mark.parametrize(
 )
 
 
+@pytest.mark.extended
 @ANY_INDEX
 @ALL_WAYS
 def test_a_result_is_merged_with_an_index_that_libgit2_cannot_read(tmp_path, convert, way):

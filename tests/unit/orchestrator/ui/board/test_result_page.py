@@ -57,6 +57,7 @@ def click_apply(jobs, job, html):
     visit(jobs, job, lambda visit: apply_result(visit, form))
 
 
+@pytest.mark.extended
 def test_git_gets_the_diff_that_was_shown_after_two_jobs_and_a_drop(jobs):
     git(jobs.repo, "remote", "add", "origin", str(jobs.repo))
     first = jobs.run("a", "b")
@@ -85,6 +86,7 @@ def test_git_gets_the_diff_that_was_shown_after_two_jobs_and_a_drop(jobs):
     assert earlier == shown
 
 
+@pytest.mark.extended
 def test_the_questions_name_the_goal_to_drop_and_the_unsent_comments(jobs):
     job = jobs.run("a")
     assert "You have not sent" not in read(jobs, job)[0]
@@ -104,6 +106,7 @@ def test_a_conflict_is_the_verdict_and_update_is_the_button(jobs):
     assert "Apply to" not in html
 
 
+@pytest.mark.extended
 def test_separate_workspaces_are_shown_and_applied_together(jobs):
     jobs.run("a", workspace="one")
     job = jobs.run("b", workspace="two")
@@ -126,6 +129,7 @@ def test_a_diff_names_the_versions_of_a_picture(path, blobs, pictures):
     assert file.pictures == pictures
 
 
+@pytest.mark.extended
 def test_each_goal_can_be_applied_alone_and_a_dropped_one_restored(jobs):
     def offered(action):
         return sorted(name for name, task in goals.items() if f"/tasks/{task}/{action}" in html)
@@ -145,6 +149,7 @@ def test_each_goal_can_be_applied_alone_and_a_dropped_one_restored(jobs):
     assert offered("apply") == []
 
 
+@pytest.mark.extended
 def test_the_diff_of_a_working_goal_has_its_edits(jobs, monkeypatch):
     patch = Patch(b"diff --git a/a b/a\n--- a/a\n+++ b/a\n@@ -1 +1 @@\n-old\n+halfway\n", {})
     stored = AsyncMock(return_value=patch)
@@ -171,6 +176,7 @@ def test_the_diff_of_a_working_goal_has_its_edits(jobs, monkeypatch):
     assert 'id="draft"' not in read(jobs, job, goal=goal)[0]
 
 
+@pytest.mark.extended
 def test_a_long_goal_gets_the_title_of_its_first_commit(jobs, monkeypatch):
     title = AsyncMock(return_value="Align the header")
     monkeypatch.setattr("tests.support.worlds.goal_jobs._Coder._request", title)
@@ -195,6 +201,7 @@ def test_a_refusal_names_no_flag_or_argument_of_a_command(error):
     assert not re.search("--|TASK|convoy", describe(error))
 
 
+@pytest.mark.extended
 def test_the_diff_of_a_goal_has_apply_only_if_it_is_the_whole_result(jobs):
     job = jobs.run("a", "b")
     part, _ = read(jobs, job, goal=goal_ids(job)["a"])
@@ -223,6 +230,7 @@ def run_with_report(jobs, **fields):
         return jobs.run("a")
 
 
+@pytest.mark.extended
 def test_an_incomplete_goal_is_marked_on_every_page(jobs):
     job = run_with_report(jobs, is_incomplete=True, caveats=("No logo.",))
     render = Renderer(str, is_read_only=False).content
@@ -232,6 +240,7 @@ def test_an_incomplete_goal_is_marked_on_every_page(jobs):
     assert "is-incomplete" in read_task(jobs, job)
 
 
+@pytest.mark.extended
 def test_a_picture_stays_where_the_report_has_it(jobs):
     named = Attachment(name="~/é.png", sha256="a" * 64, size=1, picture_format="png")
     other = Attachment(name="~/b.png", sha256="b" * 64, size=1, picture_format="png")

@@ -204,7 +204,7 @@ def pull_request_of(known: PullRequestSpec | None, options: JobOptions) -> PullR
 
 def _ci_of(known: CiSpec | None, options: JobOptions) -> CiSpec | None:
     if options.get("merge_method") and not (options.get("merge") or (known and known.merge)):
-        raise BadInput("--merge", "it is missing, and --merge-method needs it", "Add --merge")
+        raise BadInput("--merge", "--merge-method works only with --merge", "Add --merge")
     if known is None and not (options.get("ci_check") or options.get("ci") or options.get("merge")):
         return None
     return replace(known or CiSpec(), **fields_of(options, "pull_request.ci"))

@@ -398,6 +398,8 @@ def _is_draft(situation: PullSituation) -> PullStep | None:
         return PullStep(
             PullStage.PERSON, f"CI may have skipped {skipped} because it is a draft: mark it as ready"
         )
+    if record.merges and situation.memory.is_persons_draft:
+        return PullStep(PullStage.REVIEW, "it is a draft. To have it merged, mark it as ready")
     return PullStep(PullStage.REVIEW, "it is a draft")
 
 

@@ -49,7 +49,7 @@ REMEDIES: Mapping[RefusalKind, MergeRemedy] = {
     RefusalKind.OUTDATED: MergeRemedy(RemedyStep.UPDATE, "Merge the base into its branch"),
     RefusalKind.APPROVAL: MergeRemedy(RemedyStep.ASK_REVIEWERS, "Have its latest commit approved"),
     RefusalKind.THREADS: MergeRemedy(RemedyStep.ASK_PERSON, "Resolve the open threads"),
-    RefusalKind.SIGNATURES: MergeRemedy(RemedyStep.ASK_PERSON, "Have an administrator lift that rule for it"),
+    RefusalKind.SIGNATURES: MergeRemedy(RemedyStep.ASK_PERSON, "Have the rule on signed commits lifted"),
     RefusalKind.RIGHTS: MergeRemedy(RemedyStep.ASK_PERSON, "Let the token merge, or have a person do it"),
     RefusalKind.UNKNOWN: MergeRemedy(RemedyStep.REPEAT_ONCE, "Supply what its page shows as missing"),
 }

@@ -149,5 +149,5 @@ def _answer(situation: PullSituation, step: PullStep, command: PullCommand) -> s
 
 def _advise_resumption(record: PullRecord) -> str:
     if record.labelled_by:
-        return "To continue, go to its issue, and comment `/convoy retry`, followed by your wish."
+        return "To continue, comment `/convoy retry` on its issue, while that is open and has its label."
     return f"To continue, {FORGE.write(advise_fix(record, '--watch'))}."

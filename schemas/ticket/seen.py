@@ -51,6 +51,7 @@ class TicketMerging(StrEnum):
 
     BY_PEOPLE = "by_people"
     ON_APPROVAL = "on_approval"
+    ACCEPTED = "accepted"
     QUEUED = "queued"
     HELD = "held"
 

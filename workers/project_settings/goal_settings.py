@@ -84,6 +84,8 @@ def _check_complete(files: SettingsFiles, spec: JobSpec, needed: list[str]) -> N
     if folder is not None:
         reason = f"{lack}, and neither has {file_in(folder)} of {commit}"
         remedy = f"{save} a version of the file that has it"
+        if "check" in missing:
+            remedy += ' (`check = ""` if only CI tests the work)'
     elif files.folders:
         reason = f"{lack}, and {commit} has a {FILE_NAME} only in other folders"
         remedy = f'Choose one, as in "directory": "{files.folders[0]}"'

@@ -54,6 +54,7 @@ _PHASES = {
 """The headline, and what people can do besides any step from the table of next steps."""
 _MERGE_STEPS = {
     TicketMerging.ON_APPROVAL: "To have it merged, approve it. To ask for a change, comment `/convoy TEXT`.",
+    TicketMerging.ACCEPTED: "It is accepted. The pull request shows what it still waits for.",
     TicketMerging.QUEUED: "Nothing: it is tested and merged in its turn.",
     TicketMerging.HELD: "Once it may be merged, remove the label that holds the pull request.",
 }
@@ -87,7 +88,7 @@ _NOTICES = {
     NoticeKind.EXHAUSTED: ("The work has stopped", _HOW_TO_DROP),
     NoticeKind.PULL: (
         "The pull request needs a person",
-        "You can push to its branch, or comment `/convoy` followed by advice for the agent.",
+        "If its code has to change, push to its branch, or comment `/convoy` followed by your wish.",
     ),
     NoticeKind.DECLINED: ("Your comment has started nothing", ""),
     NoticeKind.OUTSIDER: ("A command was not followed", OUTSIDER_ADVICE),

@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.actions.tickets.comments import (
 from codeconvoy.schemas.comment_commands import Verb
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.record import GroupTarget
+from codeconvoy.schemas.pull_request.holds import describe_label_hold
 from codeconvoy.schemas.ticket.seen import IssueCommand, Labelling, SeenIssue
 from codeconvoy.workers.git.forge.protocol import Forge, ForgeComment, ForgeIssue
 from codeconvoy.workers.redact import PATTERN_REDACTOR
@@ -87,13 +88,13 @@ async def read_issue_hold(forge: Forge, target: GroupTarget, users: TrustedUsers
     except BadInput as error:
         return f"its issue can't be read: {error.reason}. {error.remedy}"
     if not issue.is_open:
-        return "its issue is closed. To have it merged, reopen that"
+        return "its issue is closed. To have it merged, reopen that, and follow its status comment"
     if label and not seen.is_wanted:
         return f"its issue has lost the label {label!r}. To have it merged, add that again"
     wishes = (command for command in seen.commands if command.verb in (Verb.STOP, Verb.TELL, Verb.RETRY))
     if any(wish.id > target.progress.comment for wish in wishes):
         return "its issue has a new command, which `convoy tickets` has to follow first"
-    return ""
+    return describe_label_hold(issue.labels, is_on_issue=True)
 
 
 async def read_ticket_goal(forge: Forge, issue: ForgeIssue, users: TrustedUsers) -> IssueGoal:

@@ -16,7 +16,7 @@ from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.group.step_facts import gather_target_facts
 from codeconvoy.schemas.next_step import decide_step
 from codeconvoy.schemas.pull_records import PullStage
-from codeconvoy.schemas.pull_request.acceptance import is_approved
+from codeconvoy.schemas.pull_request.acceptance import is_accepted, is_approved
 from codeconvoy.schemas.pull_request.merge_waits import awaits_queue
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.ticket.life import TargetAction
@@ -74,11 +74,16 @@ def _add_pull(record: TicketRecord, pull: PullRecord) -> TicketRecord:
 
 
 def _choose_merging(pull: PullRecord) -> TicketMerging:
+    seen = pull.report.seen
     if pull.report.is_queued:
         return TicketMerging.QUEUED
-    if pull.merges and pull.report.seen and pull.report.seen.hold:
+    if not pull.merges:
+        return TicketMerging.BY_PEOPLE
+    if seen and seen.hold:
         return TicketMerging.HELD
-    return TicketMerging.ON_APPROVAL if pull.merges else TicketMerging.BY_PEOPLE
+    if seen and is_accepted(pull.report.memory, seen) and not seen.lacks_approvals:
+        return TicketMerging.ACCEPTED
+    return TicketMerging.ON_APPROVAL
 
 
 class TicketLog(Protocol):

@@ -156,7 +156,10 @@ class TicketsCommand:
                     if self._control.starts_workers:  # a standing fleet has its own token and key
                         signs = bool(read_identity(settings.own_identity, source).signing)
                         rules = await forge.merge_rules(wanted.base)
-                        rules.check_start(wanted.ci.merge_method, signs=signs)
+                        try:
+                            rules.check_start(wanted.ci.merge_method, signs=signs)
+                        except BadInput as error:
+                            raise BadInput(repository, error.reason, error.remedy) from error
 
     def _steering(self, fleet: Fleet) -> GroupSteering:
         return GroupSteering(fleet, self._plan.owner, self._plan.group.name)

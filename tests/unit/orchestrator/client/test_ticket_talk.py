@@ -283,6 +283,12 @@ def test_an_issue_holds_the_merge_before_and_after_the_intake_has_read_it(change
     assert read_hold(world) == "its ticket was stopped, or has further work"
 
 
+def test_a_label_on_the_issue_holds_the_merge():
+    world = begin("pull")
+    world.shop.change(1, labels=("convoy", "do-not-merge"))
+    assert "the label 'do-not-merge' on its issue holds it" in read_hold(world)
+
+
 def test_prose_an_outsider_and_a_followed_command_hold_nothing():
     world = begin("pull")
     say(world, "/convoy Use cents")

@@ -90,3 +90,12 @@ def test_a_label_makes_it_the_turn_of_people_again():
     assert (status_of(pull.record).turn, ticket.merging) == ("user", "held")
     assert "the label 'hold' holds it" in ticket.pull_phrase
     assert not backlog.is_busy(pull.world.now)
+
+
+def test_an_accepted_one_that_waits_for_something_else_asks_for_no_approval():
+    pull = opened(is_approved=True)
+    pull.is_draft = True
+    pull.world.wait(60)
+    [ticket] = TicketBacklog(JobGroup([TICKET]), {"url": pull.record}).records.values()
+    assert ticket.merging == "accepted"
+    assert "mark it as ready" in ticket.pull_phrase

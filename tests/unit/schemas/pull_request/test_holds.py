@@ -83,3 +83,8 @@ def test_a_label_changes_nothing_if_people_merge():
     world.commit(Work("colleague", **LOG))
     wait(world, 2)
     assert pull.record.running
+
+
+@pytest.mark.parametrize(("label", "holds"), [("Do-Not-Merge", True), ("on hold", True), ("WIP", False)])
+def test_on_an_issue_only_a_plain_hold_counts(label, holds):
+    assert ("on its issue" in describe_label_hold([label], is_on_issue=True)) is holds

@@ -27,7 +27,7 @@ def test_a_merge_that_can_never_succeed_is_refused(tmp_path, monkeypatch):
         stub.labels = ["convoy"]
         stub.rules = [{"type": "required_signatures"}, {"type": "required_linear_history"}]
         for reason, options in {
-            "requires signed commits": {"merge": True},
+            "acme/shop: .* requires signed commits": {"merge": True},
             "it allows squash": {"merge": True, "merge_method": "merge"},
             "unknown method 'sqash'": {"merge": True, "merge_method": "sqash"},
             "Add --merge": {"merge_method": "squash"},

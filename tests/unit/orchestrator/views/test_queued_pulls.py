@@ -98,4 +98,3 @@ def test_an_accepted_one_that_waits_for_something_else_asks_for_no_approval():
     pull.world.wait(60)
     [ticket] = TicketBacklog(JobGroup([TICKET]), {"url": pull.record}).records.values()
     assert ticket.merging == "accepted"
-    assert "mark it as ready" in ticket.pull_phrase

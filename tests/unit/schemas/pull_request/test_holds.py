@@ -88,3 +88,11 @@ def test_a_label_changes_nothing_if_people_merge():
 @pytest.mark.parametrize(("label", "holds"), [("Do-Not-Merge", True), ("on hold", True), ("WIP", False)])
 def test_on_an_issue_only_a_plain_hold_counts(label, holds):
     assert ("on its issue" in describe_label_hold([label], is_on_issue=True)) is holds
+
+
+def test_a_persons_draft_says_that_it_keeps_an_accepted_one_from_its_merge():
+    world, pull = offer({})
+    pull.is_draft = True
+    approve(pull)
+    wait(world, 5)
+    assert (world.merged, pull.report.detail) == ([], "it is a draft. To have it merged, mark it as ready")

@@ -230,7 +230,7 @@ def test_news_asks_an_agent_without_an_assessment_to_quote_resolved_caveats(auth
     author.edit(editing.checkout.path)
     assert not follow(editing)
     author.land_in_core()
-    assert "quote those that no longer hold under '## Resolved'" in follow(editing)
+    assert "quote it under '## Resolved'" in follow(editing)
 
 
 def test_undone_work(author, message):

@@ -72,11 +72,10 @@ def open_points_message(points: Sequence[str], *, with_file: bool) -> str:
 
 def late_news_message(*, with_file: bool) -> str:
     """Ask an agent to keep its report true, since news may arrive while it writes that."""
-    if with_file:
-        advice = f"keep them true in {ASSESSMENT_PATH}, and don't repeat them in a message"
-    else:
-        advice = f"quote those that no longer hold under '{Section.RESOLVED}', and don't repeat the others"
-    return f"If you have already written your caveats, {advice}."
+    advice = f"update it in {ASSESSMENT_PATH}" if with_file else f"quote it under '{Section.RESOLVED}'"
+    return (
+        f"If these changes outdate a caveat that you have written, {advice}. Don't repeat your other caveats."
+    )
 
 
 def _listed(sections: dict[Section, str]) -> str:

@@ -7,13 +7,22 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.schemas.budget import Amounts
+from codeconvoy.schemas.deprecated.group_copies import convert_history
 from codeconvoy.schemas.group.fold import compute_revision, fold, is_settled, merge
-from codeconvoy.schemas.group_records import GroupRecord, GroupTotals, StatedCommand, UnusableTargets
+from codeconvoy.schemas.group_records import (
+    FinishMark,
+    GroupHistory,
+    GroupRecord,
+    GroupTotals,
+    StatedCommand,
+    UnusableTargets,
+)
 from codeconvoy.schemas.job_facts import GroupEmptied
 from codeconvoy.schemas.job_spec import GroupSpec
 from codeconvoy.schemas.topics import group_key, is_group_key, split_group_key
 
 LIMITS = GroupSpec(name="httpx")
+MARK = FinishMark(number=2, state="", revision="")
 SPENT = GroupTotals(number=2, spent=Amounts(nano_usd=7))
 FIRST = GroupRecord(
     limits=replace(LIMITS, usd=300, asked_usd=300, pilot=2, rules=("a",)),
@@ -63,7 +72,9 @@ def test_a_copy_of_the_whole_record_restores_the_order_of_the_rules():
     ],
 )
 def test_without_a_job_only_a_used_budget_or_a_backlog_stays(usd, totals, is_kept):
-    record = replace(WHOLE, limits=replace(WHOLE.limits, usd=usd), totals=totals)
+    record = replace(
+        WHOLE, limits=replace(WHOLE.limits, usd=usd), totals=replace(totals, marks={"job": MARK})
+    )
     kept = GroupRecord(limits=replace(LIMITS, usd=usd, asked_usd=300), stated_at=-1, totals=totals)
     emptied = fold(record, GroupEmptied())
     assert emptied == (kept if is_kept else GroupRecord())
@@ -83,6 +94,15 @@ def test_without_a_job_only_a_used_budget_or_a_backlog_stays(usd, totals, is_kep
 def test_the_fleet_looks_again_at_what_can_start_work(before, part, wakes):
     settled = merge(before, GroupRecord(settled=compute_revision(before)))
     assert is_settled(merge(settled, part)) is not wakes
+
+
+def test_a_change_of_limits_that_were_only_copied_wakes_the_fleet():
+    assert [is_settled(GroupRecord(limits=LIMITS, stated_at=at)) for at in (0, 1)] == [True, False]
+
+
+def test_the_totals_of_an_old_log_outlive_their_jobs():
+    record = convert_history(GroupHistory(number=1, spent=SPENT.spent, group=LIMITS))
+    assert fold(record, GroupEmptied()).totals.spent == SPENT.spent
 
 
 @pytest.mark.parametrize("owner", ["", "ann", "team/ann"])

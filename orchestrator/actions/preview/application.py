@@ -2,7 +2,7 @@
 
 import asyncio
 import posixpath
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from hashlib import sha256
 from pathlib import Path
 
@@ -17,7 +17,12 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.ecosystems.installed_programs import add_installed_to_path
 from codeconvoy.workers.git.pruned import open_base
-from codeconvoy.workers.project_settings.defaults import FILE_NAME, find_defaults
+from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults, find_defaults
+
+_OTHER_PREPARE = (
+    f"The result runs with the `prepare` of its job, and not with that of your {FILE_NAME}. "
+    "To use yours now, pass it to `convoy shell --start` with --prepare"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,9 +69,12 @@ class StartCommand:
         root = find_working_tree(changes.workspace.base, settings.cache)
         return cls(settings.data, root / changes.latest.spec.directory)
 
-    def read_key(self) -> str:
+    def read_defaults(self) -> JobDefaults:
         file, defaults = find_defaults(self.folder, find_root(self.folder))
-        return defaults.moved(file.parent, self.folder).start if file else ""
+        return defaults.moved(file.parent, self.folder) if file else JobDefaults()
+
+    def read_key(self) -> str:
+        return self.read_defaults().start
 
     def read_typed(self) -> str:
         return self._file.read_text(encoding="utf-8") if self._file.is_file() else ""
@@ -90,8 +98,12 @@ class StartCommand:
         return self.data / f"start-{sha256(bytes(self.folder.resolve())).hexdigest()[:12]}.txt"
 
 
-async def read_application(fleet: Fleet, settings: Settings, job_id: str, command: str = "") -> Application:
-    """Return the present version of the result that a job is part of. `command` replaces the start command.
+async def read_application(
+    fleet: Fleet, settings: Settings, job_id: str, command: str = "", prepare: str | None = None
+) -> Application:
+    """Return the present version of the result that a job is part of.
+
+    `command` replaces the start command, and `prepare` that of the job.
 
     Raises:
         BadInput: nothing is ready, or there is no start command.
@@ -112,6 +124,11 @@ async def read_application(fleet: Fleet, settings: Settings, job_id: str, comman
         base = changes.workspace.base
         commit = result_commit(changes, open_base(base, fleet.cache)).commit
         setup = check_setup_of(spec, spec.directory)
-        return Application(base.repository, commit, command or start.require(), setup, notes)
+        own_notes = notes
+        if prepare is not None:
+            setup = replace(setup, prepare=prepare, prepare_inputs=())
+        elif (wanted := start.read_defaults().prepare) and wanted != setup.prepare:
+            own_notes += (_OTHER_PREPARE,)
+        return Application(base.repository, commit, command or start.require(), setup, own_notes)
 
     return await asyncio.to_thread(read)

@@ -4,7 +4,6 @@ import asyncio
 import os
 import shlex
 from collections.abc import Sequence
-from dataclasses import replace
 from pathlib import Path
 
 from codeconvoy.orchestrator.actions.preview.application import Application, read_application
@@ -35,10 +34,8 @@ def preview_result(settings: Settings, command: str, prepare: str | None, files:
             raise BadInput("--start", "this branch has no result", _NAME_BRANCH)
 
         async def read() -> Application:
-            found = await read_application(fleet, settings, whole.parts[-1].changes.latest.job_id, command)
-            if prepare is None:
-                return found
-            return replace(found, setup=replace(found.setup, prepare=prepare, prepare_inputs=()))
+            job_id = whole.parts[-1].changes.latest.job_id
+            return await read_application(fleet, settings, job_id, command, prepare)
 
         return await _serve(settings, read, files)
 

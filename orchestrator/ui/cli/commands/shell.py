@@ -54,7 +54,7 @@ def shell(
         ),
     ] = None,
 ) -> None:
-    """Open a shell, or run a command, in the sandbox that checks run in.
+    """Open a shell in the sandbox of checks, or run a command or a result's application there.
 
     It has a fresh checkout, the result of `prepare`, the project's services, and no network. Changes are
     discarded at its end. The exit code is the command's.

@@ -54,7 +54,11 @@ def test_the_application_follows_the_result_and_its_command_follows_the_user(job
     assert (read().commit, read().command) == (later.published.commit, "typed")
     jobs.apply()
     (jobs.repo / "convoy.toml").write_text('start = "mine"')
-    assert read().command == "mine"
+    assert (read().command, read().notes) == ("mine", ())
+    (jobs.repo / "convoy.toml").write_text('start = "mine"\nprepare = "npm ci"')
+    assert "not with that of your convoy.toml" in read().notes[0]
+    given = jobs.wait(read_application(jobs.fleet, jobs.settings, job.job_id, prepare="npm ci"))
+    assert (given.setup.prepare, given.notes) == ("npm ci", ())
 
 
 @pytest.mark.parametrize("directory", ["", "apps/my shop"])

@@ -216,6 +216,8 @@ def test_prepared_folders_are_shared_too_and_are_no_edits(tmp_path, monkeypatch)
         async with agent_in(project.checkouts, result=result) as agent:
             assert len(agent.sandbox.layers) == 3
             assert await agent.run("cat deps/x ~/cache/x d/e/made; echo 2 > deps/y") == "1\n1\n1\n"
+            assert await agent.edited() == set()
+            await agent.run("git add --force deps/y")
             assert await agent.edited() == {"deps/y"}
 
     asyncio.run(work())

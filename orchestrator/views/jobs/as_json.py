@@ -1,6 +1,6 @@
 """Formats jobs and tasks as plain values, for programs. Times are in milliseconds since the epoch."""
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import asdict
 
@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
-from codeconvoy.orchestrator.views.results.inbox import BranchInbox, facts_left_by
+from codeconvoy.orchestrator.views.results.left_work import facts_of_ended
 from codeconvoy.orchestrator.views.results.undone import UndoneFiles
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.schemas.budget import NANO
@@ -18,10 +18,14 @@ from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.next_step import continuing_commands
 from codeconvoy.schemas.workspace.state import GateState
 
+if TYPE_CHECKING:  # it loads libgit2, which a list of jobs does not need
+    from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 
-def job_json(view: JobView, now: int, inbox: BranchInbox | None = None) -> dict[str, Any]:
+
+def job_json(view: JobView, now: int, inbox: "BranchInbox | None" = None) -> dict[str, Any]:
     job = view.job
     published = view.published
+    facts_left = inbox.facts_left_by(job) if inbox else facts_of_ended(job)
     return {
         "job_id": job.job_id,
         "status": job.status,
@@ -92,7 +96,7 @@ def job_json(view: JobView, now: int, inbox: BranchInbox | None = None) -> dict[
         "red_branch": job.published.red_branch if job.published else "",
         "pull_request": view.pull_request,
         "pull_status": view.pull_status,
-        "commands": continuing_commands(facts_left_by(job, inbox), current_audience()),
+        "commands": continuing_commands(facts_left, current_audience()),
         "left_in_queue": [state.task.task_id for state in view.left_in_queue],
         "weakened": [
             {
@@ -215,7 +219,7 @@ def gate_json(gate: GateState | None) -> dict[str, Any] | None:
     }
 
 
-def inbox_json(inbox: BranchInbox) -> dict[str, Any]:
+def inbox_json(inbox: "BranchInbox") -> dict[str, Any]:
     return {
         "repository": inbox.repository,
         "branch": inbox.branch,

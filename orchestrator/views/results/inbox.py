@@ -58,17 +58,16 @@ class BranchInbox(BranchResult):
     def is_pending(self) -> bool:
         return bool(self.next_step.command or self.to_apply or self.open_pulls)
 
+    def facts_left_by(self, job: JobState) -> ResultFacts:
+        """Return the facts on the stopped work of one job.
 
-def facts_left_by(job: JobState, inbox: BranchInbox | None) -> ResultFacts:
-    """Return the facts on the stopped work of one job. `inbox` is its result, if that is known.
-
-    If that work is next in turn, they are the result's own facts, and so give the same step.
-    """
-    if inbox is None or not job.ended:
-        return facts_of_ended(job)
-    if inbox.facts.stopped_job == job.job_id[:SHORT_ID]:
-        return inbox.facts
-    return left_in_result(job, inbox)
+        If that work is next in turn, they are the result's own facts, and so give the same step.
+        """
+        if not job.ended:
+            return facts_of_ended(job)
+        if self.facts.stopped_job == job.job_id[:SHORT_ID]:
+            return self.facts
+        return left_in_result(job, self)
 
 
 async def read_inbox(fleet: Fleet, directory: Path) -> BranchInbox | None:

@@ -13,9 +13,9 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.history.history import writers_of
 from codeconvoy.orchestrator.views.lookup import current_job, latest_retry, related_jobs
-from codeconvoy.orchestrator.views.results.inbox import BranchInbox, facts_left_by
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_step import read_ended_result
-from codeconvoy.orchestrator.views.results.left_work import finishing_job, has_work_left
+from codeconvoy.orchestrator.views.results.left_work import facts_of_ended, finishing_job, has_work_left
 from codeconvoy.orchestrator.views.tasks.drafts import DraftDiff
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.schemas.errors import BadInput
@@ -129,7 +129,8 @@ class JobChanges:
         return ""
 
     def _describe_unfinished(self, job: JobState) -> str:
-        step = decide_step(facts_left_by(job, self.inbox), current_audience())
+        facts = self.inbox.facts_left_by(job) if self.inbox else facts_of_ended(job)
+        step = decide_step(facts, current_audience())
         note = f"Job {job.job_id[:SHORT_ID]} has not finished its work ({job.status})"
         if step.goal:
             note += f". For “{step.goal}”"

@@ -13,7 +13,8 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import continuations, related_jobs
 from codeconvoy.orchestrator.views.needs_person.attention import MAX_FAILED, read_attention
 from codeconvoy.orchestrator.views.pull_requests.pull_status import read_job_pulls, status_with_ci
-from codeconvoy.orchestrator.views.results.inbox import by_job, facts_left_by, goals_now
+from codeconvoy.orchestrator.views.results.inbox import by_job, goals_now
+from codeconvoy.orchestrator.views.results.left_work import facts_of_ended
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.tasks.timeline import MarkKind
 from codeconvoy.orchestrator.views.titles import job_title
@@ -73,7 +74,7 @@ async def show(visit: Visit) -> PageView:
         "continued_by": continued.get(job.job_id),
         "view": view,
         "goals": goals,
-        "needs_retry": facts_left_by(job, job_results).needs_retry,
+        "needs_retry": (job_results.facts_left_by(job) if job_results else facts_of_ended(job)).needs_retry,
         "used": used_share(job.ledger.spent, job.spec.budget),
         "gate": gate,
         "axis": axis,

@@ -232,13 +232,16 @@ def test_a_change_that_a_person_has_rejected_goes_back_to_that_person(place: Pla
 def test_changes_at_one_place_are_reviewed_again_only_if_their_lines_change(place: Place) -> None:
     split = {"first": "vote true", "second": "vote false risky"}
 
-    def append(path: str, resolve: str) -> dict[str, Any]:
-        return task(
-            author=f"if grep -q '^<<<' {path}; then {resolve}; else echo 'print(1)' >> {path}; fi", **split
-        )
+    # In the texts, both sides set one key. Other insertions would be merged by a rule.
+    lines = {"calc.py": "print({})", "notes.txt": "size={}", "old.txt": "size={}"}
 
-    paths = ("calc.py", "notes.txt", "old.txt")
-    earliest = task(author=f"echo 'print(0)' | tee -a {' '.join(paths)}", **split)
+    def write(path: str, number: int) -> str:
+        return f"echo '{lines[path].format(number)}' >> {path}"
+
+    def append(path: str, resolve: str) -> dict[str, Any]:
+        return task(author=f"if grep -q '^<<<' {path}; then {resolve}; else {write(path, 1)}; fi", **split)
+
+    earliest = task(author="; ".join(write(path, 0) for path in lines), **split)
     by_rules = append("calc.py", "false")
     same_lines = append("notes.txt", "sed -i '/^[<=>|]/d' notes.txt")
     other_lines = append("old.txt", "sed -i '/^[<=>|]/d' old.txt; echo more >> old.txt")
@@ -267,6 +270,6 @@ def test_changes_at_one_place_are_reviewed_again_only_if_their_lines_change(plac
     job = fleet.wait_job(job_id, lambda job: job.ended or further(job), "the end")
     assert (job.status, further(job)) == ("succeeded", []), job.reason
     files = place.files(f"convoy/{place.directory.name}")
-    for path in paths:
-        assert {b"print(0)", b"print(1)"} <= set(files[path].splitlines())
+    for path, line in lines.items():
+        assert {line.format(0), line.format(1)} <= set(files[path].decode().splitlines())
     assert fleet.audit().kept == []

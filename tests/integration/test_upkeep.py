@@ -13,7 +13,7 @@ from tests.support.servers.gitea_runner import CHECK_NAME, CLEAN_UP
 
 pytestmark = [pytest.mark.agents, pytest.mark.gitea]
 
-PAGING = "Add paging\nRUN echo 10 > page.conf; echo paging >> news.txt; python3 check.py"
+PAGING = "Add paging\nRUN echo 10 > page.conf; echo paging >> flags.txt; python3 check.py"
 
 
 @pytest.fixture
@@ -94,13 +94,13 @@ def a_colleague_pushes_while_the_base_is_red(world, pull):
 def a_conflict_is_resolved(world, pull, head):
     asked = len(world.server.asked)
     with world.model_held():
-        world.push("main", {"news.txt": b"start\nsorting\n"})
+        world.push("main", {"flags.txt": b"start\npaging=off\n"})  # other insertions would be merged
         pull.wait(lambda: len(world.server.asked) > asked, "the agent has the conflict")
         world.restart("orchestrator")
     pull.shows(f"{CHECK_NAME} is running", with_ci=False)
     assert not pull.is_draft(), "an update leaves it ready"
     resolved = pull.hears("green", after=head)
-    assert sorted(pull.file("news.txt").split()) == ["paging", "sorting", "start"]
+    assert sorted(pull.file("flags.txt").split()) == ["paging", "paging=off", "start"]
     assert len(world.model.turns) == 3
     return resolved
 

@@ -82,7 +82,7 @@ class UpkeepWorld:
             ".gitea/workflows/ci.yml": WORKFLOW,
             "check.py": _CHECK.replace("ADDRESS", service_url.removeprefix("http://")).encode(),
             "version.conf": b"1\n",
-            "news.txt": b"start\n",
+            "flags.txt": b"start\n",
         }
         self.clone = repository(directory / "clone", files)
         git(self.clone, "remote", "add", "origin", bob.git_url(REPOSITORY))

@@ -108,6 +108,22 @@ def test_a_reading_that_has_failed_continues_at_the_next_record(fleet, monkeypat
     assert virtually(lambda: source.ledger(DAY, day_name(DAY))).total.usd == 3
 
 
+def test_offsets_without_a_record_are_read_only_once(fleet, monkeypatch):
+    readings = []
+
+    async def skip_the_last_offset(log, at, start, end):
+        readings.append((start, end))
+        async for record in log.reread(at, start, end - 1):
+            yield record
+
+    source = FleetCeilings(fleet)
+    spend(fleet, "ann", 1)
+    monkeypatch.setattr(LogReader, "records", skip_the_last_offset)
+    for _ in range(2):
+        virtually(lambda: source.costs(DAY))
+    assert readings == [(0, 2)]
+
+
 def test_the_used_shares_are_exported_also_after_an_outage(fleet, states, caplog):
     registry = CollectorRegistry()
     watch = new_watch(with_ceilings(fleet, owner_day_usd=4, fleet_day_usd=10), registry=registry)

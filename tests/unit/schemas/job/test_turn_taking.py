@@ -134,6 +134,15 @@ def test_a_holder_that_gets_no_agent_goes_back_into_line():
     assert (job.releases, len(job.claims), job.statuses) == (1, 2, "waiting done dispatched")
 
 
+def test_a_claim_is_repeated_once_in_each_interval():
+    job = Crowd()
+    job.wait(REPEAT_SECONDS)
+    job.wait(REPEAT_SECONDS - 1)
+    assert len(job.claims) == 2
+    job.wait(1)
+    assert len(job.claims) == 3
+
+
 def test_lost_claims_and_releases_are_repeated():
     job = Crowd()
     job.wait(REPEAT_SECONDS)

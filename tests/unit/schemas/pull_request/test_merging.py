@@ -245,6 +245,7 @@ def test_a_red_base_calls_no_agent_and_its_repair_is_merged():
     approve(waiting)
     wait(world, 25)
     assert (waiting.report.stage, waiting.report.is_queued) == (PullStage.PERSON, False)
+    assert "by itself: repair it first" in waiting.report.detail
     approve(repair)
     wait(world, 25)
     assert (world.merged, len(waiting.jobs)) == ([2, 1], 1)

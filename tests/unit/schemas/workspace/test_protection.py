@@ -108,3 +108,10 @@ def test_a_change_that_silences_a_finder_returns_with_the_places(finding, rules,
     terms = Terms(quota=Quota(finder=Finder(command="lint"), **rules))
     answer = ProposalLog().add(record(replace(proposed(), terms=terms, weakened=(place,)))).answer
     assert (answer.kind, str(place) in answer.reason) == (kind, kind is not AnswerKind.LANDED)
+
+
+def test_a_fix_that_is_only_unconfirmed_is_not_accused_of_hiding_problems():
+    place = CheckFinding(kind=FindingKind.UNCONFIRMED, name="a:1")
+    terms = Terms(quota=Quota(finder=Finder(command="lint")))
+    answer = ProposalLog().add(record(replace(proposed(), terms=terms, weakened=(place,)))).answer
+    assert (answer.kind, answer.reason) == (AnswerKind.SENT_BACK, "the fix could not be confirmed")

@@ -4,7 +4,8 @@ import pytest
 
 from codeconvoy.schemas.job.scheduling.need_answers import MAX_ANSWERS_BYTES
 from codeconvoy.schemas.job.scheduling.task_graph import MAX_CYCLE_SHOWN, order_problems
-from codeconvoy.schemas.job_spec import MAX_PRIORITY, TaskKind
+from codeconvoy.schemas.job_spec import MAX_PRIORITY, CarriedAnswer, Retry, TaskKind
+from codeconvoy.schemas.messages import TaskAnswer
 from tests.support.worlds.steered_job import SteeredJob, goal
 
 
@@ -40,6 +41,12 @@ def test_a_task_is_skipped_as_soon_as_a_need_in_its_own_file_fails():
     assert job["c"].status == "waiting"
     job.void(job["b"].task)
     assert job["c"].status == "skipped"
+
+
+def test_a_retried_task_without_an_id_gets_the_answer_that_it_needed():
+    answer = TaskAnswer(task="survey", text="Use the second table")
+    job = SteeredJob(goal(""), goal(""), retry=Retry(answers=(CarriedAnswer(answer=answer, tasks=(1,)),)))
+    assert [task.answers for task in job.waiting()] == [(), (answer,)]
 
 
 def test_answers_that_just_fit_are_not_cut():

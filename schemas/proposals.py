@@ -305,7 +305,7 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The rules that a structural merge has used."""
     began: int = UNKNOWN_START
     """The snapshot that the author's work began with: the oldest one whose files it may hold. Its edits undo
-    no later change of others, except those in `notices`."""
+    no later change of others, except those in `notices` and `known_changes`."""
     notices: tuple[Notice, ...] = ()
     authors: tuple[str, ...] = ()
     """The ids of the author's task, in this job and in those that it continues. Their changes are its own."""
@@ -329,7 +329,9 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The edits build on proposals in the gate's queue. They land after those, and are never merged."""
     stacked_on: tuple[QueuedRound, ...] = ()
     """The proposals that the author had on top of `snapshot`. Once they land, this is an ordinary proposal.
-    Until then, `notices` and overlaps count them as the changes after `snapshot`."""
+    Until then, `notices`, `known_changes` and overlaps count them as the changes after `snapshot`."""
+    known_changes: tuple[int, ...] = ()
+    """The changes that the author has asked for, or was sent back with. Its edits may rewrite them."""
 
     @property
     def last_seen(self) -> int:

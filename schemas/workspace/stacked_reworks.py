@@ -72,9 +72,12 @@ def renumber(proposed: Proposed, numbers: Sequence[int]) -> Proposed:
     """
     actual = dict(enumerate(numbers, proposed.snapshot + 1))
     notices = tuple(replace(one, change=actual.get(one.change, one.change)) for one in proposed.notices)
+    known = tuple(actual.get(number, number) for number in proposed.known_changes)
     result = proposed.result
     if isinstance(result, Worked):
         overlaps = tuple(replace(one, change=actual.get(one.change, one.change)) for one in result.overlaps)
         result = replace(result, overlaps=overlaps)
     seen = max((number for assumed, number in actual.items() if assumed == number), default=proposed.snapshot)
-    return replace(proposed, snapshot=seen, notices=notices, result=result, stacked_on=())
+    return replace(
+        proposed, snapshot=seen, notices=notices, known_changes=known, result=result, stacked_on=()
+    )

@@ -106,7 +106,7 @@ def with_known_files(stored: StoredResult, held: SnapshotTree, new: SnapshotTree
     draft = stored.proposal.payload
     session = stored.session
     assert isinstance(draft, Proposed), "a draft holds edits"
-    record = replace(stored.proposal, payload=replace(draft, began=new.number, notices=()))
+    record = replace(stored.proposal, payload=replace(draft, began=new.number, notices=(), known_changes=()))
     if session is None:
         return replace(stored, proposal=record)
     # The notices end with their workspace. If these versions stayed, the agent would be asked again.

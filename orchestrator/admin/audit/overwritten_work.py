@@ -55,7 +55,8 @@ async def _find_undone(
     if change.merged_by is not Strategy.THREE_WAY:
         skipped |= _paths(merged)
     work = await read_concurrent_work(files, workspace, steps_of(meanwhile), change.files, {})
-    work = replace(work, exempt=own | {other.number for other in merged}, notices=set(landed.notices))
+    exempt = own | {other.number for other in merged}
+    work = replace(work, exempt=exempt, notices=set(landed.notices), known=set(landed.known_changes))
     traces = await asyncio.to_thread(trace_changes, work)
     traces = [trace for trace in traces if skipped.isdisjoint((trace.path, trace.edited.path))]
     restoration = await asyncio.to_thread(restore, work, traces)

@@ -4,40 +4,31 @@
 """
 
 import asyncio
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+
+import msgspec
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.proposals import BRANCH_CHANGE, UNKNOWN_START, Edit, Notice, Proposed, StoredResult
+from codeconvoy.schemas.proposals import BRANCH_CHANGE, UNKNOWN_START, Notice, Proposed, StoredResult
 from codeconvoy.schemas.results import Overlap, Worked
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.checkouts.collecting import Collected
-from codeconvoy.workers.coding.wording.messages import (
-    confirm_message,
-    conflict_message,
-    markers_note,
-    refusal_message,
-    unfinished_merge_message,
-)
-from codeconvoy.workers.coding.wording.other_changes import OtherChanges
 from codeconvoy.workers.coding.wording.undo_notice import UndoNotice, undone_changes, write_notice
 from codeconvoy.workers.git.commit_text import title_of
-from codeconvoy.workers.merge.concurrent.across_files import locate_change
 from codeconvoy.workers.merge.concurrent.fate import Fate, Trace, trace_changes
 from codeconvoy.workers.merge.concurrent.restoration import MARKED, Undoing, list_undoings, restore
-from codeconvoy.workers.merge.concurrent.work import ConcurrentWork
+from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, make_notice
 from codeconvoy.workers.merge.file_history import HistoryStep
 from codeconvoy.workers.merge.marker_labels import label_conflicts
 from codeconvoy.workers.merge.markers import (
-    conflicts_by_line,
     drop_settled,
     has_conflict,
     original_of,
-    take_own_side,
 )
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.task_records import task_ids
@@ -84,6 +75,7 @@ class OthersWork:
         self.known: Mapping[str, bytes] = {}
         """Even older files that it may hold, from another workspace. Empty for a file that did not exist."""
         self._notices: set[Notice] = set()
+        self._known_changes: set[int] = set()
         self._listed = BRANCH_CHANGE - 1
         """All changes up to this one were listed for an agent that starts over."""
         self._restored: list[Overlap] = []
@@ -98,63 +90,30 @@ class OthersWork:
             return
         self.began = draft.start
         self._notices = set(draft.notices)
+        self._known_changes = set(draft.known_changes)
         if stored.session is not None and draft.began != UNKNOWN_START:  # older ones include its own edits
             self.known = {file.path: file.content for file in stored.session.known}
         if isinstance(draft.result, Worked) and not has_landed:
             self._restored = [overlap for overlap in draft.result.overlaps if not overlap.is_undone]
 
-    async def explain_conflicts(
-        self, paths: Mapping[str, str], drafted: Sequence[Edit]
-    ) -> tuple[str, OtherChanges]:
-        """Return the request to resolve a draft's conflicts or confirm its merges, and the other changes.
+    def learn(self, changes: Iterable[Change]) -> None:
+        """Count changes as known, as after `git merge`: the agent's edits of their lines land as written."""
+        self._known_changes.update(change.number for change in changes)
 
-        Those are named on the markers, and from now on they may be undone.
-        """
-        to_confirm = self._checkout.to_confirm
-        if not (paths or to_confirm):
-            return "", {}
-        collected = {edit.path: edit for edit in (await self._checkout.collect()).edits}
-        unmerged = {edit.path: (edit.result, edit.content) for edit in drafted if edit.path in to_confirm}
-        edits = self._with_files(self._own_side(collected, paths), unmerged)
-        changes, work = await self._read(edits)
-        traces = await asyncio.to_thread(trace_changes, work)
-        marked = [
-            path for path in paths if path in collected and has_conflict(collected[path].content or b"")
-        ]
-        labelled = await asyncio.to_thread(_labelled, collected, marked, work, traces, self._titles(changes))
-        await asyncio.to_thread(self._checkout.write_edits, labelled.values())
-        originals = {original_of(path) for path in collected}
-        aside = {
-            path: reason
-            for path, reason in paths.items()
-            if path not in marked and any(f"{name}/".startswith(f"{path}/") for name in originals)
-        }
-        unmarked = [path for path in paths if path not in marked and path not in aside]
-        flawed = {path: reason for path, reason in self._checkout.refusals.items() if path in unmarked}
-        back = [path for path in unmarked if path not in flawed]
-        undoings = _find_conflicting(work, traces, {*paths, *to_confirm} - flawed.keys())
-        self._notices |= notices_of(undoings)
-        undoings = [one._replace(question=MARKED) if one.path in marked else one for one in undoings]
-        shown = undone_changes(undoings, self._titles(changes), work.contents, _contents(edits))
-        refusals = {path: reason for path, reason in self._checkout.refusals.items() if path in marked}
-        requests = (
-            conflict_message(marked, aside, back),
-            markers_note({path: conflicts_by_line(labelled[path].content or b"") for path in marked}),
-            refusal_message(refusals),
-            unfinished_merge_message(flawed),
-            confirm_message(to_confirm, has_conflicts=bool(marked)),
-        )
-        return "\n\n".join(filter(None, requests)), shown
+    def notice_files(self, work: ConcurrentWork, paths: Iterable[str]) -> None:
+        """Count all changes of some files as known, since the agent is shown those files."""
+        histories = (work.histories.get(path, ()) for path in paths)
+        self._notices.update(make_notice(version) for history in histories for version in history[1:])
 
     async def reconcile(self, collected: Collected) -> Reconciled:
         """Put back what the agent's edits lack of the work of others. The checkout stays as it is."""
         by_path = {edit.path: edit for edit in collected.edits}
         edits = self._without_settled(by_path)
-        changes, work = await self._read(edits)
+        changes, work = await self.read(edits)
         traces = await asyncio.to_thread(trace_changes, work)
         restoration = await asyncio.to_thread(restore, work, traces, is_checked=self._task.terms.is_gated)
         contents = {**work.contents, **restoration.contents}
-        shown = undone_changes(restoration.undoings, self._titles(changes), contents, _contents(edits))
+        shown = undone_changes(restoration.undoings, self.titles(changes), contents, _contents(edits))
         restored = {
             path: (entry, contents[entry.blob] if entry else None)
             for path, entry in restoration.files.items()
@@ -163,7 +122,7 @@ class OthersWork:
         marked = [path for path, _, question in restoration.undoings if question == MARKED and path in edits]
         edits = {
             **edits,
-            **await asyncio.to_thread(_labelled, edits, marked, work, traces, self._titles(changes)),
+            **await asyncio.to_thread(_labelled, edits, marked, work, traces, self.titles(changes)),
         }
         rewritten = list_undoings(trace for trace in traces if trace.fate is not Fate.KEPT)
         self._notices |= notices_of(rewritten) & work.notices  # the audit needs those that were only listed
@@ -214,14 +173,15 @@ class OthersWork:
         """
         asked = notices_of(reconciled.restored) if reconciled.questions else set()
         overlaps = (*reconciled.overlaps, *self._restored)
+        proposed = msgspec.structs.replace(proposed, known_changes=tuple(sorted(self._known_changes)))
         return with_overlaps(proposed, self._task, self.began, self._notices | asked, overlaps)
 
-    def _titles(self, changes: Sequence[Change]) -> Mapping[int, str]:
+    def titles(self, changes: Sequence[Change]) -> Mapping[int, str]:
         carried = self._task.carried
         branch = carried.commits if carried and carried.commits else BRANCH_TITLE
         return {BRANCH_CHANGE: branch} | {change.number: change_title(change) for change in changes}
 
-    async def _read(self, edits: Edits) -> tuple[Sequence[Change], ConcurrentWork]:
+    async def read(self, edits: Edits) -> tuple[Sequence[Change], ConcurrentWork]:
         files = self._checkouts.files
         workspace = self._task.workspace
         changes = await files.workspaces.changes(workspace, self.began, self._checkout.snapshot)
@@ -232,7 +192,8 @@ class OthersWork:
             contents |= await asyncio.to_thread(self._read_unedited, edits)
         work = await read_concurrent_work(files, workspace, steps, _changed(edits), contents)
         own = {change.number for change in changes if change.task_id in task_ids(self._task)}
-        return changes, replace(work, exempt=own, notices=self._notices | list_notices(work, self._listed))
+        notices = self._notices | list_notices(work, self._listed)
+        return changes, replace(work, exempt=own, notices=notices, known=frozenset(self._known_changes))
 
     def _read_unedited(self, edits: Edits) -> Mapping[str, bytes]:
         return {
@@ -267,18 +228,6 @@ class OthersWork:
                 files[path] = _text(edit.after, drop_settled(edit.content or b""))
         return self._with_files(edits, files)
 
-    def _own_side(self, edits: Edits, conflicts: Collection[str]) -> Edits:
-        """Return the edits as they would be if the agent decided each conflict in its own favour."""
-        files: dict[str, tuple[Entry | None, bytes | None]] = dict.fromkeys(
-            {*conflicts} - edits.keys(), (None, None)
-        )
-        for path, edit in edits.items():
-            if edit.before is None and (original := original_of(path)):
-                files |= {path: (None, None), original: (edit.after, edit.content)}
-            elif edit.after is not None and path in conflicts:
-                files[path] = _text(edit.after, take_own_side(edit.content or b""))
-        return self._with_files(edits, files)
-
     def _with_files(self, edits: Edits, files: Mapping[str, tuple[Entry | None, bytes | None]]) -> Edits:
         tree = self._checkout.tree.files
         changed = {path: FileChange(path, tree.get(path), *file) for path, file in files.items()}
@@ -287,18 +236,6 @@ class OthersWork:
     def _unedited(self, path: str) -> FileChange:
         entry = self._checkout.tree.files.get(path)
         return FileChange(path, entry, entry, self._checkout.content_of(path))
-
-
-def _find_conflicting(work: ConcurrentWork, traces: Sequence[Trace], paths: Collection[str]) -> list[Undoing]:
-    """Return the changes that the agent's side would rewrite in some files, also in moved code."""
-    undoings = []
-    for trace in traces:
-        if trace.fate in (Fate.ADAPTED, Fate.GONE):
-            names = (locate_change(work, trace), trace.path, trace.edited.path, *trace.targets)
-            places = (path for name in names for path in paths if f"{name}/".startswith(f"{path}/"))
-            if path := next(places, None):
-                undoings += [undoing._replace(path=path) for undoing in list_undoings([trace])]
-    return undoings
 
 
 def _text(entry: Entry, content: bytes) -> tuple[Entry, bytes]:

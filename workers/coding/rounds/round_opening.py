@@ -13,6 +13,7 @@ from codeconvoy.workers.campaigns.examples import read_example
 from codeconvoy.workers.checkouts.checkouts import has_landed
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
 from codeconvoy.workers.coding.rounds.checkout_updates import add_diffs, changed_since, describe_change
+from codeconvoy.workers.coding.rounds.handover import explain_conflicts
 from codeconvoy.workers.coding.rounds.output_file import attach_diffs, attach_output
 from codeconvoy.workers.coding.rounds.round_state import RoundState
 from codeconvoy.workers.coding.wording import messages
@@ -80,7 +81,9 @@ class RoundOpening:
         if isinstance(draft, Proposed):
             changed = await self._recall(stored, draft)
             drafted = draft.edits
-        resolve, conflicting = await self._state.others.explain_conflicts(self._run.conflicts, drafted)
+        resolve, conflicting = await explain_conflicts(
+            self._checkout, self._state.others, self._run.conflicts
+        )
         edited = {edit.path for edit in drafted}
         if not resolve:
             changed = await add_diffs(self._tools.checkouts.files, self._task, changed, edited)
@@ -140,6 +143,8 @@ class RoundOpening:
         since = min(known.values(), default=draft.snapshot)
         changes = await self._tools.workspaces.changes(self._task.workspace, since, self._checkout.snapshot)
         self._state.others.resume(stored, draft, has_landed=has_landed(stored.proposal, changes))
+        if self._task.feedback and not has_landed(stored.proposal, changes):
+            self._state.others.learn(change for change in changes if change.number > draft.snapshot)
         drafted = {(edit.path, edit.result) for edit in draft.edits}
         own = task_ids(self._task)
         self._continue_draft(draft, has_commit=any(change.task_id in own for change in changes))

@@ -37,9 +37,11 @@ class ConcurrentWork:
     exempt: Set[int] = frozenset()
     """The numbers of the changes that the edits may undo freely, such as the agent's own."""
     notices: Set[Notice] = frozenset()
+    known: Set[int] = frozenset()
+    """The numbers of the changes that the agent has asked for, or was sent back with."""
 
     def has_notice(self, version: FileVersion) -> bool:
-        return make_notice(version) in self.notices
+        return version.change in self.known or make_notice(version) in self.notices
 
     def is_protected(self, version: FileVersion) -> bool:
         return version.change not in self.exempt and not self.has_notice(version)

@@ -15,6 +15,7 @@ from codeconvoy.workers.checkouts.own_commits import MOVED_COMMITS
 from codeconvoy.workers.checkouts.replacement import replace_files
 from codeconvoy.workers.checkouts.sandboxed_git import UnreadableCheckout
 from codeconvoy.workers.checkouts.working_tree import CheckoutFiles, updating
+from codeconvoy.workers.merge.moved_code.stranded import StrandedEdit
 from codeconvoy.workers.sandbox.directory import Directory, set_owner
 from codeconvoy.workers.snapshots.git_directory import current_branch, make_submodule, move_repository
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
@@ -45,6 +46,10 @@ class Moved:
     """See `Move.followed`."""
     moved_code: tuple[str, ...] = ()
     """See `MergedTree.moved_code`."""
+    stranded: tuple[StrandedEdit, ...] = ()
+    """See `Move.stranded`."""
+    successors: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """See `Move.successors`."""
 
 
 class Newer(Protocol):
@@ -132,6 +137,8 @@ class Mover:
             best.refusals,
             best.followed,
             best.moved_code,
+            best.stranded,
+            best.successors,
         )
 
     def _apply(self, move: Move, listing: Listing, differences: Differences, *, clear: bool) -> bool:

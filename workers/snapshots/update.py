@@ -19,6 +19,7 @@ from codeconvoy.workers.merge.markers import (
     take_other_side,
     take_own_side,
 )
+from codeconvoy.workers.merge.moved_code.stranded import StrandedEdit
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.standalone import mark_conflicts
 from codeconvoy.workers.merge.text_merge import merge_text
@@ -60,6 +61,10 @@ class Move:
     """The new path of each new file that has followed a renamed folder."""
     moved_code: tuple[str, ...] = ()
     """See `MergedTree.moved_code`."""
+    stranded: tuple[StrandedEdit, ...] = ()
+    """The edits that could not follow moved code, and need a quote. Their files are in `conflicts`."""
+    successors: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """The files that now hold the code of each file that a side has renamed, or has moved code out of."""
 
 
 def with_edits(tree: SnapshotTree, edits: Iterable[FileChange]) -> SnapshotTree:
@@ -120,6 +125,7 @@ def plan_move(
         refusals=dict(broken),
         followed=moves.targets,
         moved_code=tree.moved_code,
+        successors={path: (target,) for path, target in moves.targets.items()},
     )
     wanted = dict(tree.files)
     for file in tree.merged:

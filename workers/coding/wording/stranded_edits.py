@@ -1,0 +1,29 @@
+"""Quotes the edits that could not follow moved code."""
+
+from collections.abc import Sequence
+from textwrap import indent
+
+from codeconvoy.workers.coding.wording.messages import MAX_CONFLICT_CHARS, listed
+from codeconvoy.workers.merge.moved_code.stranded import StrandedEdit
+
+
+def stranded_message(stranded: Sequence[StrandedEdit]) -> str:
+    """Quote each edit, with the place of its code; empty if there is none. Those without room are named."""
+    parts = []
+    unquoted = []
+    room = MAX_CONFLICT_CHARS
+    for edit in stranded:
+        place = f"{edit.path}:{edit.line}"
+        author = "You" if edit.is_yours else "Others"
+        quote = (
+            f"{author} made this edit in {edit.source}. It could not follow the moved code, so it is at {place}, "
+            f"between conflict markers. Apply it where it belongs now.\n{indent(edit.diff.rstrip(), '    ')}"
+        )
+        if len(quote) <= room:
+            parts.append(quote)
+            room -= len(quote)
+        else:
+            unquoted.append(place)
+    if unquoted:
+        parts.append(f"Edits that could not follow the moved code are between markers at {listed(unquoted)}.")
+    return "\n\n".join(parts)

@@ -1,5 +1,9 @@
-"""An agent's own assessment of its goal. It is written as JSON, so that no prose has to be interpreted."""
+"""An agent's own assessment of its goal. It is JSON, so that no prose has to be interpreted.
 
+Agents are asked to put it into their last message, which costs no call. They may also write it to a file.
+"""
+
+import re
 from enum import StrEnum
 
 import msgspec
@@ -8,6 +12,11 @@ from codeconvoy.schemas.decoding import from_json
 
 ASSESSMENT_NOUN = "outcome"
 ASSESSMENT_PATH = f"~/convoy-{ASSESSMENT_NOUN}.json"
+_IN_MESSAGE = re.compile(
+    r'^(?:```\w*\n)?[ `]*(?P<json>\{\s*"outcome"\s*:[^\[]*\[.*?\]\s*\})[ `]*$(?:\n```$)?',
+    re.DOTALL | re.MULTILINE,
+)
+"""Matches an assessment on lines of its own, also as code."""
 
 
 class AssessedOutcome(StrEnum):
@@ -34,3 +43,11 @@ def parse_assessment(content: bytes) -> Assessment | str:
         return from_json(text, type=Assessment)
     except msgspec.DecodeError as error:
         return f"{ASSESSMENT_PATH} is not valid ({error}): {text}"
+
+
+def split_assessment(message: str) -> tuple[Assessment | None, str]:
+    """Return the assessment in a message, and the rest of it. An invalid one stays a part of the text."""
+    for found in _IN_MESSAGE.finditer(message):
+        if isinstance(assessment := parse_assessment(found["json"].encode()), Assessment):
+            return assessment, (message[: found.start()] + message[found.end() :]).strip()
+    return None, message

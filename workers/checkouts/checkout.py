@@ -59,12 +59,7 @@ class Checkout:
         self.commits = self._work.commits
         self._mover = Mover(self._work, newer)
         self._step_paths = set[str]()
-        self.to_confirm: Mapping[str, tuple[str, ...]] = {}
-        """`Moved.to_confirm` of the last move."""
-        self.refusals: Mapping[str, str] = {}
-        """`Moved.refusals` of the last move."""
-        self.followed: Mapping[str, str] = {}
-        """`Moved.followed` of the last move."""
+        self.last_move = Moved(tree.number)
         self.rules: tuple[str, ...] = ()
         """The rules that have merged the program's edits without asking it, and so need the check."""
 
@@ -128,7 +123,7 @@ class Checkout:
 
         Args:
             number: the last change that the snapshot holds.
-            with_markers: go the whole way, and write git's conflict markers. For a program that doesn't run.
+            with_markers: go the whole way, and write git's conflict markers. The program must be told.
             all_rules: also merge by the rules that need a check, and name such files in `to_confirm`.
             follows_moves: edits follow moved code. The gate has to check the result.
 
@@ -139,9 +134,7 @@ class Checkout:
         moved = await self._mover.move_to(
             number, with_markers=with_markers, all_rules=all_rules, follows_moves=follows_moves
         )
-        self.to_confirm = moved.to_confirm
-        self.refusals = moved.refusals
-        self.followed = moved.followed
+        self.last_move = moved
         if moved.moved_code:
             self.rules = (MergeRule.MOVES.value,)
         return moved

@@ -11,6 +11,7 @@ from codeconvoy.schemas.tasks import Task
 MAX_TITLE_CHARS = 72
 MAX_EXCERPT_CHARS = 500
 """The most characters of a summary that a commit's body quotes."""
+MAX_PURPOSE_CHARS = 200
 _MIN_CLAUSE_CHARS = 20
 _MAX_WRAPPED_CHARS = 90
 _CODE_BLOCK = re.compile(r"^ *(```|~~~).*?(?:^ *\1 *$|\Z)", re.DOTALL | re.MULTILINE)
@@ -36,6 +37,19 @@ _CLAUSE_ENDS = (
 def title_of(text: str) -> str:
     """Return the beginning of a text as a title: one plain sentence or clause of a usual length."""
     return message_from(text).partition("\n")[0]
+
+
+def purpose_of(text: str) -> str:
+    """Return one sentence of a goal or a commit message that adds to its title; empty if there is none.
+
+    The first one often only describes a problem, so one that names code is preferred.
+    """
+    sentences = [part for paragraph in _paragraphs(text) for part in _SENTENCE_END.split(paragraph)]
+    others = [sentence for sentence in sentences if _unpunctuated(sentence) != title_of(text)]
+    names = [match["code"] for match in _INLINE.finditer(text) if match["code"]]
+    naming = (sentence for sentence in others if any(name in sentence for name in names))
+    chosen = next(naming, "".join(others[:1]))
+    return textwrap.shorten(chosen.lstrip("-*+ "), MAX_PURPOSE_CHARS, placeholder=" …")
 
 
 def default_message(task: Task, requests: Iterable[UserMessage] = ()) -> str:

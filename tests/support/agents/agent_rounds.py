@@ -19,6 +19,7 @@ from codeconvoy.schemas.tasks import EarlierProposal, EditWork
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
+from codeconvoy.workers.coding.rounds.agent_setup import merges_by_all_rules
 from codeconvoy.workers.coding.rounds.editing import EditRound
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.turn import Ended
@@ -78,7 +79,7 @@ class Agent:
         self.task = replace(self.task, former=landed)
         return answer.kind
 
-    def _add_to_library(self, name: str, content: bytes) -> str:
+    def _add_to_library(self, name: str, content: bytes, mode: int = 0o644) -> str:
         self.library[f"/library/{name}"] = content
         return f"/library/{name}"
 
@@ -128,7 +129,7 @@ class Agent:
                     newest,
                     None,
                     HostGit(directory),
-                    self.task.is_confirmation,
+                    merges_by_all_rules(self.task),
                     follows_moves=may_follow_moves(self.task.terms),
                 )
             )

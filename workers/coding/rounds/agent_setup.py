@@ -116,6 +116,11 @@ class Tools:
         return HeldProposals(self.checkouts.files, self.records)
 
 
+def merges_by_all_rules(task: Task) -> bool:
+    """Return whether a round's draft is merged as the strategies would merge it. Only the rest conflicts."""
+    return task.is_confirmation or (task.was_overtaken and may_follow_moves(task.terms))
+
+
 class AgentRuns:
     """Opens the runs of one task's agent."""
 
@@ -237,7 +242,7 @@ class AgentRuns:
                 snapshot,
                 overlay,
                 git,
-                task.is_confirmation,
+                merges_by_all_rules(task),
                 outdated,
                 may_follow_moves(task.terms),
             )

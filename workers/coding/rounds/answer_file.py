@@ -55,20 +55,13 @@ class AnswerFile(Generic[T]):
         self.take(run)  # `prepare` fills the home, and runs the repository's code
         return await run.complete(description, judge)
 
-    def put(self, run: AgentRun, answer: T) -> bytes:
-        """Write an earlier answer for the agent to revise, and return the file's content."""
-        content = msgspec.json.format(msgspec.json.encode(answer), indent=1)
-        with suppress(OSError):  # the agent can write it anew
-            run.write_to_home(self.path.removeprefix("~/"), content.decode())
-        return content
-
-    def take(self, run: AgentRun, earlier: bytes | None = None) -> T | Objection | None:
-        """Read and remove the answer. Return an objection if it is not valid, and None unless it is new."""
+    def take(self, run: AgentRun) -> T | Objection | None:
+        """Read and remove the answer. Return an objection if it is not valid, and None if there is none."""
         name = self.path.removeprefix("~/")
         with Directory(run.sandbox.home) as home, suppress(IsADirectoryError):
             content = home.read(name, MAX_ANSWER_BYTES + 1)
             home.remove(name)
-        if content is None or content == earlier:
+        if content is None:
             return None
         if len(content) > MAX_ANSWER_BYTES:
             return self._objection(f"it is larger than {MAX_ANSWER_BYTES:,} bytes")

@@ -1,5 +1,6 @@
 """Gathers the facts about the project and the other agents that a coding agent gets at its start."""
 
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 
@@ -14,18 +15,25 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.coding.turns.activities import RedisActivities
-from codeconvoy.workers.coding.wording.first_message import MAX_OTHER_GOALS, Briefing, Network
+from codeconvoy.workers.coding.wording.first_message import (
+    MAX_OTHER_GOAL_CHARS,
+    MAX_OTHER_GOALS,
+    Briefing,
+    Network,
+)
 from codeconvoy.workers.coding.wording.pull_request_form import find_templates
 from codeconvoy.workers.ecosystems.catalog import command_for_some_tests
 from codeconvoy.workers.ecosystems.project import ProjectFiles
-from codeconvoy.workers.git.trailers import one_line
 from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.result.directories import borrowed_check
 
 DISPATCH_SECONDS = 2.0
 """The wait for the projection of a task's job, which may lag behind the task."""
 PAUSES = (0.02, 0.2)
-_MAX_GOAL_CHARS = 4_000
+_WEB_FILE = re.compile(r"(?!docs?/).*\.(?:html?|s?css|[jt]sx|vue|svelte|astro|erb|twig|cshtml|blade\.php)")
+_WEB_WORD = re.compile(
+    r"\b(?:browser|screenshot|web ?(?:page|site|app)|html|css|front.?end)\b", re.IGNORECASE
+)
 
 
 async def read_jobs(jobs: Jobs, activities: RedisActivities, task: Task) -> list[JobState]:
@@ -69,13 +77,14 @@ def briefing_of(
         scratch_seconds=scratch_seconds,
         some_tests=tuple(dict.fromkeys(filter(None, selections))),
         network=network,
-        other_goals=tuple(one_line(goal, _MAX_GOAL_CHARS) for goal in goals[:MAX_OTHER_GOALS]),
+        other_goals=tuple(goal[:MAX_OTHER_GOAL_CHARS] for goal in goals[:MAX_OTHER_GOALS]),
         more_goals=len(goals[MAX_OTHER_GOALS:]),
         has_ci=wanted is not None and wanted.ci is not None,
         has_pull_request=wanted is not None,
         templates=find_templates(files.paths) if wanted else (),
         began_green=own_preflight is not None and own_preflight.passed,
         borrowed_check=borrowed_check(own, base) if own and base else None,
+        has_web_pages=bool(_WEB_WORD.search(task.goal)) or any(map(_WEB_FILE.fullmatch, project.paths)),
     )
 
 

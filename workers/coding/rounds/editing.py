@@ -3,7 +3,7 @@
 The steps of a round, which share a `RoundState`:
 
 1. `RoundOpening` restores the draft, if there is one, and writes the agent's first message.
-2. `CheckoutUpdates` brings the changes of others into the checkout while the agent works.
+2. `CheckoutUpdates` offers the agent the changes of others while it works, and merges them if it asks.
 3. `TurnJudge` accepts the edits after each turn, or sends the agent back with an objection.
 4. `RoundProposer` turns the accepted edits into a proposal.
 
@@ -43,7 +43,7 @@ from codeconvoy.workers.coding.rounds.drafts import (
     load_draft,
     storing_draft,
 )
-from codeconvoy.workers.coding.rounds.finished_turns import awaits_judgement, is_of_round
+from codeconvoy.workers.coding.rounds.finished_turns import awaits_judgement, is_of_round, may_land_as_merged
 from codeconvoy.workers.coding.rounds.judgement import outside_of
 from codeconvoy.workers.coding.rounds.others_work import OthersWork, Reconciled, change_title
 from codeconvoy.workers.coding.rounds.report_pictures import ReportPictures
@@ -59,7 +59,7 @@ from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording.first_message import paragraphs
 from codeconvoy.workers.coding.wording.hand_edits import EDITED_BY_HAND, edited_by_hand_message
-from codeconvoy.workers.coding.wording.message_form import late_news_message, open_points_message
+from codeconvoy.workers.coding.wording.message_form import ONLY_CHANGES, WHOLE_REPORT, open_points_message
 from codeconvoy.workers.coding.wording.messages import stacked_message, still_red_message
 from codeconvoy.workers.coding.wording.script_message import AFTER_SCRIPT, unchanged_summary
 from codeconvoy.workers.coding.wording.undo_notice import UndoNotice
@@ -171,7 +171,7 @@ class EditRound:
             self.others.start_over(began)
         self._state = RoundState(run, work, check, self.others)
         self._opening = RoundOpening(tools, self._state)
-        self._updates = CheckoutUpdates(tools, run)
+        self._updates = CheckoutUpdates(tools, self._state)
         self._judge = TurnJudge(self._state, hooks, ReportPictures(self.tools, self._state))
         self._proposer = RoundProposer(tools, self._state)
         self._stores_failure = stores_failure
@@ -219,10 +219,11 @@ class EditRound:
         unchecked = [change_title(change) for change in base.landed] if base else []
         message = paragraphs(message, stacked_message(unchecked), red_head)
         is_retry = draft is not None and not is_of_round(draft, self.task)
-        has_new_work = is_retry and bool(red_head or self.checkout.to_confirm)
+        has_new_work = is_retry and bool(red_head or self.checkout.last_move.to_confirm)
+        is_finished = draft and (awaits_judgement(draft, self.task) or may_land_as_merged(draft, self.task))
         if draft is not None and draft.edited_by:
             outcome = await self._continue_hand_edits(description, message)
-        elif draft is not None and awaits_judgement(draft, self.task) and not has_new_work:
+        elif draft is not None and is_finished and not has_new_work:
             outcome = await self._continue_finished_turn(draft, description, message)
         elif script and self.task.script and not (script.needs_agent or was_sent_back):
             outcome = await self._continue_script(script, description, message)
@@ -242,17 +243,13 @@ class EditRound:
 
     async def _run_agent(self, description: str, message: str) -> Reconciled | Asked:
         message = paragraphs(message, self._opening.ask_for_revision())
-        self._judge.restore_assessment()
+        self.others.learn(self._opening.sent_back_with)
+        if self.run.program.preset.calls_model:
+            self.run.sync.install()
         outcome: Reconciled | Asked = await self.run.complete(
-            description, self._judge_turn, self._with_open_points(message), self._read_news
+            description, self._judge_turn, self._with_report_reminder(message), self._updates.follow_workspace
         )
         return outcome
-
-    async def _read_news(self, collected: Collected) -> str:
-        news = await self._updates.follow_workspace(collected)
-        if news and collected.edits:  # without edits, it has no report yet
-            return paragraphs(news, late_news_message(with_file=self._state.is_asked_to_assess))
-        return news
 
     async def _judge_turn(self, ended: Ended) -> Reconciled | Asked | Objection:
         self._is_unjudged = False
@@ -266,8 +263,7 @@ class EditRound:
         if isinstance(verdict, Objection):
             if verdict.marked and self._needs_turn():
                 raise TurnNeeded(verdict.reason, verdict.marked)
-            self._judge.restore_assessment()
-            return replace(verdict, message=self._with_open_points(verdict.message))
+            return replace(verdict, message=self._with_report_reminder(verdict.message))
         return verdict
 
     def _needs_turn(self) -> bool:
@@ -277,10 +273,15 @@ class EditRound:
         is_overtaken = not self.task.feedback and self.checkout.snapshot > self.task.after
         return may_wait and is_overtaken and self._stores_failure and not self.run.program.starts_over
 
-    def _with_open_points(self, message: str) -> str:
+    def _with_report_reminder(self, message: str) -> str:
+        state = self._state
         # A script may search its message for words, and would find its own output there.
-        points = open_points(self._state.report, with_notes=self.run.program.preset.calls_model)
-        return paragraphs(message, open_points_message(points, with_file=self._state.is_asked_to_assess))
+        points = open_points(state.report, with_notes=self.run.program.preset.calls_model)
+        form = ""
+        if state.is_asked_to_assess and state.report and state.report.did:
+            has_new_request = any(unread.is_follow_up for unread in self.run.inbox.unread)
+            form = WHOLE_REPORT if has_new_request else ONLY_CHANGES
+        return paragraphs(message, form, open_points_message(points, is_assessed=state.is_asked_to_assess))
 
     async def _judge_draft(self) -> Reconciled | Asked | Objection | None:
         """Judge the checkout without a turn. Return None if the agent has to run anyway."""
@@ -298,7 +299,8 @@ class EditRound:
         if isinstance(verdict, Reconciled):
             return verdict
         if isinstance(verdict, Objection):
-            message = paragraphs(verdict.message, draft.objection)
+            self.run.next_cause = verdict.turn_cause
+            message = paragraphs(verdict.message, draft.objection, self._opening.news)
         return await self._run_agent(description, message)
 
     async def _run_script(self) -> ScriptRun | None:
@@ -344,7 +346,7 @@ class EditRound:
             self._state.objection = EDITED_BY_HAND
             return verdict
         if isinstance(verdict, Objection):
-            message = verdict.message
+            message = paragraphs(verdict.message, self._opening.news)
         return await self._run_agent(description, edited_by_hand_message(message))
 
     async def _reconcile_draft(self, collected: Collected) -> Reconciled:

@@ -1,7 +1,7 @@
 """Decides whether a draft is a finished turn without a verdict, which must not be paid for again."""
 
 from codeconvoy.schemas.answers import AnswerKind
-from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.events import Consistency, Entry, Strategy
 from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed, StoredResult
 from codeconvoy.schemas.tasks import Task
@@ -20,6 +20,17 @@ def awaits_judgement(draft: StoredResult, task: Task) -> bool:
     was_sent_back = task.round > 1 and bool(task.feedback)
     # The `objection` may name the user's later commits.
     return draft.is_unjudged and not (was_sent_back or draft.objection)
+
+
+def may_land_as_merged(draft: StoredResult, task: Task) -> bool:
+    """Return whether an overtaken draft needs no turn if its conflict has vanished, and the check passes."""
+    proposed = draft.proposal.payload
+    is_previous = draft.proposal.task_id == task.task_id and draft.proposal.round < task.round
+    if not (task.was_overtaken and is_previous and isinstance(proposed, Proposed)) or draft.objection:
+        return False
+    if task.terms.consistency is Consistency.STRONG:  # only a new read makes its proposal current
+        return False
+    return all(Strategy.THREE_WAY in (edit.strategies or task.terms.strategies) for edit in proposed.edits)
 
 
 async def was_left_without_verdict(tools: Tools, task: Task, draft: ProposalRecord) -> bool:

@@ -1,55 +1,192 @@
-"""Hands a merge over to a coding agent: the conflicts in its files, and the changes that are new to it."""
+"""Hands a merge over to a coding agent, after it has asked for one or when it is sent back.
+
+The message has three parts: what the agent has to do, the places where both sides have worked, and the
+changes that are new to it.
+"""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from posixpath import dirname
+from typing import NamedTuple
 
-from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.events import Consistency, Entry, Mode
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.workers.checkouts.checkout import Checkout
-from codeconvoy.workers.coding.rounds.others_work import OthersWork
+from codeconvoy.workers.coding.rounds.agent_setup import Tools
+from codeconvoy.workers.coding.rounds.others_work import change_title
+from codeconvoy.workers.coding.rounds.output_file import attach_diffs
+from codeconvoy.workers.coding.rounds.round_state import RoundState
 from codeconvoy.workers.coding.wording import messages
+from codeconvoy.workers.coding.wording.file_diff import diff_file
 from codeconvoy.workers.coding.wording.first_message import paragraphs
-from codeconvoy.workers.coding.wording.other_changes import OtherChanges
+from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherChanges, whole_diffs
+from codeconvoy.workers.coding.wording.shared_places import MergedText, is_secondary, quote_places
+from codeconvoy.workers.coding.wording.stranded_edits import stranded_message
+from codeconvoy.workers.git.commit_text import purpose_of
 from codeconvoy.workers.merge.marker_labels import label_conflicts
-from codeconvoy.workers.merge.markers import conflicts_by_line, has_conflict, original_of
+from codeconvoy.workers.merge.markers import has_conflict, original_of
+from codeconvoy.workers.runtime.projection.protocol import Change
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange
 
+MAX_DIFFS = 20
+"""The most diffs that are read for one message. Further files are only named."""
 
-async def explain_conflicts(
-    checkout: Checkout, others: OthersWork, paths: Mapping[str, str]
-) -> tuple[str, OtherChanges]:
-    to_confirm = checkout.to_confirm
-    if not (paths or to_confirm):
-        return "", {}
-    collected = {edit.path: edit for edit in (await checkout.collect()).edits}
-    changes, work = await others.read(collected)
-    titles = others.titles(changes)
-    others.notice_files(work, {*paths, *to_confirm})
-    marked = [path for path in paths if path in collected and has_conflict(collected[path].content or b"")]
-    labelled = {}
-    for path in marked:
-        edit = collected[path]
-        assert edit.after is not None
-        content = label_conflicts(edit.content or b"", work.histories.get(path), work.contents, titles)
-        labelled[path] = FileChange(
-            path, edit.before, Entry(blob=blob_id(content), mode=edit.after.mode), content
+Edits = Mapping[str, FileChange]
+
+
+class MergeMessage(NamedTuple):
+    """The parts of a message about a merge. Each is empty if there is nothing to report."""
+
+    request: str
+    """What the agent has to resolve or confirm."""
+    news: str
+
+
+class Handover:
+    """Explains the last move of an agent's checkout."""
+
+    def __init__(self, tools: Tools, state: RoundState) -> None:
+        self._files = tools.checkouts.files
+        self._others = state.others
+        self._run = state.run
+        self._checkout = state.run.checkout
+
+    async def explain(
+        self, former: SnapshotTree, conflicts: Mapping[str, str], changes: OtherChanges, read: Collection[str]
+    ) -> MergeMessage:
+        """Put the titles of the other changes on the conflict markers, and write the message.
+
+        Args:
+            former: the agent's files before the move.
+            conflicts: the files that have conflicts now, with the reason.
+            changes: the changes of others that are new to the agent.
+            read: the files that it has read or edited.
+        """
+        moved = self._checkout.last_move
+        edits = {edit.path: edit for edit in (await self._checkout.collect()).edits}
+        if conflicts or moved.to_confirm:
+            edits |= await self._label_markers(edits, {*conflicts, *moved.to_confirm})
+        request = self._write_request(edits, conflicts)
+        places = await asyncio.to_thread(quote_places, [*self._list_merged(edits, former)])
+        diffs = ""
+        if not request:  # else the places have the lines that matter
+            # The diff of a file whose code has moved would lead the agent to port it again.
+            changes = await self._add_diffs(changes, {*read} - moved.successors.keys(), edits.keys())
+            diffs = await attach_diffs(self._run.sandbox, whole_diffs(changes))
+        is_strong = self._run.task.terms.consistency is Consistency.STRONG
+        news = paragraphs(
+            places,
+            messages.moved_code_message(moved.successors),
+            messages.changes_message(changes, must_read=is_strong),
+            diffs,
         )
-    await asyncio.to_thread(checkout.write_edits, labelled.values())
-    originals = {original_of(path) for path in collected}
-    aside = {
-        path: reason
-        for path, reason in paths.items()
-        if path not in marked and any(f"{name}/".startswith(f"{path}/") for name in originals)
+        return MergeMessage(request, news)
+
+    def _write_request(self, edits: Edits, conflicts: Mapping[str, str]) -> str:
+        moved = self._checkout.last_move
+        marked = [path for path in conflicts if path in edits and has_conflict(edits[path].content or b"")]
+        originals = {original_of(path) for path in edits}
+        aside = {
+            path: reason
+            for path, reason in conflicts.items()
+            if path not in marked and any(f"{name}/".startswith(f"{path}/") for name in originals)
+        }
+        unmarked = [path for path in conflicts if path not in marked and path not in aside]
+        flawed = {path: reason for path, reason in moved.refusals.items() if path in unmarked}
+        back = [path for path in unmarked if path not in flawed]
+        refusals = {path: reason for path, reason in moved.refusals.items() if path in marked}
+        return paragraphs(
+            messages.conflict_message(sorted(marked, key=is_secondary), aside, back),
+            stranded_message(moved.stranded),
+            messages.refusal_message(refusals),
+            messages.unfinished_merge_message(flawed),
+            messages.confirm_message(moved.to_confirm, has_conflicts=bool(marked)),
+        )
+
+    async def _label_markers(self, edits: Edits, paths: Collection[str]) -> Edits:
+        """Name the other changes on the markers of these files. From now on, the agent knows those."""
+        changes, work = await self._others.read(edits)
+        titles = self._others.titles(changes)
+        labelled = {}
+        for path in paths:
+            names = (path, *self._list_sources(path))
+            self._others.notice_files(work, names)
+            edit = edits.get(path)
+            if edit and edit.after and edit.content and has_conflict(edit.content):
+                history = next((work.histories[name] for name in names if name in work.histories), None)
+                content = await asyncio.to_thread(
+                    label_conflicts, edit.content, history, work.contents, titles
+                )
+                after = Entry(blob=blob_id(content), mode=edit.after.mode)
+                labelled[path] = FileChange(path, edit.before, after, content)
+        await asyncio.to_thread(self._checkout.write_edits, labelled.values())
+        return labelled
+
+    def _list_sources(self, path: str) -> list[str]:
+        """Return the files from which code has moved to this one."""
+        successors = self._checkout.last_move.successors
+        return [source for source, targets in successors.items() if path in targets]
+
+    def _list_merged(self, edits: Edits, former: SnapshotTree) -> Iterator[MergedText]:
+        for path, edit in sorted(edits.items()):
+            is_merged = edit.after != former.files.get(path) or has_conflict(edit.content or b"")
+            if edit.content and is_merged and not original_of(path):
+                names = (path, *self._list_sources(path))
+                yours, others = (_read_first(tree, names) for tree in (former, self._checkout.tree))
+                yield MergedText(path, edit.content, yours, others)
+
+    async def _add_diffs(
+        self, changes: OtherChanges, read: Collection[str], edited: Collection[str]
+    ) -> OtherChanges:
+        """Add the changed lines of the files that the agent knows, so that it need not read them again."""
+        task = self._run.task
+        if task.terms.consistency is Consistency.STRONG:  # only a new read makes its proposal current
+            return changes
+        named = [
+            (number, path)
+            for number, change in changes.items()
+            for path in change.paths
+            if path in read and (path in edited or not is_secondary(path))
+        ]
+        named.sort(key=lambda file: (is_secondary(file[1]), file[1] not in edited))
+        described = dict(changes)
+        with suppress(BadInput, Unavailable):  # the checkout has moved, so the agent must get the names
+            for number, path in named[:MAX_DIFFS]:
+                versions = [
+                    await self._files.version(task.workspace, path, at) for at in (number - 1, number)
+                ]
+                old, new = await self._files.fill(task.workspace, versions)
+                if old.content is None or new.content is None:
+                    continue
+                diff = await asyncio.to_thread(diff_file, path, old.content, new.content)
+                change = described[number]
+                paths = [other for other in change.paths if other != path]
+                described[number] = change._replace(paths=paths, diffs=[*change.diffs, diff])
+        return described
+
+
+def _read_first(tree: SnapshotTree, paths: Sequence[str]) -> bytes:
+    entries = (tree.files.get(path) for path in paths)
+    entry = next((entry for entry in entries if entry and entry.mode is not Mode.SUBMODULE), None)
+    return tree.contents.read(entry.blob) if entry else b""
+
+
+def describe_changes(changes: Sequence[Change], own: Collection[str]) -> OtherChanges:
+    """Describe changes with their files. Long lists are cut, so the agent's `own` and their neighbours lead."""
+    folders = set(map(dirname, own))
+
+    def rank(path: str) -> tuple[bool, bool, bool]:
+        return is_secondary(path), path not in own, dirname(path) not in folders
+
+    return {
+        change.number: OtherChange(
+            change_title(change),
+            paths=sorted((path for path, before, after in change.files if before and after), key=rank),
+            added=sorted((path for path, before, _ in change.files if before is None), key=rank),
+            deleted=sorted((path for path, _, after in change.files if after is None), key=rank),
+            purpose=purpose_of(change.message),
+        )
+        for change in changes
     }
-    unmarked = [path for path in paths if path not in marked and path not in aside]
-    flawed = {path: reason for path, reason in checkout.refusals.items() if path in unmarked}
-    back = [path for path in unmarked if path not in flawed]
-    refusals = {path: reason for path, reason in checkout.refusals.items() if path in marked}
-    request = paragraphs(
-        messages.conflict_message(marked, aside, back),
-        messages.markers_note({path: conflicts_by_line(labelled[path].content or b"") for path in marked}),
-        messages.refusal_message(refusals),
-        messages.unfinished_merge_message(flawed),
-        messages.confirm_message(to_confirm, has_conflicts=bool(marked)),
-    )
-    return request, {}

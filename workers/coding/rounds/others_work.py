@@ -100,6 +100,11 @@ class OthersWork:
         """Count changes as known, as after `git merge`: the agent's edits of their lines land as written."""
         self._known_changes.update(change.number for change in changes)
 
+    def select_unknown(self, changes: Iterable[Change]) -> list[Change]:
+        """Return the changes of others that the agent has neither asked for nor been sent back with."""
+        own = task_ids(self._task)
+        return [one for one in changes if one.task_id not in own and one.number not in self._known_changes]
+
     def notice_files(self, work: ConcurrentWork, paths: Iterable[str]) -> None:
         """Count all changes of some files as known, since the agent is shown those files."""
         histories = (work.histories.get(path, ()) for path in paths)

@@ -1,6 +1,7 @@
 """Builds the report on a goal from its agent's last messages. Pure.
 
-1. A new summary replaces the earlier one, with its tests.
+1. A new summary replaces the earlier one, with its tests. After a further turn, an agent that assesses its
+   work may write only what has changed, without a heading. That is added to its summary.
 2. An assessment replaces all caveats and notes. Without one, they stay until the agent names them as
    resolved: after a repair, "Caveats: none" may be about that repair.
 3. Words that fit nowhere become notes, and replaced ones move to `earlier`.
@@ -113,8 +114,8 @@ def _report_in(message: LastMessage, ending: TurnEnding) -> AgentReport:
         prose = message.summary
         notes = [*message.unknown_sections, *_quote(message, *REQUESTS)]
     did = _quote(message, Section.JUSTIFICATION)
-    is_assessed = (ending.assessment is not None or ending.keeps_assessment) and message.has(Section.SUMMARY)
-    if is_assessed or message.has(Section.CAVEATS) or message.has(Section.RESOLVED):
+    is_assessed = ending.assessment is not None and message.has(Section.SUMMARY)
+    if is_assessed or ending.is_addition or message.has(Section.CAVEATS) or message.has(Section.RESOLVED):
         did.insert(0, prose)
     elif prose:
         notes.insert(0, prose)

@@ -1,20 +1,19 @@
 """Opens a round of edits: restores what its draft has stored, and writes the agent's first message."""
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Consistency
-from codeconvoy.schemas.proposals import Edit, Proposed, StoredResult
+from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.campaigns.examples import read_example
-from codeconvoy.workers.checkouts.checkouts import has_landed
+from codeconvoy.workers.checkouts.checkouts import file_change, has_landed
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
-from codeconvoy.workers.coding.rounds.checkout_updates import add_diffs, changed_since, describe_change
-from codeconvoy.workers.coding.rounds.handover import explain_conflicts
-from codeconvoy.workers.coding.rounds.output_file import attach_diffs, attach_output
+from codeconvoy.workers.coding.rounds.handover import Handover, MergeMessage, describe_changes
+from codeconvoy.workers.coding.rounds.output_file import attach_output
 from codeconvoy.workers.coding.rounds.round_state import RoundState
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.example_message import example_message
@@ -25,11 +24,12 @@ from codeconvoy.workers.coding.wording.first_message import (
     paragraphs,
     standing_rules,
 )
-from codeconvoy.workers.coding.wording.other_changes import OtherChanges, whole_diffs
 from codeconvoy.workers.coding.wording.pull_request_form import SMALL_EDITS, revision_request
 from codeconvoy.workers.coding.wording.script_message import script_message
 from codeconvoy.workers.git.commit_text import default_message
+from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.task_records import task_ids
+from codeconvoy.workers.snapshots.update import with_edits
 from codeconvoy.workers.tasks.command_outputs import read_log
 
 _OUTPUT_SECONDS = 10.0
@@ -44,12 +44,18 @@ class RoundOpening:
         self._run = state.run
         self._task = state.run.task
         self._checkout = state.run.checkout
+        self.news = ""
+        """The part of the first message that explains how a draft was merged."""
+        self.sent_back_with: Sequence[Change] = ()
+        """The changes that the agent knows once it has got that message."""
 
     async def describe_task(self) -> str:
         """Give the agent its standing rules, and return the description of its whole task."""
         run = self._run
-        run.rules = standing_rules(self._state.may_ask, with_file=self._state.is_asked_to_assess)
         calls_model = run.program.preset.calls_model
+        run.rules = standing_rules(
+            self._state.may_ask, is_assessed=self._state.is_asked_to_assess, calls_model=calls_model
+        )
         run.write_to_home(OTHER_GOALS_FILE, other_goals_note(run.briefing))
         description = first_message(self._task, self._state.work, run.briefing, calls_model=calls_model)
         if script := self._state.script:
@@ -64,7 +70,7 @@ class RoundOpening:
 
     async def start(self, description: str) -> str:
         """Return the first message of a round that has no draft."""
-        landed = await self._landed_since(self._state.others.began)
+        landed = describe_changes(await self._read_unknown(self._state.others.began), ())
         return paragraphs(
             description, messages.start_over_message(self._task), messages.changes_message(landed)
         )
@@ -76,18 +82,11 @@ class RoundOpening:
             self._run.conversation.restore(stored.session)
             self._run.refusals.conversation = stored.session.content
         self._state.unseen.continue_draft(stored)
-        changed: OtherChanges = {}
-        drafted: tuple[Edit, ...] = ()
+        is_sent_back = bool(self._state.work.feedback) and not self._has_seen_feedback(stored)
+        resolve = ""
         if isinstance(draft, Proposed):
-            changed = await self._recall(stored, draft)
-            drafted = draft.edits
-        resolve, conflicting = await explain_conflicts(
-            self._checkout, self._state.others, self._run.conflicts
-        )
-        edited = {edit.path for edit in drafted}
-        if not resolve:
-            changed = await add_diffs(self._tools.checkouts.files, self._task, changed, edited)
-        if not self._state.work.feedback or self._has_seen_feedback(stored):
+            resolve, self.news = await self._hand_over(stored, draft, is_sent_back=is_sent_back)
+        if not is_sent_back:
             request = messages.continuation_message(self._run.inbox.unread)
         elif self._state.work.was_overtaken:
             request = "" if resolve else messages.OVERTAKEN
@@ -98,22 +97,33 @@ class RoundOpening:
                 messages.again_message(self._task, self._run.briefing.checks),
                 await self._attach_gate_output(),
             )
-            if self._task.terms.is_gated and isinstance(draft, Proposed):
-                # Changes that arrived during its turn were named only if it had read their files.
-                landed = await self._landed_since(draft.start, edited)
-                changed = {**landed, **changed}
-        if resolve:
-            changed = self._beside_conflicts(changed, conflicting, edited)
-        confirm = messages.confirm_message(self._checkout.to_confirm)
+        confirm = messages.confirm_message(self._checkout.last_move.to_confirm)
         objection = stored.objection.removeprefix(confirm).strip()
         # The next draft holds the merged files. Unlike markers, they don't show that nobody has read them.
         self._state.objection = paragraphs(confirm, objection)
-        lost = messages.lost_message(stored.left_out)
-        followed = messages.followed_message(self._checkout.followed) if self._checkout.followed else ""
-        diffs = await attach_diffs(self._run.sandbox, whole_diffs(changed))
-        return paragraphs(
-            request, resolve, objection, lost, followed, messages.changes_message(changed), diffs
-        )
+        return paragraphs(request, resolve, objection, messages.lost_message(stored.left_out), self.news)
+
+    async def _hand_over(self, stored: StoredResult, draft: Proposed, *, is_sent_back: bool) -> MergeMessage:
+        """Explain how the files differ from those that the agent has left."""
+        read = dict.fromkeys((*draft.reads, *(edit.path for edit in draft.edits)), draft.snapshot)
+        read |= {earlier.path: earlier.snapshot for earlier in draft.earlier}
+        since = min(read.values(), default=draft.snapshot)
+        changes = await self._tools.workspaces.changes(self._task.workspace, since, self._checkout.snapshot)
+        is_committed = has_landed(stored.proposal, changes)
+        self._state.others.resume(stored, draft, has_landed=is_committed)
+        self._recall(draft, read, changes)
+        own = task_ids(self._task)
+        outdating = [change for change in changes if change.task_id not in own and _outdates(change, read)]
+        if is_sent_back and not is_committed:
+            # A file that it has never read may have broken the check, so all changes are listed.
+            self.sent_back_with = await self._read_unknown(draft.start)
+        listed = {change.number: change for change in (*outdating, *self.sent_back_with)}
+        if self._task.terms.consistency is not Consistency.STRONG:
+            listed = {change.number: change for change in self._state.others.select_unknown(listed.values())}
+        old = await self._tools.checkouts.snapshots.read(self._task.workspace, draft.snapshot)
+        former = with_edits(old, [file_change(edit, old) for edit in draft.edits])
+        described = describe_changes([*listed.values()], read)
+        return await Handover(self._tools, self._state).explain(former, self._run.conflicts, described, read)
 
     async def _attach_gate_output(self) -> str:
         """Give the agent the output of the gate's runs for its previous round, after a failed check."""
@@ -136,24 +146,15 @@ class RoundOpening:
             return revision_request(self._state.report, briefing.templates)
         return SMALL_EDITS if self._task.carried else ""
 
-    async def _recall(self, stored: StoredResult, draft: Proposed) -> OtherChanges:
-        """Count the files that a draft relies on as read. Return the changes in them since."""
-        known = dict.fromkeys((*draft.reads, *(edit.path for edit in draft.edits)), draft.snapshot)
-        known |= {read.path: read.snapshot for read in draft.earlier}
-        since = min(known.values(), default=draft.snapshot)
-        changes = await self._tools.workspaces.changes(self._task.workspace, since, self._checkout.snapshot)
-        self._state.others.resume(stored, draft, has_landed=has_landed(stored.proposal, changes))
-        if self._task.feedback and not has_landed(stored.proposal, changes):
-            self._state.others.learn(change for change in changes if change.number > draft.snapshot)
+    def _recall(self, draft: Proposed, read: dict[str, int], changes: Sequence[Change]) -> None:
+        """Count the files that a draft relies on as read. `read` has the snapshot in which each is known."""
         drafted = {(edit.path, edit.result) for edit in draft.edits}
-        own = task_ids(self._task)
-        self._continue_draft(draft, has_commit=any(change.task_id in own for change in changes))
-        for change in changes:
-            if change.task_id in own:  # it has not seen what its edits were merged with
-                same = [path for path, _, after in change.files if (path, after) in drafted]
-                known |= {path: max(change.number, known[path]) for path in same}
-        self._checkout.recall_reads(known)
-        return changed_since(known, [change for change in changes if change.task_id not in own])
+        own = [change for change in changes if change.task_id in task_ids(self._task)]
+        self._continue_draft(draft, has_commit=bool(own))
+        for change in own:  # it has not seen what its edits were merged with
+            same = [path for path, _, after in change.files if (path, after) in drafted]
+            read |= {path: max(change.number, read[path]) for path in same}
+        self._checkout.recall_reads(read)
 
     def _continue_draft(self, draft: Proposed, *, has_commit: bool) -> None:
         """Take over a draft's answer and, unless a new commit begins, its commit message and notes."""
@@ -190,34 +191,10 @@ class RoundOpening:
             return True
         return stored.proposal.task_id == self._task.task_id and stored.proposal.round == self._task.round
 
-    async def _landed_since(self, snapshot: int, edited: Collection[str] = ()) -> OtherChanges:
-        """Return all changes since a snapshot: a file that the agent never read may break the check."""
-        changes = await self._tools.workspaces.changes(
-            self._task.workspace, snapshot, self._checkout.snapshot
-        )
-        own = task_ids(self._task)
-        return {
-            change.number: describe_change(change, [file.path for file in change.files], edited)
-            for change in changes
-            if change.task_id not in own
-        }
+    async def _read_unknown(self, since: int) -> list[Change]:
+        changes = await self._tools.workspaces.changes(self._task.workspace, since, self._checkout.snapshot)
+        return self._state.others.select_unknown(changes)
 
-    def _beside_conflicts(
-        self, changed: OtherChanges, conflicting: OtherChanges, edited: Collection[str]
-    ) -> OtherChanges:
-        """Merge the lists of changed and conflicting files, by change.
 
-        An old file without a conflict is named only under strong consistency, where it must be read again.
-        """
-        is_strong = self._task.terms.consistency is Consistency.STRONG
-        joined = {}
-        for number, change in {**changed, **conflicting}.items():
-            paths = changed[number].paths if is_strong and number in changed else ()
-            added = changed[number].added if number in changed else ()
-            joined[number] = change._replace(
-                paths=[path for path in paths if path not in edited],
-                added=[path for path in added if path not in edited],
-                deleted=[path for path in changed.get(number, change).deleted if path not in edited],
-                files=changed.get(number, change).files,
-            )
-        return joined
+def _outdates(change: Change, read: Mapping[str, int]) -> bool:
+    return any(path in read and change.number > read[path] for path, _, _ in change.files)

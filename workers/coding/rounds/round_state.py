@@ -43,7 +43,7 @@ class RoundState:
 
     @property
     def is_asked_to_assess(self) -> bool:
-        """Whether the agent is asked for an assessment. Aider would write the file into the project."""
+        """Whether the agent is asked for an assessment. Only events tell its words from other output."""
         return self.run.program.preset.events is not None
 
     @property

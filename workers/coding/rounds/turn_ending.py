@@ -24,8 +24,8 @@ class TurnEnding:
     """The oldest first. There are several if a hook, news or the user made the agent go on."""
     has_edits: bool
     assessment: Assessment | None = None
-    keeps_assessment: bool = False
-    """The agent has left its earlier assessment as it was. That never overrides a request."""
+    is_addition: bool = False
+    """The agent has reported before, and was asked only for what has changed."""
 
     @property
     def request(self) -> Section | None:

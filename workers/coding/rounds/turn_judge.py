@@ -12,9 +12,9 @@ from codeconvoy.schemas.reports import AgentReport, Section
 from codeconvoy.schemas.results import Asked
 from codeconvoy.workers.agents.assessment import (
     ASSESSMENT_NOUN,
-    AssessedOutcome,
     Assessment,
     parse_assessment,
+    split_assessment,
 )
 from codeconvoy.workers.agents.last_message import LastMessage, read_last_message
 from codeconvoy.workers.checkouts.collecting import Collected
@@ -68,28 +68,21 @@ class TurnJudge:
         """The last turn that the report covers. After a full disk, a turn is judged again."""
         self._assessment: Assessment | None = None
         """The assessment of that turn."""
-        self._restored: bytes | None = None
-        """The file with the earlier assessment, as the turn has found it."""
         self._idle_words = ""
         """The message of the previous turn, if that changed nothing."""
         self._was_denied = False
-
-    def restore_assessment(self) -> None:
-        """Before a turn, put the agent's assessment back, so that it has to write only a different one."""
         ASSESSMENT.take(self._run)  # `prepare` fills the home, and runs the repository's code
-        report = self._state.report
-        if self._state.is_asked_to_assess and report and (report.did or report.caveats):
-            outcome = AssessedOutcome.INCOMPLETE if report.is_incomplete else AssessedOutcome.DONE
-            self._restored = ASSESSMENT.put(self._run, Assessment(outcome, report.caveats))
 
     async def judge(self, ended: Ended) -> Reconciled | Asked | Objection:
         """Return the edits that can be proposed, a question for the user, or what the agent must correct."""
+        turn = ended
+        assessment, ended = self._take_assessment(turn)
         await self._pictures.take((ended.progress.answer, *ended.progress.last_texts))
         collected = await self._checkout.collect()
         said = ended.progress.last_messages
-        if self._run.has_started and ended is not self._reported:
-            self._update_report(said, has_edits=bool(collected.edits))
-            self._reported = ended
+        if self._run.has_started and turn is not self._reported:
+            self._update_report(said, assessment, has_edits=bool(collected.edits))
+            self._reported = turn
         if collected.edits:  # else a commit message is part of an answer
             ended = self._take_commit_message(ended, said)
         if request := self._find_request(TurnEnding(said, bool(collected.edits), self._assessment)):
@@ -119,11 +112,25 @@ class TurnJudge:
         diffs = await attach_diffs(self._run.sandbox, notice.diffs)
         return replace(objection, message=paragraphs(objection.message, attached, notice.message, diffs))
 
-    def _update_report(self, said: Sequence[LastMessage], *, has_edits: bool) -> None:
-        written = ASSESSMENT.take(self._run, self._restored)
+    def _take_assessment(self, ended: Ended) -> tuple[Assessment | None, Ended]:
+        """Return the last assessment in the messages of a turn, and remove all from what users get."""
+        progress = ended.progress
+        assessments, texts = zip(*map(split_assessment, (*progress.endings, progress.summary)), strict=True)
+        _, answer = split_assessment(progress.answer)
+        _, self._run.summary = split_assessment(self._run.summary)
+        _, self._run.answer = split_assessment(self._run.answer)
+        progress = msgspec.structs.replace(progress, endings=texts[:-1], summary=texts[-1], answer=answer)
+        return next(filter(None, reversed(assessments)), None), replace(ended, progress=progress)
+
+    def _update_report(
+        self, said: Sequence[LastMessage], given: Assessment | None, *, has_edits: bool
+    ) -> None:
+        in_file = ASSESSMENT.take(self._run)
+        written = given or in_file
         self._assessment = written if isinstance(written, Assessment) else None
-        is_kept = written is None and self._restored is not None
-        report = report_after(self._state.report, TurnEnding(said, has_edits, self._assessment, is_kept))
+        earlier = self._state.report
+        is_addition = self._state.is_asked_to_assess and bool(earlier and (earlier.did or earlier.caveats))
+        report = report_after(earlier, TurnEnding(said, has_edits, self._assessment, is_addition))
         if isinstance(written, Objection):
             written = written.reason
         if isinstance(written, str):

@@ -29,6 +29,7 @@ from codeconvoy.workers.coding.turns.launch import start_agent
 from codeconvoy.workers.coding.turns.loops import LoopGuard, session_entries, tool_uses_in
 from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.run_reporter import RunReporter
+from codeconvoy.workers.coding.turns.sync_command import SyncCommand
 from codeconvoy.workers.coding.turns.turn import MAX_INTERRUPTS, AgentTurn, Ended
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.first_message import Briefing, paragraphs
@@ -103,7 +104,9 @@ class AgentRun:
     report_turn: Callable[[TurnCause | None], Awaitable[None]] | None = None
     """Has the job count a start of the program."""
     reporter: RunReporter = field(init=False)
-    _next_cause: TurnCause | None = None
+    sync: SyncCommand = field(init=False)
+    next_cause: TurnCause | None = None
+    """The reason for the next turn; None if the job knows it."""
     _loops: LoopGuard = field(default_factory=LoopGuard)
     _interrupts: int = 0
     _was_nudged: bool = False
@@ -113,6 +116,7 @@ class AgentRun:
             self.program, self.sandbox, self.checkout, has_proxy=bool(self.url)
         )
         self.reporter = RunReporter(self.task.task_id, self.activities, self.folders)
+        self.sync = SyncCommand(self.sandbox)
 
     async def complete(
         self,
@@ -152,7 +156,7 @@ class AgentRun:
                 return verdict
             objection = verdict
             message = verdict.message
-            self._next_cause = objection.turn_cause
+            self.next_cause = objection.turn_cause
             turns.add(objection, ended)
             fault = objection.phrase if objection.is_fault or objection.check_cause else ""
             await self.reporter.show_fault(fault)
@@ -178,8 +182,8 @@ class AgentRun:
         if self.program.subscription:
             await self.calls.check_budget(self.usage)
         if self.report_turn is not None:
-            await self.report_turn(self._next_cause)
-        self._next_cause = TurnCause(TurnReason.MESSAGE)  # unless the turn ends with an objection
+            await self.report_turn(self.next_cause)
+        self.next_cause = TurnCause(TurnReason.MESSAGE)  # unless the turn ends with an objection
         turn, stdin = await self._start(description, message, news)
         self.has_started = True
         began = time.monotonic()
@@ -261,6 +265,7 @@ class AgentRun:
         resumed_session = self.conversation.session_id if program.preset.resume else ""
         instructions, message = self._prompt(description, message, can_resume=bool(resumed_session))
         self.calls.recent_requests.clear()
+        self.sync.reset()
         start = start_of(
             program.preset,
             PresetValues(
@@ -287,9 +292,13 @@ class AgentRun:
             inbox=self.inbox,
             record=self._note_printed,
             check_loop=self._check_loop,
-            is_awaited=self.reporter.is_draft_requested,
+            is_awaited=self._is_awaited,
+            take_offer=self.sync.take_offer,
         )
         return turn, start.stdin
+
+    async def _is_awaited(self) -> bool:
+        return self.sync.is_requested or await self.reporter.is_draft_requested()
 
     def _note_printed(self, kind: EntryKind, text: str) -> None:
         self.record(kind, text)
@@ -341,7 +350,7 @@ class AgentRun:
         is_replaying = self.is_repeated and not self.calls.has_new_reply
         if not (is_replaying and self.url):
             await self.inbox.refresh()
-        if is_replaying:
+        if is_replaying and not self.sync.is_requested:
             return ""
         # After its end a program may still work on a last message, but gets no further one. An update of its
         # files would go unnoticed.

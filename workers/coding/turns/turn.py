@@ -1,8 +1,7 @@
 """One turn of a coding agent: a run of its program from a message to the final reply.
 
-Meanwhile its checkout follows the workspace, and the agent is notified if files that it has read change. An
-idle agent (no events, requests or CPU time) is nudged once. If it has already reported its end, its work
-counts as done.
+Meanwhile it is inspected, and gets messages. An idle agent (no events, requests or CPU time) is nudged once.
+If it has already reported its end, its work counts as done.
 
 Claude Code does not exit while a command runs in the background. Only the agent knows whether that is a
 forgotten server or a build that it waits for, so it gets one notice before the program is stopped.
@@ -83,7 +82,9 @@ class AgentTurn:
     check_loop: Callable[[], Awaitable[str]] | None = None
     """Returns a notice if the agent repeats itself. Raises an error if it has to stop."""
     is_awaited: Callable[[], Awaitable[bool]] | None = None
-    """Whether a user waits for the next look, as `convoy diff` does."""
+    """Whether the agent or a user waits for the next look, as `convoy diff` does."""
+    take_offer: Callable[[], str] = str
+    """Returns a message that is not worth a call of its own, if there is one."""
     _was_warned: bool = False
     """The agent has had the notice about its commands in the background."""
     _is_ending: bool = False
@@ -116,6 +117,11 @@ class AgentTurn:
             if self.progress is not before:
                 for kind, text in self.progress.printed:
                     self.record(kind, text)
+                # A message goes along with the result of a running tool. At any other time, it could
+                # arrive during the final reply, and would start another.
+                starts_tool = any(kind is EntryKind.TOOL for kind, _ in self.progress.printed)
+                if starts_tool and not self._is_ending and (offer := self.take_offer()):
+                    await self._send(offer)
             has_finished = self.progress.has_ended
             if self.preset.events and self.preset.events.woken:
                 has_finished = self.progress.is_asleep and not before.is_asleep
@@ -191,7 +197,7 @@ class AgentTurn:
                 await self._end_background()
 
     async def _rest(self, seconds: float) -> None:
-        """Pause between two looks, for at least these seconds unless a user waits."""
+        """Pause between two looks, for at least these seconds unless somebody waits."""
         clock = asyncio.get_running_loop().time
         until = clock() + seconds
         await asyncio.sleep(until_tick(clock(), LOOK_SECONDS))

@@ -1,6 +1,6 @@
 """What a coding agent gets at its start: the standing rules, its task, and facts about the project."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from enum import StrEnum
 
 import msgspec
@@ -11,24 +11,19 @@ from codeconvoy.workers.agents.prompt_parts import KEEP_TESTS
 from codeconvoy.workers.coding.wording.message_form import describe_form
 from codeconvoy.workers.coding.wording.messages import listed, scope_of
 from codeconvoy.workers.coding.wording.pull_request_form import description_request
+from codeconvoy.workers.git.commit_text import purpose_of, title_of
 from codeconvoy.workers.git.trailers import one_line
 from codeconvoy.workers.sandbox.services.ready_made import variables_of
 from codeconvoy.workers.sandbox.toolchains.browsers import PLAYWRIGHT_FOLDER
 
 MAX_OTHER_GOALS = 10
-MAX_SHOWN_GOAL_CHARS = 400
-"""The room for another goal in a message. Its first sentence often only describes a problem."""
-OTHER_GOALS = (
-    "Other agents have these tasks, so leave that work to them. If they change the same lines as you, "
-    "the one who ends later is asked to join both:"
-)
+MAX_OTHER_GOAL_CHARS = 4_000
+OTHER_GOALS = "Other agents have these tasks, so leave that work to them:"
 OTHER_GOALS_FILE = "convoy-other-tasks.txt"
 
 RULES = (
-    "Edit the files in place. Change nothing that the task doesn't need, and leave no files that don't "
-    "belong to the project.",
-    "Files that git ignores are left out, unless you add them with `git add --force`.",
-    "Your edits become one commit, so you need not commit them.",
+    "Change nothing that the task doesn't need, and leave no stray files.",
+    "You need not commit. Files that git ignores are left out, unless you add them with `git add --force`.",
     KEEP_TESTS,
 )
 _REVIEWED = "Your change is reviewed before it is merged. After a rejection you can revise it."
@@ -56,7 +51,7 @@ class Briefing(msgspec.Struct, frozen=True, kw_only=True):
     """Commands that run only some tests, with placeholders in capitals."""
     network: Network = Network.INTERNET
     other_goals: tuple[str, ...] = ()
-    """The other goals in progress, each in one line."""
+    """The other goals in progress."""
     more_goals: int = 0
     """The number of those that `other_goals` leaves out."""
     has_ci: bool = False
@@ -71,41 +66,50 @@ class Briefing(msgspec.Struct, frozen=True, kw_only=True):
     chromium: str = ""
     """The command for Chromium, if the sandbox has it."""
     has_playwright_browsers: bool = False
+    has_web_pages: bool = False
+    """The project or the goal has to do with web pages."""
 
 
-def standing_rules(may_ask: bool, *, with_file: bool) -> str:
+def _as_line(goal: str) -> str:
+    return one_line(goal, MAX_OTHER_GOAL_CHARS)
+
+
+def standing_rules(may_ask: bool, *, is_assessed: bool, calls_model: bool = True) -> str:
     """Return the rules for an agent that edits. They apply to the whole conversation."""
     introduction = (
-        "You work unattended, in your own copy of the project's repository. Other agents may work on the "
-        "project at the same time, and their changes may appear in your files at any moment. Your edits are "
-        "merged with theirs for you, so there is nothing to pull or push."
+        "You work unattended, in your own copy of the project's repository. Your edits are merged with those "
+        "of other agents when you end, so there is nothing to pull or push."
     )
-    return f"{introduction}\n{_bullets(RULES)}\n\n{describe_form(may_ask, with_file=with_file)}"
+    if not calls_model:
+        introduction += " Their changes may appear in your files at any moment."
+    return f"{introduction}\n{_bullets(RULES)}\n\n{describe_form(may_ask, is_assessed=is_assessed)}"
 
 
-def other_goals_note(briefing: Briefing) -> str:
+def other_goals_note(briefing: Briefing, describe: Callable[[str], str] = _as_line) -> str:
     more = [f"and {briefing.more_goals} more"] if briefing.more_goals else []
     if briefing.other_goals:
-        return f"{OTHER_GOALS}\n{_bullets((*briefing.other_goals, *more))}"
+        return f"{OTHER_GOALS}\n{_bullets((*map(describe, briefing.other_goals), *more))}"
     return ""
 
 
 def _introduce_other_goals(briefing: Briefing, *, calls_model: bool) -> str:
     if briefing.other_goals and not calls_model:  # a script would take another goal for its own
         return f"The tasks of other agents are listed in ~/{OTHER_GOALS_FILE}. Leave that work to them."
-    shown = tuple(one_line(goal, MAX_SHOWN_GOAL_CHARS) for goal in briefing.other_goals)
-    note = other_goals_note(msgspec.structs.replace(briefing, other_goals=shown))
-    if shown == briefing.other_goals:
-        return note
-    return f"{note}\nMore of their text is in ~/{OTHER_GOALS_FILE}."
+    # A model is not pointed to that file. It would open it, and pay for the text in each later call.
+    return other_goals_note(briefing, _outline)
+
+
+def _outline(goal: str) -> str:
+    title = title_of(goal)
+    purpose = purpose_of(goal)
+    if not purpose or purpose.startswith(title.removesuffix("…")):  # the title is cut from that sentence
+        return _as_line(purpose or title)
+    return _as_line(f"{title}: {purpose}")
 
 
 def first_message(task: Task, work: EditWork, briefing: Briefing, calls_model: bool = True) -> str:
     """Return the task of an agent that edits. It begins with the goal, which may be a slash command."""
-    check_notice = (
-        "When you end your turn, the check runs on a clean copy with your edits, without a network. If your "
-        "edits make it fail, you get its output and can correct them."
-    )
+    check_notice = "When you end, the check is run on your edits, and you get its output if it fails."
     review_notice = _REVIEWED if task.terms.hold else ""
     # The agents of a campaign each see only a small part of its pull request.
     describes = briefing.has_pull_request and calls_model and not task.terms.quota
@@ -117,7 +121,7 @@ def first_message(task: Task, work: EditWork, briefing: Briefing, calls_model: b
         campaign_notice(task),
         review_notice,
         project_notes(task, briefing, check_notice),
-        _browser_note(briefing) if calls_model else "",
+        _browser_note(briefing) if calls_model and briefing.has_web_pages else "",
         description_request(briefing.templates) if describes else "",
         _introduce_other_goals(briefing, calls_model=calls_model),
     )

@@ -3,79 +3,71 @@
 from collections.abc import Sequence
 
 from codeconvoy.schemas.reports import Section
-from codeconvoy.workers.agents.assessment import ASSESSMENT_PATH
 
 _AFTER_EDITS = {
     Section.SUMMARY: "what you did, in a few sentences.",
-    Section.TESTED: "what you ran to test it, and the outcome.",
-    Section.CAVEATS: "a short list of what you guessed, left undone or could not verify, the most important "
-    "first, or 'None'. The user may read nothing else.",
-    Section.COMMIT: "the commit message of your whole change, in plain text: a title of at most 72 "
-    "characters in the style of the project's history, an empty line, and a few sentences on what changed "
-    "and why. If you get a further turn before your change is merged, this message is kept: repeat the "
-    "heading only to replace it.",
+    Section.TESTED: "what you ran, and the result.",
+    Section.CAVEATS: "a list of {caveats}, or 'None'.",
+    Section.COMMIT: "the commit message, in plain text: a title of at most 72 characters, an empty line, and "
+    "a sentence or two on why.",
 }
 _IF_NEEDED = {
-    Section.ANSWER: "your answer, if the task asks a question or asks for a text that goes into no file; or "
-    "why the whole task needs no change. The user gets it, and so do the tasks that build on yours.",
+    Section.ANSWER: "your answer, if the task asks a question or for a text that goes into no file; or why "
+    "the task needs no change.",
     Section.JUSTIFICATION: "why the task itself needs a test or the check to be weakened.",
-    Section.BLOCKED: "why you can't do the task, such as a missing file or access, and what the user must "
-    "provide. Your edits are kept, but not merged, and you continue with the user's reply. If a useful part "
-    "is finished, leave this out, and list the rest as caveats.",
-    Section.QUESTION: "a decision that only the user can make, if you can't go on without it. Your edits "
-    "are kept, and you continue with the answer. Decide all else yourself.",
+    Section.BLOCKED: "why you can't do the task, and what the user must provide. Nothing is merged then, so "
+    "leave this out if a useful part is finished.",
+    Section.QUESTION: "a decision that only the user can make, if you can't go on without it.",
 }
+_CAVEATS = (
+    "at most three short sentences, on what could make the user reject the change: a guess, a gap, or "
+    "something that you could not verify; the most important first"
+)
+ONLY_CHANGES = (
+    "Your report and commit message are kept. So end with only a sentence on what you changed now, without "
+    "headings. Repeat a heading only if its text has become untrue, and then write that section whole."
+)
+WHOLE_REPORT = "Your final message replaces your earlier report, so cover all of your work in it."
 
 
-def describe_form(may_ask: bool, *, with_file: bool) -> str:
-    """Describe the report. `with_file`: the outcome and the caveats go into an assessment."""
-    required = dict(_AFTER_EDITS)
+def describe_form(may_ask: bool, *, is_assessed: bool) -> str:
+    """Describe the report. `is_assessed`: the outcome and the caveats go into an assessment."""
+    required = {section: text.format(caveats=_CAVEATS) for section, text in _AFTER_EDITS.items()}
     optional = dict(_IF_NEEDED)
     if not may_ask:
         del optional[Section.QUESTION]
-    if with_file:
+    introduction = "It replaces any earlier one, so cover all of your work on the task."
+    if is_assessed:
         del required[Section.CAVEATS]
-    form = (
-        "Your final message is your report to the user. It replaces any earlier one, so cover all of your "
-        "work on the task. If you have changed files, write it under these Markdown headings:\n"
-        f"{_listed(required)}\nUse these only if they apply:\n{_listed(optional)}"
+        introduction = _describe_assessment(may_ask)
+    return (
+        f"Your final message is your report to the user. {introduction}\nIf you have changed files, write it "
+        f"under these Markdown headings:\n{_listed(required)}\nOnly if they apply:\n{_listed(optional)}"
     )
-    return f"{_describe_assessment(may_ask)}\n\n{form}" if with_file else form
 
 
 def _describe_assessment(may_ask: bool) -> str:
     waiting = '"blocked" or "question"' if may_ask else '"blocked"'
     return (
-        f"Before your final message, unless you only answer a question, write {ASSESSMENT_PATH} with a shell "
-        'command: {"outcome": "done", "caveats": []}\n'
-        f'* outcome: "done"; "incomplete" if a part of the task is missing; {waiting} as described below.\n'
-        "* caveats: a short sentence for each thing that you guessed, left undone or could not verify in the "
-        "whole task, the most important first. The user may read nothing else. Don't repeat them in your "
-        "summary.\nIn a later turn, write the file again only if the outcome or the caveats have changed."
+        'Begin it with one line of JSON: {"outcome": "done", "caveats": []}\n'
+        f'* outcome: "done"; "incomplete" if a part of the task is missing; {waiting} as below.\n'
+        f"* caveats: {_CAVEATS}. Don't repeat them below."
     )
 
 
-def open_points_message(points: Sequence[str], *, with_file: bool) -> str:
+def open_points_message(points: Sequence[str], *, is_assessed: bool) -> str:
     """Remind an agent of the caveats that the user is shown; empty if there are none."""
     if not points:
         return ""
     numbered = "\n".join(f"({number}) {' '.join(point.split())}" for number, point in enumerate(points, 1))
-    if with_file:
-        advice = f"To change them, write {ASSESSMENT_PATH} again, with all caveats that hold."
+    if is_assessed:
+        advice = "Only if they change, begin with the line of JSON again, with all caveats that hold."
     else:
         advice = (
             f"If some no longer hold when you end, write only their numbers under '{Section.RESOLVED}'. "
             f"Under '{Section.CAVEATS}', write only new ones, or 'None'."
         )
     return f"The user is still shown these points of your earlier report. {advice}\n{numbered}"
-
-
-def late_news_message(*, with_file: bool) -> str:
-    """Ask an agent to keep its report true, since news may arrive while it writes that."""
-    advice = f"update it in {ASSESSMENT_PATH}" if with_file else f"quote it under '{Section.RESOLVED}'"
-    return (
-        f"If these changes outdate a caveat that you have written, {advice}. Don't repeat your other caveats."
-    )
 
 
 def _listed(sections: dict[Section, str]) -> str:

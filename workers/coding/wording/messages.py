@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping, Sequence
 from textwrap import indent
 
-from codeconvoy.schemas.excerpts import first_names, last_lines
+from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.gate_records import OVERDUE_ADVICE
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import LeftOut
@@ -20,6 +20,7 @@ from codeconvoy.workers.merge.markers import aside_of
 
 MAX_LISTED = 50
 """The most files that a message names."""
+MAX_MOVES = 10
 MAX_OUTPUT_CHARS = 8_000
 """The length of a check's output that a message quotes."""
 MAX_CONFLICT_CHARS = 6_000
@@ -32,10 +33,10 @@ INTERRUPTED = (
     "repeat them."
 )
 _BOTH_SIDES = (
-    "Make sure that the changes work together: an overload, a call or a branch that one of them added must "
-    "also handle what the others added. Correct that if needed, in their lines too."
+    "Make the changes work together: a branch, a call or an overload that one side has added must also "
+    "handle what the other has added. You may edit their lines for that."
 )
-OVERTAKEN = "Check that your work fits the changes below, and end your turn to hand it in again."
+OVERTAKEN = "Others have changed files that your work relies on. Adapt it to their changes, if it needs that."
 FOLLOW_UP = "Go on with the task, and follow the user's message below."
 _AFTER_REVIEW = "Go on with the task, and address the comments below."
 NO_MORE_QUESTIONS = "You can't ask the user any more. Decide yourself, and finish the task."
@@ -173,21 +174,20 @@ def conflict_message(marked: Sequence[str], aside: Mapping[str, str], back: Sequ
     if marked:
         parts.append(
             f"Resolve the merge conflicts in {listed(marked)}. Keep the intent of both sides, and leave no "
-            "conflict marker. Edit in place: outside the markers, both sides are merged already. What you "
-            f"drop of the other side is reported to the user. {_BOTH_SIDES}"
+            f"conflict marker. Outside the markers, both sides are merged already. {_BOTH_SIDES}"
         )
     if locks := tuple(filter(is_lock_file, marked)):
         parts.append(f"Don't merge {listed(locks)} by hand: {REGENERATE}.")
     if aside:
         parts.append(
-            f"Decide what becomes of these files, which could not be merged: {listed(with_reasons(aside))}. "
-            "Each is as others have left it, and your version is beside it, as in "
-            f"{aside_of(next(iter(aside)))}: move that back, or take what is needed from it and delete it."
+            f"These files could not be merged: {listed(with_reasons(aside))}. Your version of each is set "
+            f"aside under another name, such as {aside_of(next(iter(aside)))}. Put what the task needs from "
+            "it where that belongs now, and then delete it."
         )
     if back:
         parts.append(
-            f"Decide what becomes of {listed(back)}. Others have changed what you have deleted or moved, so "
-            "each is as they have left it."
+            f"You have deleted or moved {listed(back)}, but others have changed the same, so their version "
+            "is back. Keep their change where it belongs now, and delete what is no longer needed."
         )
     return "\n".join(parts)
 
@@ -232,47 +232,33 @@ def confirm_message(merged: Mapping[str, Sequence[str]], *, has_conflicts: bool 
     if not merged:
         return ""
     request = (
-        f"Read {places} again. Others have changed the same code, and a program has merged both versions "
-        "without understanding them."
+        f"Check the merge of {places}. Others have changed the same code, and a program has merged both "
+        "versions without understanding them."
     )
     if has_conflicts:  # the request to resolve those has the advice, and needs edits
         return request
-    return f"{request} {_BOTH_SIDES} If all is right, end your turn without edits."
+    return f"{request} {_BOTH_SIDES} If all is right, end your turn at once: the check is run for you."
 
 
-def changes_message(changes: OtherChanges) -> str:
-    """List what others have landed since the agent's last turn; empty if that is nothing."""
-    if changes:
-        return _list_below(
-            "Others have made these changes in the meantime, and they are in your copy.", changes
-        )
-    return ""
-
-
-def moved_message(changes: OtherChanges, *, is_merged: bool) -> str:
-    """Tell a running agent of changes in files that it knows. `is_merged`: it has edited one of them too."""
-    request = (
-        "Go on with your task, and keep the changes below, which others have made. Your copy has them now"
-    )
-    ending = f", together with your edits. {_BOTH_SIDES}" if is_merged else "."
-    return _list_below(request + ending, changes)
-
-
-def _list_below(heading: str, changes: OtherChanges) -> str:
-    if any(change.paths for change in changes.values()):
-        heading += " Read the files in parentheses again before you rely on them."
+def changes_message(changes: OtherChanges, *, must_read: bool = False) -> str:
+    """List the changes of others that are new to the agent; empty if there are none."""
+    if not changes:
+        return ""
+    heading = "These changes of others are new to you, and are in your files already."
+    if must_read:
+        heading += " Read again those of their files that you have read before."
     return f"{heading}\n{list_changes(changes)}"
 
 
-def moved_code_message(paths: Sequence[str]) -> str:
-    return f"Code has moved between {listed(paths)}, and all edits have followed it." if paths[1:] else ""
-
-
-def followed_message(targets: Mapping[str, str]) -> str:
-    """Tell an agent of new files that have followed a renamed folder."""
-    moves = first_names([f"{path!a} is now {target!a}" for path, target in sorted(targets.items())], 10)
+def moved_code_message(successors: Mapping[str, Sequence[str]]) -> str:
+    """Give the present names of files whose code has moved; empty if there are none."""
+    moves = [f"from {path} to {listed(targets)}" for path, targets in sorted(successors.items())]
+    if not moves:
+        return ""
+    more = f"; and from {len(moves) - MAX_MOVES} more files" if len(moves) > MAX_MOVES else ""
     return (
-        f"Use the new paths from now on. A folder was renamed, and its new files have moved with it: {moves}"
+        f"Code has moved {'; '.join(moves[:MAX_MOVES])}{more}. The edits of both sides have moved with it, "
+        "so don't apply them again, and use the new paths from now on."
     )
 
 

@@ -25,9 +25,9 @@ class OtherChange(NamedTuple):
     diffs: Sequence[QuotedDiff] = ()
     added: Sequence[str] = ()
     """The files that it has created. The agent can't have read them, and its own may clash with them."""
-    files: int = 0
-    """The number of all its files, so that a list of some does not look complete; 0 if unknown."""
     deleted: Sequence[str] = ()
+    purpose: str = ""
+    """One sentence on what it is for."""
 
 
 OtherChanges = Mapping[int, OtherChange]
@@ -65,19 +65,8 @@ def whole_diffs(changes: OtherChanges) -> str:
 
 
 def _heading(change: OtherChange) -> str:
-    diffed = {diff.path for diff in change.diffs}
-    added = dict.fromkeys(path for path in change.added if path not in diffed)
-    others = [path for path in change.paths if path not in added]
-    lists = []
-    if added:
-        lists.append(f"new: {first_names([*added], MAX_FILES_OF_CHANGE)}")
-    if others:
-        label = "changed: " if added else ""
-        lists.append(label + first_names(others, MAX_FILES_OF_CHANGE))
-    if change.deleted:
-        lists.append(f"deleted: {first_names(change.deleted, MAX_FILES_OF_CHANGE)}")
-    unnamed = change.files - len(added) - len(others) - len(change.deleted) - len(change.diffs)
-    if 0 < unnamed < change.files:
-        lists.append(f"it changes {change.files} files in all")
-    files = f" ({'; '.join(lists)})" if lists else ""
-    return f"- {change.title}{files}"
+    kinds = {"changed": change.paths, "new": change.added, "deleted": change.deleted}
+    lists = [f"{kind}: {first_names(paths, MAX_FILES_OF_CHANGE)}" for kind, paths in kinds.items() if paths]
+    purpose = f": {change.purpose}" if change.purpose else ""
+    files = f"\n  {'; '.join(lists)}" if lists else ""
+    return f"- {change.title}{purpose}{files}"

@@ -1,0 +1,57 @@
+"""Decides whether a running agent is offered the changes of others. Pure.
+
+Taking them costs the agent a call, and merging them at its end is usually free. So they are offered only if
+its further work would be wasted without them:
+
+1. They do not merge with its edits so far.
+2. They move, rename or remove code that it has read or edited.
+3. Under strong consistency, they change a file that it has read, which would send it back.
+"""
+
+from collections.abc import Iterator
+
+from codeconvoy.schemas.events import Consistency, Mode
+from codeconvoy.schemas.proposals import Terms
+from codeconvoy.workers.checkouts.collecting import Collected
+from codeconvoy.workers.coding.wording.shared_places import is_secondary
+from codeconvoy.workers.coding.wording.sync_offer import Offer, OfferReason
+from codeconvoy.workers.merge.code_names import read_names
+from codeconvoy.workers.merge.languages import detect_language, is_data
+from codeconvoy.workers.merge.languages.functions import list_functions
+from codeconvoy.workers.merge.moved_code.trees import may_follow_moves
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.snapshots.update import plan_move
+
+
+def choose_offer(old: SnapshotTree, new: SnapshotTree, collected: Collected, terms: Terms) -> Offer | None:
+    """Return why an agent that works on the `old` snapshot should take the `new` one; None if it need not."""
+    changed = set(new.files.since(old.files))
+    edits = {edit.path: edit for edit in collected.edits}
+    known = sorted(changed.intersection((*edits, *collected.reads)))
+    if not changed.isdisjoint(edits):
+        is_checked = may_follow_moves(terms)
+        if conflicts := plan_move(old, new, edits, is_checked, is_checked).conflicts:
+            return Offer(OfferReason.CONFLICT, sorted(conflicts, key=is_secondary))
+    code = (path for path in known if not is_secondary(path))
+    if moved := [path for path in code if _has_lost_code(path, old, new)]:
+        return Offer(OfferReason.MOVED, moved)
+    if known and terms.consistency is Consistency.STRONG:
+        return Offer(OfferReason.STALE, known)
+    return None
+
+
+def _has_lost_code(path: str, old: SnapshotTree, new: SnapshotTree) -> bool:
+    if path not in new.files:
+        return True
+    return not set(_list_names(path, old)).issubset(_list_names(path, new))
+
+
+def _list_names(path: str, tree: SnapshotTree) -> Iterator[str]:
+    """Yield the names that a source file defines at its top, and those of its methods."""
+    entry = tree.files.get(path)
+    language = detect_language(path)
+    if entry is None or entry.mode is Mode.SUBMODULE or not language or is_data(language):
+        return
+    content = tree.contents.read(entry.blob)
+    yield from (name.label for name in read_names(language, content, is_deep=False) if not name.source)
+    yield from (function.name for function in list_functions(path, content))

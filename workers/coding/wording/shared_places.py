@@ -1,0 +1,131 @@
+"""Quotes the places of merged files where both an agent and others have worked. Pure.
+
+A place is a conflict, or a function that both sides have changed. It is quoted as it is now, and as a whole
+function if that is not too long, so that the agent can edit it without reading the file first.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from codeconvoy.workers.coding.wording.messages import listed
+from codeconvoy.workers.merge.changelogs import DOCUMENTS, is_changelog
+from codeconvoy.workers.merge.file_history import split_lines
+from codeconvoy.workers.merge.languages.functions import list_functions
+from codeconvoy.workers.merge.markers import conflicts_by_line, take_own_side
+from codeconvoy.workers.merge.moved_code.lines import diff_lines
+from codeconvoy.workers.merge.regions import is_binary_to_git
+from codeconvoy.workers.weakening.source_tests import belongs_to_tests
+
+MAX_PLACES_CHARS = 12_000
+"""The room for all quotes. Claude Code cuts the output of a command at 30,000 characters."""
+MAX_FUNCTION_LINES = 150
+"""Of a longer function, only the changed lines are quoted."""
+CONTEXT_LINES = 3
+_HEADING = (
+    "Both you and others have worked at these places. They now read as follows; + marks lines of others."
+)
+
+
+class MergedText(NamedTuple):
+    """A file after a merge, with its code as each side had it, which may have been in another file."""
+
+    path: str
+    merged: bytes
+    yours: bytes
+    others: bytes
+
+
+class _Place(NamedTuple):
+    path: str
+    lines: range
+    text: str
+    has_conflict: bool
+
+
+def is_secondary(path: str) -> bool:
+    """Return whether a file is a test, a document or a changelog. Messages put those after the code."""
+    return belongs_to_tests(path) or path.lower().endswith(DOCUMENTS) or is_changelog(path, b"")
+
+
+def quote_places(files: Sequence[MergedText]) -> str:
+    """Quote the places of these files; empty if there are none. Those without room are only named."""
+    places = [place for file in files for place in _find_places(file)]
+    places.sort(key=lambda place: (is_secondary(place.path), not place.has_conflict))
+    room = MAX_PLACES_CHARS
+    quoted = []
+    # A conflict has to be edited, so it gets room before a function that merely has to be read.
+    for place in sorted(places, key=lambda place: not place.has_conflict):
+        if len(place.text) <= room:
+            quoted.append(place)
+            room -= len(place.text)
+    parts = [_HEADING] if quoted else []
+    parts += (f"{_name(place)}\n{place.text}" for place in places if place in quoted)
+    if unquoted := [_name(place) for place in places if place not in quoted]:
+        parts.append(f"There is no room here for these places where both have worked: {listed(unquoted)}.")
+    return "\n\n".join(parts)
+
+
+def _name(place: _Place) -> str:
+    return f"{place.path}:{place.lines.start + 1}-{place.lines.stop}"
+
+
+def _find_places(file: MergedText) -> Iterator[_Place]:
+    if any(map(is_binary_to_git, file[1:])):
+        return
+    lines = split_lines(file.merged)
+    conflicts = {first - 1: text for first, text in conflicts_by_line(file.merged).items()}
+    marked = {first + line for first, text in conflicts.items() for line in range(text.count("\n"))}
+    added, theirs = _find_changed(split_lines(file.yours), lines)
+    _, mine = _find_changed(split_lines(file.others), lines)
+    shown = _with_context(marked)
+    for _, span in list_functions(file.path, _without_conflicts(lines, conflicts)):
+        is_shared = not (mine.isdisjoint(span) or theirs.isdisjoint(span))
+        if is_secondary(file.path) or not (is_shared or marked.intersection(span)):
+            continue
+        if len(span) <= MAX_FUNCTION_LINES:
+            shown.update(span)
+        else:
+            shown |= {span.start, *_with_context((mine | theirs).intersection(span))}
+    for span in _list_runs(sorted(shown.intersection(range(len(lines))))):
+        # Indented, so that no line of a file passes for one of the message.
+        rows = (_quote_line(lines[at], is_new=at in added and at not in marked) for at in span)
+        yield _Place(file.path, span, "\n".join(rows), not marked.isdisjoint(span))
+
+
+def _find_changed(side: Sequence[bytes], merged: Sequence[bytes]) -> tuple[set[int], set[int]]:
+    """Return the merged lines that a side lacks; and those together with the lines before a removal."""
+    added = set[int]()
+    removals = set[int]()
+    for hunk in diff_lines(side, merged):
+        added.update(at for at in hunk.new if merged[at].strip())
+        # A definition that has moved away is no change of its neighbours. It goes with a blank line.
+        if not hunk.new and all(side[at].strip() for at in (hunk.old[0], hunk.old[-1])):
+            removals.add(hunk.new.start - 1)
+    return added, added | removals
+
+
+def _without_conflicts(lines: Sequence[bytes], conflicts: dict[int, str]) -> bytes:
+    """Return a text that may parse, with the agent's side of each conflict, and the same line numbers."""
+    kept = list(lines)
+    for first, text in conflicts.items():
+        end = first + text.count("\n")
+        own = split_lines(take_own_side(b"".join(lines[first:end])))
+        kept[first:end] = [b"\n"] * (end - first - len(own)) + own
+    return b"".join(kept)
+
+
+def _with_context(numbers: set[int]) -> set[int]:
+    return {near for at in numbers for near in range(at - CONTEXT_LINES, at + CONTEXT_LINES + 1)}
+
+
+def _list_runs(numbers: Sequence[int]) -> list[range]:
+    runs: list[range] = []
+    for number in numbers:
+        start = runs.pop().start if runs and runs[-1].stop == number else number
+        runs.append(range(start, number + 1))
+    return runs
+
+
+def _quote_line(line: bytes, *, is_new: bool) -> str:
+    text = line.decode(errors="replace").replace("\0", "\\0")
+    return f"{'  + ' if is_new else '    '}{text}".rstrip()

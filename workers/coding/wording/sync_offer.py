@@ -1,0 +1,43 @@
+"""The offer of others' changes to a running agent, and the answers to its command for taking them."""
+
+from collections.abc import Sequence
+from enum import StrEnum
+from typing import NamedTuple
+
+from codeconvoy.schemas.excerpts import first_names
+
+_NAMED = 3
+NOTHING_NEW = "Nothing new has landed. Your files are unchanged."
+MERGED = "The work of others is now merged into your files, with your edits on top."
+TRY_AGAIN = (
+    "Your files are unchanged, since the merge is not possible just now. Go on; it is done when you end."
+)
+
+
+class OfferReason(StrEnum):
+    """Why the changes of others matter to an agent. The value completes the offer."""
+
+    CONFLICT = "conflicts with your edits in"
+    MOVED = "moves, renames or removes code that you have read in"
+    STALE = "changes what you have read in"
+
+
+class Offer(NamedTuple):
+    """The reason for an offer, with the files that it concerns."""
+
+    reason: OfferReason
+    paths: Sequence[str]
+
+
+def offer_message(offer: Offer, titles: Sequence[str], command: str) -> str:
+    """Only the agent knows how much work it has left, so the choice is its own."""
+    named = first_names([f"“{title}”" for title in titles], _NAMED)
+    return (
+        f"Work of others ({named}) {offer.reason} {first_names(offer.paths, _NAMED)}. If you still have much "
+        f"code to write, run `{command}` first: it merges that work into your files, and shows what is new. "
+        "Otherwise just finish, and it is merged when you end."
+    )
+
+
+def refusal_to_merge(named: str) -> str:
+    return f"Your files are unchanged, since these edits can't be merged as they are: {named}"

@@ -178,9 +178,8 @@ class Mover:
         before = work.commits.snapshot
         work.tree = tree
         work.known.forget(move.files)
-        if any(
-            path.rpartition("/")[2] == ".gitignore" for path in move.files
-        ):  # its rules may hide new files
+        # New rules must not hide the files that the program has already made.
+        if any(path.rpartition("/")[2] == ".gitignore" for path in move.files):
             work.index.keep(edit.path for edit in differences.changes if edit.after)
         statuses = {**listing.files, **written}
         edited = {edit.path: edit.after for edit in differences.changes} | move.files

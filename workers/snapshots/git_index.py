@@ -128,6 +128,7 @@ class IndexChanges:
     def keep(self, files: Iterable[str]) -> None:
         """Count files as added that an earlier index held."""
         self._kept |= frozenset(files)
+        self.added |= self._kept
 
 
 def read_index(directory: Directory, path: str) -> dict[str, str] | None:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Consistency
-from codeconvoy.schemas.proposals import StoredResult, Terms
+from codeconvoy.schemas.proposals import Proposed, StoredResult, Terms
 from codeconvoy.schemas.tasks import EarlierProposal, EditWork
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.coding.programs.printed_events import Progress
@@ -100,6 +100,9 @@ class Agent:
         draft = asyncio.run(
             work._proposer.propose(asyncio.run(work.others.reconcile(collect(work.checkout))))
         )
+        self.store_draft(work, draft)
+
+    def store_draft(self, work: EditRound, draft: Proposed) -> None:
         record = replace(self.world.record(draft, self.task.task_id), round=self.task.round)
         self.former = StoredResult(
             proposal=record, is_draft=True, session=work.run.conversation.read(work.others.known)
@@ -167,5 +170,30 @@ class Agent:
         )
 
 
+def look(work):
+    """Inspect a running agent once. Return the message that it gets at once."""
+    return asyncio.run(work._updates.follow_workspace(collect(work.checkout)))
+
+
 def follow(work):
-    return asyncio.run(work._read_news(asyncio.run(work.checkout.collect())))
+    """Update a checkout as that of a program without a preset, which is not told."""
+    program = work.run.program
+    preset = program.preset
+    program.preset = replace(preset, calls_model=False)
+    look(work)
+    program.preset = preset
+
+
+def offered(work):
+    """Return the offer that a running agent gets with its next step."""
+    work.run.sync.install()
+    assert not look(work)
+    return work.run.sync.take_offer()
+
+
+def sync(work):
+    """Ask for the work of others, as `convoy-sync` does. Return its output."""
+    work.run.sync.install()
+    work.run.write_to_home(".convoy-sync/request", "")
+    assert not look(work)
+    return (work.run.sandbox.home / ".convoy-sync/answer").read_text()

@@ -121,6 +121,7 @@ class GitWorld:
         mode: Mode = Mode.FILE,
         base: int | None = None,
         summary: str | None = None,
+        message: str = "",
     ) -> Answer:
         """An agent's change, made on what there is now."""
         self.tasks += 1
@@ -139,6 +140,7 @@ class GitWorld:
             role="generator",
             agent_id="generator/anns-laptop-1",
             summary=f"edit {', '.join(files)}" if summary is None else summary,
+            message=message,
         )
         verdict = self.log.add(self.record(made, f"edit-{self.tasks}", job))
         assert verdict.answer is not None

@@ -79,7 +79,7 @@ def briefed(work=None, preflight=None, network=Network.REGISTRIES, goals=GOALS, 
 
 
 def test_standing_rules(message):
-    message("first/rules", standing_rules(may_ask=True, with_file=True))
+    message("first/rules", standing_rules(may_ask=True, is_assessed=True))
 
 
 def test_author(message):
@@ -114,23 +114,42 @@ def test_a_check_that_was_stopped_has_no_duration():
     assert briefed(preflight=stopped)[1].check_seconds == 0
 
 
-def test_another_goal_keeps_the_instruction_after_its_first_sentence():
-    task, briefing = briefed(goals=[GOALS[0], "Job has seven similar properties.\n\nGenerate them."])
-    assert first_message(task, task.work, briefing).endswith("similar properties. Generate them.")
+@pytest.mark.parametrize(
+    ("goal", "shown"),
+    [
+        (
+            "Job has seven properties.\n\nGenerate them. Add tests.",
+            "Job has seven properties: Generate them.",
+        ),
+        ("# Pause jobs\n\nIt is awkward now. Add `Job.pause()`. Add tests.", "Pause jobs: Add Job.pause()."),
+        ("Add paging\n\n- 20 orders a page\n- a link to the next", "Add paging: 20 orders a page"),
+        ("Add paging", "Add paging"),
+    ],
+)
+def test_another_goal_gets_its_title_and_one_sentence(goal, shown):
+    task, briefing = briefed(goals=[GOALS[0], goal])
+    assert first_message(task, task.work, briefing).endswith(f"to them:\n* {shown}")
 
 
-def test_the_rest_of_a_long_goal_is_in_a_file():
-    task, briefing = briefed(goals=[GOALS[0], "It is slow. " * 50 + "Add an index."])
-    assert first_message(task, task.work, briefing).endswith(
-        "…\nMore of their text is in ~/convoy-other-tasks.txt."
-    )
-    assert other_goals_note(briefing).endswith("Add an index.")
+def test_only_a_script_is_pointed_to_the_file_of_other_goals():
+    task, briefing = briefed(goals=[GOALS[0], "It is slow.\n" + "Very slow " * 200 + "indeed. Add an index."])
+    told = first_message(task, task.work, briefing)
+    assert "~/" not in told
+    assert len(told.rpartition("\n")[2]) < 250
+    assert "~/convoy-other-tasks.txt" in first_message(task, task.work, briefing, calls_model=False)
+    assert other_goals_note(briefing).endswith("indeed. Add an index.")
+
+
+def test_our_own_text_for_one_goal_is_short():
+    task, briefing = briefed(goals=GOALS[:1])
+    told = first_message(task, task.work, msgspec.structs.replace(briefing, chromium="chromium"))
+    assert len(standing_rules(may_ask=True, is_assessed=True)) + len(told) - len(task.goal) < 2_500
 
 
 def test_another_goal_does_not_lose_half_of_its_sentence():
     goal = "Add Job.pause() and Job.resume(), and describe them on our wiki page about scheduling"
-    _, briefing = briefed(goals=("Add paging", goal))
-    assert briefing.other_goals == (goal,)
+    task, briefing = briefed(goals=("Add paging", goal))
+    assert first_message(task, task.work, briefing).endswith(f"\n* {goal}")
 
 
 def test_many_other_goals_are_counted():
@@ -184,6 +203,16 @@ def test_model(message, kind):
 
 @pytest.mark.parametrize("browser", [{}, {"chromium": "chromium"}, {"has_playwright_browsers": True}])
 def test_screenshots_are_offered_only_with_a_browser(browser):
-    task, briefing = briefed()
+    task, briefing = briefed(goals=["Center the logo of the web page"])
     text = first_message(task, task.work, msgspec.structs.replace(briefing, **browser))
     assert ("![" in text) == bool(browser)
+
+
+@pytest.mark.parametrize(
+    ("path", "has_pages"), [("app/Cart.tsx", True), ("docs/_templates/page.html", False), ("cart.py", False)]
+)
+def test_the_advice_on_a_browser_needs_web_pages(path, has_pages):
+    task, _ = briefed()
+    briefing = briefing_of(task, None, [], ProjectFiles({path}, bytes), Network.NONE)
+    text = first_message(task, task.work, msgspec.structs.replace(briefing, chromium="chromium"))
+    assert ("chromium" in text) == has_pages

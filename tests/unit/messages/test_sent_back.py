@@ -48,7 +48,7 @@ from codeconvoy.workers.gate.search import SendBack
 from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.sandbox.downloads import FailedRequest
 from tests.support.agents import contexts
-from tests.support.agents.agent_rounds import Agent, follow
+from tests.support.agents.agent_rounds import Agent, follow, offered, sync
 
 PATH = "src/termui.py"
 DETAILS = (
@@ -217,20 +217,12 @@ def test_stale_read(drafted, message):
     message("sent_back/stale_read", drafted.resume(feedback=("changed since",), was_overtaken=True)[0])
 
 
-def test_changes_while_it_runs(author, message):
+def test_an_offer_and_its_command(author, message):
     editing = author.agent.begin(author.edit)
     author.edit(editing.checkout.path)
-    author.land_in_core()
-    message("sent_back/changed_while_running", follow(editing))
-
-
-def test_news_asks_an_agent_without_an_assessment_to_quote_resolved_caveats(author):
-    editing = author.agent.begin(author.edit)
-    editing.run.program.preset = replace(editing.run.program.preset, events=None)
-    author.edit(editing.checkout.path)
-    assert not follow(editing)
-    author.land_in_core()
-    assert "quote it under '## Resolved'" in follow(editing)
+    author.land("timeout")
+    message("sent_back/offer", offered(editing))
+    message("sent_back/synced", sync(editing))
 
 
 def test_undone_work(author, message):
@@ -240,15 +232,6 @@ def test_undone_work(author, message):
     (editing.checkout.path / PATH).write_bytes(termui("strip"))
     message("sent_back/undone_work", author.objection(editing))
     assert ">>>>>>> Add a timeout to prompt()\n" in (editing.checkout.path / PATH).read_text()
-
-
-def test_a_file_that_was_merged_while_it_runs(author, message):
-    editing = author.agent.begin(author.edit)
-    (editing.checkout.path / PATH).write_bytes(b"# Prompts\n" + termui())
-    author.land("timeout")
-    text = follow(editing)
-    message("sent_back/merged_while_running", text)
-    assert b"step=19" in author.agent.library[text.splitlines()[-3].split()[-1]]
 
 
 @pytest.mark.extended
@@ -325,13 +308,14 @@ def test_the_new_files_of_others_are_named_first(drafted, known):
     files = {**pictures, known: termui("timeout"), "src/0002_timeout.py": b""}
     drafted.agent.world.edit(files, summary="Add a timeout")
     told, _ = drafted.resume(feedback=("Conflicting migrations",))
-    assert "- Add a timeout (new: src/0002_timeout.py, assets/" in told
+    assert "new: src/0002_timeout.py, assets/" in told
 
 
-def test_a_list_of_only_some_files_counts_the_others(drafted):
-    drafted.agent.world.edit({"a.py": b"", "b.py": b""}, summary="Add two")
-    drafted.agent.world.edit({"a.py": b"1", "b.py": b"1", "src/core.py": b""}, summary="Change three")
-    assert "(it changes 3 files in all)\n  src/core.py\n" in drafted.resume()[0]
+def test_a_change_is_listed_with_its_purpose_and_its_code_first(drafted):
+    files = {"CHANGES.md": b"", "tests/test_a.py": b"", "z.py": b""}
+    drafted.agent.world.edit(files, summary="Add z", message="Add z\n\nScripts need it. It is small.")
+    told, _ = drafted.resume(feedback=("It fails.",))
+    assert "- Add z: Scripts need it.\n  new: z.py, " in told
 
 
 def test_not_installed_at_the_gate(drafted, message):
@@ -504,10 +488,10 @@ def test_an_import_that_has_not_followed_is_named_without_markers(tmp_path, mess
     assert (root / "src/prompts.py").read_bytes() == edited
 
 
-def test_a_running_agent_learns_that_its_edit_has_followed_moved_code(author):
+def test_an_agent_learns_that_its_edit_has_followed_moved_code(author):
     agent = author.agent
     agent.task = replace(agent.task, terms=Terms(is_gated=True, strategies=(Strategy.STRUCTURAL,)))
     editing = agent.begin(author.edit)
     author.edit(editing.checkout.path)
     agent.world.edit({PATH: b"from .prompts import prompt\n", "src/prompts.py": termui()})
-    assert f"Code has moved between src/prompts.py, {PATH}, and all edits" in follow(editing)
+    assert f"Code has moved from {PATH} to src/prompts.py. The edits of both sides" in sync(editing)

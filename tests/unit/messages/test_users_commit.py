@@ -10,9 +10,8 @@ from msgspec.structs import replace
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.tasks import EditWork
-from codeconvoy.workers.coding.wording.messages import MAX_CONFLICT_CHARS, markers_note
 from codeconvoy.workers.git.source import open_source
-from tests.support.agents.agent_rounds import Agent, follow
+from tests.support.agents.agent_rounds import Agent, offered, sync
 from tests.support.samples.git_repos import commit
 
 
@@ -32,11 +31,12 @@ def take_in_rename(agent):
     return f"The user's commits up to {tip[:12]}: Rename x"
 
 
-def test_a_working_agent_learns_of_a_commit_in_a_file_that_it_has_read(agent):
+def test_a_working_agent_is_offered_a_commit_like_any_change(agent):
     editing = agent.begin(lambda root: None)
     (editing.checkout.path / "a.py").read_bytes()
     title = take_in_rename(agent)
-    assert follow(editing).endswith(f"\n- {title} (a.py)")
+    assert title in offered(editing)
+    assert f"\n- {title}\n  changed: a.py" in sync(editing)
 
 
 def test_a_conflict_is_quoted_and_its_marker_names_the_commit(agent):
@@ -44,7 +44,7 @@ def test_a_conflict_is_quoted_and_its_marker_names_the_commit(agent):
     title = take_in_rename(agent)
     agent.do_round(lambda root: (root / "a.py").write_text("count = 2\n"))
     conflict = f"<<<<<<< yours\nx = 2\n=======\ncount = 1\n>>>>>>> {title}\n"
-    assert "a.py:1\n" + indent(conflict, "    ") in agent.told
+    assert "a.py:1-5\n" + indent(conflict, "    ") in agent.told
 
 
 @pytest.mark.parametrize("known", [{}, {"a.py": b"x = 0\n"}], ids=["no conversation", "conversation"])
@@ -57,11 +57,7 @@ def test_the_markers_of_a_carried_change_name_the_commit(agent, known):
     editing.others.known = known
     file = editing.checkout.path / "a.py"
     file.write_text("<<<<<<< yours\nx = 2\n=======\nx = 1\n>>>>>>> others\n")
-    request, _ = asyncio.run(editing.others.explain_conflicts({"a.py": "conflict"}, ()))
+    handover = editing._updates._handover
+    _, news = asyncio.run(handover.explain(editing.checkout.tree, {"a.py": "conflict"}, {}, ()))
     assert file.read_text().endswith(">>>>>>> abc: Mine\n")
-    assert indent(file.read_text().strip(), "    ") in request
-
-
-def test_a_long_conflict_is_only_named():
-    note = markers_note({"a": {1: "x" * MAX_CONFLICT_CHARS, 900: "short\n"}})
-    assert note == "a:900\n    short\n\nConflicts that are not shown here begin at a:1."
+    assert indent(file.read_text().strip(), "    ") in news

@@ -48,7 +48,7 @@ class Handover:
     """Explains the last move of an agent's checkout."""
 
     def __init__(self, tools: Tools, state: RoundState) -> None:
-        self._files = tools.checkouts.files
+        self._checkouts = tools.checkouts
         self._others = state.others
         self._run = state.run
         self._checkout = state.run.checkout
@@ -71,7 +71,7 @@ class Handover:
         request = self._write_request(edits, conflicts)
         places = await asyncio.to_thread(quote_places, [*self._list_merged(edits, former)])
         diffs = ""
-        if not request:  # else the places have the lines that matter
+        if not (request and places):  # else the places have the lines that matter
             # The diff of a file whose code has moved would lead the agent to port it again.
             changes = await self._add_diffs(changes, {*read} - moved.successors.keys(), edits.keys())
             diffs = await attach_diffs(self._run.sandbox, whole_diffs(changes))
@@ -151,13 +151,12 @@ class Handover:
             if path in read and (path in edited or not is_secondary(path))
         ]
         named.sort(key=lambda file: (is_secondary(file[1]), file[1] not in edited))
+        files = self._checkouts.files
         described = dict(changes)
         with suppress(BadInput, Unavailable):  # the checkout has moved, so the agent must get the names
             for number, path in named[:MAX_DIFFS]:
-                versions = [
-                    await self._files.version(task.workspace, path, at) for at in (number - 1, number)
-                ]
-                old, new = await self._files.fill(task.workspace, versions)
+                versions = [await files.version(task.workspace, path, at) for at in (number - 1, number)]
+                old, new = await files.fill(task.workspace, versions)
                 if old.content is None or new.content is None:
                     continue
                 diff = await asyncio.to_thread(diff_file, path, old.content, new.content)
@@ -174,7 +173,7 @@ def _read_first(tree: SnapshotTree, paths: Sequence[str]) -> bytes:
 
 
 def describe_changes(changes: Sequence[Change], own: Collection[str]) -> OtherChanges:
-    """Describe changes with their files. Long lists are cut, so the agent's `own` and their neighbours lead."""
+    """Describe changes with their files. Long lists are cut, so files near the agent's `own` come first."""
     folders = set(map(dirname, own))
 
     def rank(path: str) -> tuple[bool, bool, bool]:
@@ -186,7 +185,7 @@ def describe_changes(changes: Sequence[Change], own: Collection[str]) -> OtherCh
             paths=sorted((path for path, before, after in change.files if before and after), key=rank),
             added=sorted((path for path, before, _ in change.files if before is None), key=rank),
             deleted=sorted((path for path, _, after in change.files if after is None), key=rank),
-            purpose=purpose_of(change.message),
+            purpose="" if change.commit else purpose_of(change.message),
         )
         for change in changes
     }

@@ -1,6 +1,7 @@
 """A coding agent's conversation, which its program keeps as a file in the sandbox's home."""
 
 import asyncio
+import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -59,6 +60,19 @@ class AgentConversation:
                 content = whole + newline
         files = tuple(Carried(path=name, content=text) for name, text in known.items())
         return AgentSession(session_id=self.session_id, path=path, content=content, known=files)
+
+    def find_new_rules(self, instructions: str) -> str:
+        """Return the lines of the standing instructions that the conversation lacks.
+
+        Claude Code and Codex store those of the first turn, and ignore the argument when they resume.
+        """
+        place = self.program.preset.instructions
+        _, content = self._session_file(self.session_id)
+        if not (place and place.arguments and content):
+            return ""
+        stored = content.decode(errors="replace")
+        lines = instructions.splitlines()
+        return "\n".join(line for line in lines if json.dumps(line, ensure_ascii=False)[1:-1] not in stored)
 
     def tail(self) -> bytes:
         """Return the end of the conversation; empty if there is none."""

@@ -241,6 +241,9 @@ class AgentRun:
             message = paragraphs(message, attached)
         message = paragraphs(message, self.refusals.take(), self.inbox.take(is_resumed=can_resume))
         instructions = paragraphs(self.instructions, self.rules)
+        if can_resume and not self.has_started:
+            new_rules = self.conversation.find_new_rules(instructions)
+            message = paragraphs(message, messages.new_rules_message(new_rules))
         goal = self.task.goal
         is_command = _SLASH_COMMAND.match(goal) and description.startswith(goal)
         if can_resume:

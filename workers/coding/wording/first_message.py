@@ -109,7 +109,7 @@ def _outline(goal: str) -> str:
 
 def first_message(task: Task, work: EditWork, briefing: Briefing, calls_model: bool = True) -> str:
     """Return the task of an agent that edits. It begins with the goal, which may be a slash command."""
-    check_notice = "When you end, the check is run on your edits, and you get its output if it fails."
+    check_notice = "When you end, the check is run without a network, and you get its output if it fails."
     review_notice = _REVIEWED if task.terms.hold else ""
     # The agents of a campaign each see only a small part of its pull request.
     describes = briefing.has_pull_request and calls_model and not task.terms.quota

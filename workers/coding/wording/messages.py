@@ -119,6 +119,12 @@ def _without_repeated_cause(feedback: str) -> str:
     return f"{first.removesuffix(max(quoted, key=len)).rstrip()}\n{rest}"
 
 
+def new_rules_message(rules: str) -> str:
+    if rules:
+        return f"These standing instructions are new, and replace earlier ones that differ:\n{rules}"
+    return ""
+
+
 def start_over_message(task: Task) -> str:
     return "".join(f"An earlier try was not accepted: {why}" for why in task.feedback[-1:])
 

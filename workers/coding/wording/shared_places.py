@@ -21,9 +21,7 @@ MAX_PLACES_CHARS = 12_000
 MAX_FUNCTION_LINES = 150
 """Of a longer function, only the changed lines are quoted."""
 CONTEXT_LINES = 3
-_HEADING = (
-    "Both you and others have worked at these places. They now read as follows; + marks lines of others."
-)
+_HEADING = "Both you and others have worked at these places. They now read as follows; + marks their lines."
 
 
 class MergedText(NamedTuple):
@@ -78,9 +76,15 @@ def _find_places(file: MergedText) -> Iterator[_Place]:
     added, theirs = _find_changed(split_lines(file.yours), lines)
     _, mine = _find_changed(split_lines(file.others), lines)
     shown = _with_context(marked)
-    for _, span in list_functions(file.path, _without_conflicts(lines, conflicts)):
-        is_shared = not (mine.isdisjoint(span) or theirs.isdisjoint(span))
-        if is_secondary(file.path) or not (is_shared or marked.intersection(span)):
+    code = b"" if is_secondary(file.path) else _without_conflicts(lines, conflicts)
+    functions = list_functions(file.path, code)
+    for function in functions:
+        span = function.lines
+        # Overloads count as one function, since a new one must handle what the other side has added.
+        overloads = [other.lines for other in functions if function.name and other.name == function.name]
+        whole = set(span).union(*overloads)
+        is_shared = bool(mine & whole and theirs & whole and (mine | theirs).intersection(span))
+        if not (is_shared or marked.intersection(span)):
             continue
         if len(span) <= MAX_FUNCTION_LINES:
             shown.update(span)

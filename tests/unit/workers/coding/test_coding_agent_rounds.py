@@ -20,7 +20,7 @@ from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds import editing
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck, CheckFailure
 from codeconvoy.workers.coding.wording.messages import hook_message
-from tests.support.agents.agent_rounds import Agent, Script, follow, two
+from tests.support.agents.agent_rounds import Agent, Script, offered, two
 from tests.support.worlds.checkout_world import as_agent, shell
 
 
@@ -42,7 +42,8 @@ def test_strong_consistency_holds_for_what_was_read_in_earlier_rounds(
 
     assert agent.do_round(overtaken) is AnswerKind.SENT_BACK
     answer = agent.do_round(read if reads_again else lambda root: None)
-    assert "\n- edit config.py, old.py (config.py; deleted: old.py)" in agent.told
+    assert "Read again those of their files" in agent.told
+    assert "\n- edit config.py, old.py\n  changed: config.py; deleted: old.py" in agent.told
     assert answer is (AnswerKind.LANDED if reads_again else AnswerKind.SENT_BACK)
 
 
@@ -235,8 +236,8 @@ def test_an_agent_works_on_without_redis_and_gets_its_news_later(
     read(work.checkout.path)
     agent.world.edit({"config.py": b"LIMIT = 99\n"})
     unavailable_once(agent, "changes", monkeypatch)
-    assert follow(work) == ""
-    assert "config.py" in follow(work)
+    assert offered(work) == ""
+    assert "config.py" in offered(work)
 
 
 def test_a_round_that_can_t_begin_keeps_the_draft_of_the_one_before(
@@ -339,7 +340,7 @@ def test_a_merge_is_still_to_be_read_after_its_confirmation_was_stopped(tmp_path
     editing = agent.begin(print)
     asyncio.run(editing._opening.resume(agent.former))
     editing.tools.redact, editing.tools.writer = str, SimpleNamespace(record=lambda *_: agent.former.proposal)
-    assert "Read `greet` in b.py again" in asyncio.run(editing.collect_draft()).objection
+    assert "Check the merge of `greet` in b.py" in asyncio.run(editing.collect_draft()).objection
 
 
 def test_a_long_refusal_of_a_hook_keeps_its_first_error():
@@ -348,10 +349,11 @@ def test_a_long_refusal_of_a_hook_keeps_its_first_error():
 
 
 @pytest.mark.parametrize("has_ended", [False, True])
-def test_a_checkout_is_not_updated_under_an_agent_that_gets_no_more_messages(tmp_path, has_ended):
+def test_a_checkout_is_not_updated_under_a_program_that_has_ended(tmp_path, has_ended):
     agent = Agent(tmp_path)
     editing = agent.begin(lambda root: None)
     editing.run.calls = SimpleNamespace(failure=None, spent=None, waiting=None)
+    editing.run.program.preset = replace(editing.run.program.preset, calls_model=False)
     agent.world.edit({"b.py": b"x = 2\n"})
     asyncio.run(
         editing.run._pending_messages(editing._updates.follow_workspace, Progress(has_ended=has_ended))

@@ -216,3 +216,19 @@ def test_a_woken_agent_has_its_usual_time_and_gets_the_users_messages(monkeypatc
 def test_a_woken_agent_that_crashes_has_not_finished(monkeypatch):
     monkeypatch.setattr(turn, "LOOK_SECONDS", 0)
     assert not WaitingForBuild().play().has_ended
+
+
+@pytest.mark.parametrize(("block", "is_sent"), [("tool_use", True), ("text", False)])
+def test_an_offer_is_sent_only_along_with_the_result_of_a_tool(block, is_sent):
+    content = [{"type": block, "name": "Bash", "input": {"command": "ls"}, "text": "Done."}]
+    session = Silent(json.dumps({"type": "assistant", "message": {"content": content}}).encode())
+
+    async def run():
+        session.killed.set()
+        running = turn.AgentTurn(
+            presets()["claude-code"], session, None, lambda: True, 60, take_offer=lambda: "Take it"
+        )
+        await running.run(b"do it")
+
+    asyncio.run(run())
+    assert any(b"Take it" in written for written in session.written) == is_sent

@@ -14,6 +14,7 @@ from codeconvoy.workers.coding.programs.printed_events import Progress, progress
 from codeconvoy.workers.coding.rounds.reporting import report_after
 from codeconvoy.workers.coding.rounds.turn_ending import TurnEnding
 from codeconvoy.workers.coding.turns.turn import Ended
+from codeconvoy.workers.coding.wording.message_form import ONLY_CHANGES
 from codeconvoy.workers.coding.wording.pull_request_form import find_templates
 from codeconvoy.workers.presets.presets import presets
 from codeconvoy.workers.tasks.redact_results import redact_payload
@@ -133,8 +134,10 @@ def play(root, turns, report=None):
 
 def test_a_repair_turn_keeps_the_report_and_the_commit_message(tmp_path):
     proposed, told = play(tmp_path, [("<<<<<<< a\n1\n=======\n2\n>>>>>>> b\n", HALF), ("x = 2\n", "Fixed.")])
-    assert proposed.result.report == replace(REPORT, notes=("Fixed.",))
+    assert proposed.result.report == replace(REPORT, did="Added it.\n\nFixed.")
     assert proposed.message == "Add it"
+    assert ONLY_CHANGES in told[1]
+    assert ONLY_CHANGES not in told[0]
     assert told[1].endswith("(1) No migration\n(2) Slow")
 
 
@@ -148,11 +151,36 @@ def test_an_assessment_need_not_be_written_again(tmp_path):
     assert (report.did, report.caveats, report.notes, report.is_incomplete) == ("Two", ("Slow",), (), True)
 
 
-def test_a_new_round_finds_the_assessment_in_its_file(tmp_path):
-    work = Agent(tmp_path).begin(lambda _: None)
-    work._state.report = replace(REPORT, caveats=("Slow",), is_incomplete=True)
-    work._judge.restore_assessment()
-    assert json.loads((work.run.sandbox.home / "convoy-outcome.json").read_text()) == ASSESSED
+@pytest.mark.parametrize(
+    "form",
+    ["{line}\n\n{rest}", "`{line}`\n{rest}", "```json\n{indented}\n```\n\n{rest}", "{rest}\n\n{line}"],
+    ids=["first", "as code", "in a block", "last"],
+)
+def test_an_assessment_in_the_last_message_reaches_no_text(tmp_path, form):
+    rest = "## Summary\nOne\n## Answer\nYes\n## Commit\nAdd it"
+    text = form.format(line=json.dumps(ASSESSED), indented=json.dumps(ASSESSED, indent=2), rest=rest)
+    proposed, _ = play(tmp_path, [("x = 2\n", text)])
+    assert proposed.result.report == AgentReport(did="One", caveats=("Slow",), is_incomplete=True)
+    assert proposed.message == "Add it"
+    assert "outcome" not in repr(proposed)
+
+
+def test_an_invalid_assessment_is_shown_as_it_was_written(tmp_path):
+    line = '{"outcome": "nearly", "caveats": ["Slow"]}'
+    proposed, _ = play(tmp_path, [("x = 2\n", f"{line}\n## Summary\nOne")])
+    assert line in proposed.result.report.notes[0]
+
+
+def test_a_further_turn_may_change_only_the_caveats(tmp_path):
+    first = f"{json.dumps(ASSESSED)}\n## Summary\nOne\n## Tested\nBy hand"
+    second = '{"outcome": "done", "caveats": []}\nIt is fast now.'
+    report = play(tmp_path, [(MARKED, first), ("x = 2\n", second)])[0].result.report
+    assert replace(report, earlier=()) == AgentReport(did="One\n\nIt is fast now.", tested="By hand")
+
+
+def test_an_assessment_in_the_last_message_can_block(tmp_path):
+    proposed, _ = play(tmp_path, [("x = 2\n", '{"outcome": "blocked", "caveats": []}\nI need a key.')])
+    assert (proposed.result.is_blocker, proposed.result.question) == (True, "I need a key.")
 
 
 def test_a_kept_assessment_hides_no_blocker(tmp_path):

@@ -141,20 +141,14 @@ def test_agents_begin_again_without_paying_twice(place: Place) -> None:
     assert not any(KEY in str(asked.body) for asked in server.asked)
 
 
-def test_agents_follow_the_workspace_and_resolve_their_conflicts(place: Place) -> None:
-    """They are told of a file that moves between read and edit. Conflicts go back into their sessions, also
-    on other workers."""
+def test_agents_resolve_their_conflicts_in_their_sessions_also_on_other_workers(place: Place) -> None:
     fleet = place.fleet
     server = place.server
-    begun = len(place.server.asked)
     edit = "RUN sed -i 's/^one$/ROLE/' notes.txt; chmod +x run.sh; cat docs/usage.md"
-    wait = "RUN until grep -q moved docs/usage.md; do sleep 0.1; done"
-    held = server.model = Held(lambda asked: results(asked) == 2)
-    tasks = [{"role": role, "goal": f"{edit.replace('ROLE', role)}\n{wait}"} for role in REAL_ROLES]
+    held = server.model = Held(lambda asked: results(asked) == 1)
+    tasks = [{"role": role, "goal": edit.replace("ROLE", role)} for role in REAL_ROLES]
     job_id = fleet.submit(place.job(*tasks, max_rounds=5))
-    until(lambda: sum(results(asked) == 1 for asked in server.asked[begun:]) == 2, "both have read")
-    place.run(sed("echo moved >> docs/usage.md"))
-    until(lambda: len(held.held) >= 2, "both have been brought up to date")
+    until(lambda: len(held.held) >= 2, "both have edited")
     place.run(sed("sed -i 's/^one$/sed/' notes.txt"))
     resolving = server.model = Held(lambda asked: "Resolve the merge conflicts" in str(asked.messages))
     held.release.set()
@@ -169,8 +163,6 @@ def test_agents_follow_the_workspace_and_resolve_their_conflicts(place: Place) -
     tree = place.files(f"convoy/{place.directory.name}")
     assert sorted(tree["notes.txt"].split()) == [b"claude-code", b"codex", b"sed"]
     assert tree["run.sh"] == FILES["run.sh"], "of which only the mode has changed"
-    told = [one for one in server.asked[begun:] if "which others have made" in str(one.messages)]
-    assert {asked.api for asked in told} == {"messages", "responses"}
 
 
 def test_a_planner_corrects_its_plan_in_its_session_and_survives_a_kill(place: Place) -> None:

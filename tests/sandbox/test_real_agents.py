@@ -12,15 +12,17 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.tasks.drafts import read_draft
 from codeconvoy.orchestrator.views.tasks.timeline import Timeline
 from codeconvoy.schemas.job.state import TaskStatus
+from codeconvoy.workers.coding.wording import first_message
 from codeconvoy.workers.coding.wording.first_message import OTHER_GOALS, RULES
 from tests.support.agents.agent_roles import COSTLY, KEYS, REAL_ROLES, SED_ROLE, real_roles, sed
-from tests.support.models.agent_model import Held, editor, perform, prompts_in, results
+from tests.support.models.agent_model import Held, call_shell, editor, perform, prompts_in, results
 from tests.support.models.llm_server import Asked, Fault, ModelServer, status
 from tests.support.models.llm_shapes import Said
 from tests.support.processes.agent_jobs import FILES, KEY, Place, activity, authors, state_of
 from tests.support.processes.fleets import CORE, until
 from tests.support.samples.git_repos import git, repository
 from tests.support.samples.pictures import png
+from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.hosted_fleet import HostedFleet
 
 pytestmark = pytest.mark.agents
@@ -188,7 +190,7 @@ def test_real_agents_go_on_after_a_usage_limit_without_losing_a_round(place: Pla
 
 
 GREET = b"def greet(name, title=None):\n    return name\n"
-CONFIRM = "Read `greet` in greet.py again"
+CONFIRM = "Check the merge of `greet` in greet.py"
 
 
 def overtake(place: Place, **fields: object) -> tuple[str, Held]:
@@ -230,6 +232,52 @@ def test_the_later_author_confirms_a_merge_of_its_function_without_losing_a_roun
     assert not re.search(r"(?m)^(altered|restored) ", place.fleet.convoy("watch", job_id).good().out)
 
 
+@pytest.mark.parametrize("role", REAL_ROLES)
+def test_a_real_agent_keeps_its_files_until_it_asks(place: Place, role: str) -> None:
+    """Claude Code is offered the command. Codex is not interrupted for that, but it can run it too."""
+    has_landed = Event()
+    steps = [
+        "sed -i 's/^one$/mine/' notes.txt",
+        "cp notes.txt before.txt; /codeconvoy/convoy-sync > output.txt",
+        "sed -i '/^[<=>]/d' notes.txt",
+    ]
+
+    def model(asked: Asked) -> Said:
+        is_offered = "run `/codeconvoy/convoy-sync`" in str(asked.body)
+        if results(asked) == 0:
+            return call_shell(asked, steps.pop(0))
+        has_landed.wait(WAIT_SECONDS)
+        if role == "claude-code" and not is_offered:
+            return call_shell(asked, "sleep 1")
+        return call_shell(asked, steps.pop(0)) if steps else Said("Done.")
+
+    place.server.model = model
+    job_id = place.fleet.submit(place.job({"role": role, "goal": "Change the note"}))
+    until(lambda: any(map(results, place.server.asked)), "it has edited")
+    place.run(sed("sed -i 's/^one$/theirs/' notes.txt"))
+    has_landed.set()
+    job = place.fleet.ended(job_id)
+    assert job.status == "succeeded", job.reason
+    tree = place.files(job.published.branch)
+    assert (tree["before.txt"], tree["notes.txt"]) == (b"mine\n", b"mine\ntheirs\n")
+    assert b"Resolve the merge conflicts in notes.txt" in tree["output.txt"]
+    assert [state.task.round for state in authors(job)] == [1]
+    assert str(place.server.asked[-1].body).count("Work of others") == (role == "claude-code")
+
+
+@pytest.mark.parametrize("role", REAL_ROLES)
+def test_a_resumed_agent_gets_the_rules_that_have_changed_once(place: Place, role: str, monkeypatch) -> None:
+    job = place.fleet.ended(place.fleet.submit(place.job({"role": role, "goal": "RUN touch a"})))
+    (author,) = authors(job)
+    monkeypatch.setattr(first_message, "RULES", (*RULES, 'Sign with “ü”, and "quote" it.'))
+    for name in "bc":
+        place.fleet.convoy("tell", author.task.task_id, f"More.\nRUN touch {name}").good()
+    told = prompts_in(place.server.asked[-1])
+    assert told.count("standing instructions are new") == 1
+    assert "differ:\n* Sign with “ü”" in told
+    assert RULES[0] not in told
+
+
 def test_real_agents_get_the_rules_apart_from_their_goals_also_when_resumed(place: Place) -> None:
     command = b"Arguments: <$ARGUMENTS>\nRUN touch broken\n"
     repository(place.directory / "repo", FILES | {".claude/commands/break.md": command})
@@ -254,7 +302,7 @@ def test_real_agents_get_the_rules_apart_from_their_goals_also_when_resumed(plac
     assert "check takes " in claude.system
     assert "* Break it too" in claude.system
     assert "check takes " in prompts_in(codex)
-    assert f"{OTHER_GOALS}\\n* /break it" in str(codex.body)
+    assert f"{OTHER_GOALS}\\n* Break it" in str(codex.body)
 
 
 def test_a_real_agent_is_stopped_at_its_limit_of_cost_and_another_takes_over_a_failed_task(

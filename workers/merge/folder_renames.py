@@ -49,15 +49,19 @@ class SideChanges:
             return []
         return [*deleted, *added]
 
-    def destinations(self, read: Callable[[str], bytes]) -> dict[str, list[str]]:
-        """Return, for each renamed folder, the folders that got the most of its files."""
+    def find_renames(self, read: Callable[[str], bytes]) -> dict[str, str]:
+        """Return the former path of each renamed file. All empty files are equal, so they don't count."""
         blobs = {entry.blob for file in self.compared for entry in (file.before, file.after) if entry}
         similar = find_renames(self.compared, {blob: read(blob) for blob in blobs})
+        renames = {**self._exact_renames, **similar}
+        return {new: old for new, old in renames.items() if self.deleted[old].blob != _EMPTY}
+
+    def destinations(self, read: Callable[[str], bytes]) -> dict[str, list[str]]:
+        """Return, for each renamed folder, the folders that got the most of its files."""
         counts = defaultdict[str, Counter[str]](Counter)
-        for new, old in {**self._exact_renames, **similar}.items():
+        for new, old in self.find_renames(read).items():
             for source, target in _folder_pairs(old, new):
-                # All empty files are equal, so they are no evidence of a rename.
-                if source in self.removed_folders and self.deleted[old].blob != _EMPTY:
+                if source in self.removed_folders:
                     counts[source][target] += 1
         return {source: _most_common(targets) for source, targets in counts.items()}
 

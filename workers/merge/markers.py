@@ -27,6 +27,17 @@ def has_conflict(content: bytes) -> bool:
     return _START.search(content) is not None
 
 
+def draw_conflict(edited: Sequence[bytes], other: Sequence[bytes], *, is_yours: bool) -> bytes:
+    mine, others = map(b"".join, (edited, other) if is_yours else (other, edited))
+    return b"<<<<<<< %b\n%b=======\n%b>>>>>>> %b\n" % (YOURS.encode(), mine, others, OTHERS.encode())
+
+
+def split_outside_conflicts(content: bytes) -> list[bytes]:
+    """Return the lines of a text, each with its newline. A conflict with its markers counts as one."""
+    ended = content if content.endswith(b"\n") else content + b"\n"
+    return [line[0] for line in re.finditer(rb"(?ms)%b|[^\n]*\n" % _REGION.pattern, ended)]
+
+
 def conflicts_by_line(content: bytes) -> dict[int, str]:
     """Return the text of each conflict with its markers, by the number of its first line, from 1."""
     return {

@@ -53,8 +53,8 @@ class MergedTree:
     """The rules that the merge has used."""
     shared: tuple[Sides, ...] = ()
     """The versions of each text file that both sides have changed, in different ways."""
-    moved_code: tuple[str, ...] = ()
-    """The files that code has left or reached, if edits have followed it."""
+    moved_code: Mapping[str, Sides] = field(default_factory=dict)
+    """The files that code has left or reached, if edits have followed it, with the sides that were merged."""
     flaws: Mapping[str, str] = field(default_factory=dict)
     """The objections to such files that their own sides don't show, such as a missing import."""
 

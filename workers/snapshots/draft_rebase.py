@@ -89,7 +89,7 @@ def edits_between(before: SnapshotTree, after: SnapshotTree) -> list[FileChange]
 
 def cherry_pick(tree: SnapshotTree, before: SnapshotTree, after: SnapshotTree) -> SnapshotTree:
     """Apply an agent's change, given as two snapshots, to an older one, except for conflicting files."""
-    move, merged = merge_edits(edits_between(before, after), before, tree)
+    move, merged = merge_edits(edits_between(before, after), before, tree, follows_moves=True)
     return with_edits(
         tree, [change for change in merged if not (change.path in move.conflicts or original_of(change.path))]
     )

@@ -1,14 +1,16 @@
 """Plans how a checkout gets from its snapshot to a newer one, with the program's edits on top."""
 
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import PurePosixPath
 
-from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.git.rebase.operation import MergeTerms, NetChange, put_on_base
+from codeconvoy.workers.merge.file_history import split_lines
 from codeconvoy.workers.merge.folder_renames import FolderMoves, SideChanges, find_moves
 from codeconvoy.workers.merge.markers import (
     OTHERS,
@@ -19,12 +21,16 @@ from codeconvoy.workers.merge.markers import (
     take_other_side,
     take_own_side,
 )
-from codeconvoy.workers.merge.moved_code.stranded import StrandedEdit
+from codeconvoy.workers.merge.moved_code.following import is_plain_text
+from codeconvoy.workers.merge.moved_code.stranded import StrandedEdit, strand_edits
+from codeconvoy.workers.merge.moved_code.trees import Read, find_successors, read_texts
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.standalone import mark_conflicts
-from codeconvoy.workers.merge.text_merge import merge_text
+from codeconvoy.workers.merge.text_merge import conflict_reason, merge_text
 from codeconvoy.workers.merge.three_way import Clash
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+
+_UNCHECKED = "edits have followed code that was moved here, and no check has confirmed that they fit"
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,15 +123,19 @@ def plan_move(
     terms = MergeTerms(
         all_rules, lambda path: read(new.files[path].blob) if path in new.files else None, follows_moves
     )
-    tree, broken = put_on_base(NetChange(base, mine), others, read, terms, moves.conflicts)
+    place = partial(put_on_base, NetChange(base, mine), others, read, disputed=moves.conflicts)
+    tree, broken = place(terms)
+    if tree.clashes and not follows_moves:  # the program is sent back anyway, and can stand in for the check
+        tree, broken = place(replace(terms, follows_moves=True))
+    by_others, by_program = (find_successors(base, side, read) for side in (others, mine))
     move = Move(
         new,
         unlisted,
         merged=[*broken],
         refusals=dict(broken),
         followed=moves.targets,
-        moved_code=tree.moved_code,
-        successors={path: (target,) for path, target in moves.targets.items()},
+        moved_code=tuple(tree.moved_code) if follows_moves else (),
+        successors={path: (target,) for path, target in moves.targets.items()} | by_others | by_program,
     )
     wanted = dict(tree.files)
     for file in tree.merged:
@@ -147,10 +157,17 @@ def plan_move(
             _resolve(clash, move, wanted, mine)
             continue
         # No lines conflict, so markers would hand every edit of the moved code back to the program.
-        wanted[clash.path] = Entry(blob=blob_id(content), mode=clash.mode)
-        new.contents.add(wanted[clash.path].blob, content)
+        wanted[clash.path] = _store(move, content, clash.mode)
         move.conflicts[clash.path] = clash.reason
         move.unmarked[clash.path] = clash.reason
+    for path in () if follows_moves else wanted.keys() & tree.moved_code.keys() - move.conflicts.keys():
+        if wanted[path] not in (mine.get(path), others.get(path)):
+            for reasons in (move.conflicts, move.refusals, move.unmarked):
+                reasons[path] = _UNCHECKED
+    sources = move.conflicts.keys() & (by_others.keys() ^ by_program.keys())
+    for source, given in read_texts((base, others, mine), sources, read).items():
+        rest = tree.moved_code.get(source, given)
+        move = _strand(source, given, rest, move, wanted, read, is_yours=source in by_others)
     _separate(move, wanted, mine)
     for path in paths | wanted.keys():
         if wanted.get(path) != on_disk.get(path) or path in moves.targets:
@@ -161,12 +178,58 @@ def plan_move(
     return move
 
 
+def _strand(
+    source: str,
+    given: Sides,
+    rest: Sides,
+    move: Move,
+    wanted: dict[str, Entry],
+    read: Read,
+    *,
+    is_yours: bool,
+) -> Move:
+    """Take the conflicts of a file that code has left to that code. `rest` lacks what has followed it."""
+    from codeconvoy.workers.merge.moved_code.imports import describe_missing, find_missing  # needs a parser
+
+    targets = {path: read(wanted[path].blob) for path in move.successors[source] if path in wanted}
+    sides = rest if is_yours else Sides(rest.base, rest.theirs, rest.ours)
+    edited = given.theirs if is_yours else given.ours
+    if not (targets and given.base and edited and is_plain_text(given)):
+        return move
+    left, texts, stranded = strand_edits(source, given.base, sides, targets, is_yours=is_yours)
+    for path, text in texts.items():
+        wanted[path] = _store(move, text, wanted[path].mode)
+        move.conflicts.setdefault(path, f"an edit of {source} could not follow the moved code")
+        move.unmarked.pop(path, None)
+        chosen = take_own_side(text) if is_yours else take_other_side(text)[0]
+        if missing := find_missing(path, split_lines(edited), split_lines(chosen)):
+            move.refusals[path] = describe_missing(source, missing)
+    if texts or sides.ours is None:
+        for reasons in (move.conflicts, move.refusals, move.unmarked):
+            reasons.pop(source, None)
+        wanted.pop(aside_of(source), None)
+        entry = wanted.pop(source, None)
+        if entry and sides.ours is not None:
+            rest = rest._replace(theirs=left) if is_yours else rest._replace(ours=left)
+            if (content := merge_text(rest)) is None:
+                _resolve(Clash(source, conflict_reason(source, rest), rest, entry.mode), move, wanted, {})
+            else:
+                wanted[source] = _store(move, content, entry.mode)
+    return replace(move, stranded=(*move.stranded, *stranded))
+
+
+def _store(move: Move, content: bytes, mode: Mode) -> Entry:
+    entry = Entry(blob=blob_id(content), mode=mode)
+    move.tree.contents.add(entry.blob, content)
+    return entry
+
+
 def _follow_folders(
     old: SnapshotTree,
     new: SnapshotTree,
     changed: Iterable[str],
     edits: Mapping[str, FileChange],
-    read: Callable[[str], bytes],
+    read: Read,
 ) -> FolderMoves:
     edited = old.files.changed({path: edit.after for path, edit in edits.items()})
     others, mine = (
@@ -207,8 +270,7 @@ def _resolve(clash: Clash, move: Move, wanted: dict[str, Entry], mine: Mapping[s
         if is_settled:
             del move.conflicts[path]
         if is_settled or has_conflict(content):
-            wanted[path] = Entry(blob=blob_id(content), mode=clash.mode)
-            move.tree.contents.add(wanted[path].blob, content)
+            wanted[path] = _store(move, content, clash.mode)
             return
     wanted.pop(path, None)
     if path in move.tree.files:

@@ -4,17 +4,21 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterator, Sequence, Set
 
+from codeconvoy.workers.merge.duplicate_names import names_in
 from codeconvoy.workers.merge.line_diff import LineSpans
 from codeconvoy.workers.merge.moved_code.blocks import find_anchors
 from codeconvoy.workers.merge.moved_code.lines import (
     WORD,
     Lines,
+    begins_definition,
     diff_lines,
     has_word,
     indentation,
     is_blank,
     is_similar,
+    widen_to_definitions,
 )
+from codeconvoy.workers.merge.moved_code.moves import HEADER
 
 
 class Alignment:
@@ -26,6 +30,8 @@ class Alignment:
         hunks = diff_lines(old, _undo_small_edits(old, new))
         self.hunks = [part for hunk in hunks for part in _split_at_bracket(old, new, hunk)]
         self._added = {number for hunk in self.hunks for number in hunk.new}
+        insertions = [hunk.new for hunk in self.hunks if all(is_blank(old, at) for at in hunk.old)]
+        self.inserted = {number for span in insertions for number in span}
 
     def locate(self, position: int) -> range:
         """Return the new lines at a position: none, an insertion, or those that could lie on either side."""
@@ -116,28 +122,26 @@ def _at(position: int) -> range:
     return range(position, position)
 
 
-def find_cuts(edit: Alignment, blocks: Sequence[range], *, is_deleted: bool) -> Iterator[LineSpans]:
+def find_cuts(edit: Alignment, blocks: Sequence[range]) -> Iterator[LineSpans]:
     """Yield each block with the editor's lines for it. Leave it out if an edit has blurred its border.
 
     Args:
         edit: the file in the base, and the editor's version.
         blocks: the lines that have moved, in their order.
-        is_deleted: the mover has deleted the file, so new definitions can't stay in it.
     """
     old = edit.old
     new = edit.new
-    inserted = {at for hunk in edit.hunks if all(is_blank(old, line) for line in hunk.old) for at in hunk.new}
     cuts = []
     for block in blocks:
         above = edit.locate(block.start)
         below = edit.locate(block.stop)
-        if inserted.issuperset([*above, *below]):
+        if edit.inserted.issuperset([*above, *below]):
             cuts.append(LineSpans(block, range(edit.locate_start(block.start), below.start)))
     moved = {number for cut in cuts for number in cut.new}
-    free = (inserted | {number for number, line in enumerate(new) if line.isspace()}) - moved
+    free = (edit.inserted | {number for number, line in enumerate(new) if line.isspace()}) - moved
     reached = 0
     for block, cut in cuts:
-        stop = _extend_down(new, cut.stop, free, moved, is_deleted=is_deleted)
+        stop = _extend_down(new, cut.stop, free, moved)
         # A cut above a line that is indented further would tear a definition apart.
         depth = max(_next_depth(old, block.start), _next_depth(old, block.stop))
         if reached <= cut.start <= stop and max(_next_depth(new, cut.start), _next_depth(new, stop)) <= depth:
@@ -146,7 +150,24 @@ def find_cuts(edit: Alignment, blocks: Sequence[range], *, is_deleted: bool) -> 
             yield LineSpans(block, range(filled[0], filled[-1] + 1) if filled else _at(stop))
 
 
-def _extend_down(lines: Lines, stop: int, free: Set[int], moved: Set[int], *, is_deleted: bool) -> int:
+def adopt_definitions(path: str, edit: Alignment, groups: Sequence[list[range]]) -> None:
+    """Add each new definition of a deleted file to the cut that first uses it, or else to its neighbour."""
+    new = edit.new
+    free = edit.inserted.difference(*(group[0] for group in groups))
+    words = [set(WORD.findall(b"".join(new[at] for at in group[0]))) for group in groups]
+    for start in sorted(at for at in free if begins_definition(new, at)):
+        filled = [at for at in widen_to_definitions(new, range(start, start)) if not is_blank(new, at)]
+        above = [group for group in reversed(groups) if group[0].start <= start]
+        is_header = not above and all(HEADER.match(new[at]) or not has_word(new[at]) for at in filled)
+        if is_header or not free.issuperset(filled):
+            continue
+        span = range(start, filled[-1] + 1)
+        names = {name.encode() for name in names_in(path, b"".join(new[at] for at in span))}
+        users = [group for group, used in zip(groups, words, strict=True) if names & used]
+        [*users, *above, *groups][0].append(span)
+
+
+def _extend_down(lines: Lines, stop: int, free: Set[int], moved: Set[int]) -> int:
     """Return the end of a block with the new lines that belong to it, such as a further method."""
     start = stop
     number = stop
@@ -154,7 +175,7 @@ def _extend_down(lines: Lines, stop: int, free: Set[int], moved: Set[int], *, is
         if not is_blank(lines, number):
             parent = _find_parent(lines, number)
             belongs = number == stop if parent is None else parent in moved or parent >= start
-            if not (belongs or is_deleted):
+            if not belongs:
                 break
             stop = number + 1
         number += 1

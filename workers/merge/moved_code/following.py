@@ -1,12 +1,13 @@
 """Makes the moves of each side in the base and in the other side, too."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import groupby
+from itertools import groupby, takewhile
+from operator import attrgetter
 from typing import NamedTuple
 
 from codeconvoy.workers.merge.file_history import split_lines
 from codeconvoy.workers.merge.markers import has_conflict
-from codeconvoy.workers.merge.moved_code.cuts import Alignment, find_cuts
+from codeconvoy.workers.merge.moved_code.cuts import Alignment, adopt_definitions, find_cuts
 from codeconvoy.workers.merge.moved_code.lines import Lines, diff_lines, is_blank
 from codeconvoy.workers.merge.moved_code.moves import Files, MovedBlock, find_moved_blocks
 from codeconvoy.workers.merge.moved_code.restyling import restyle
@@ -16,6 +17,7 @@ MAX_FILE_BYTES = 1024 * 1024
 """Code is followed neither out of a larger file nor into one."""
 _NEARBY = 3
 """An edit this many lines from a block may conflict with its removal."""
+_START = attrgetter("start")
 _Version = dict[str, Lines]
 
 
@@ -23,8 +25,8 @@ class _Transfer(NamedTuple):
     """A block to cut and paste."""
 
     block: MovedBlock
-    cut: range
-    """The block's lines in the editor's file."""
+    cuts: Sequence[range]
+    """The block's lines in the editor's file, and the new definitions that go with them."""
     base: Lines
     """The lines to paste into the base."""
     edited: Lines
@@ -38,8 +40,7 @@ def follow_moves(files: Mapping[str, Sides]) -> Mapping[str, Sides]:
 
 def rewrite_sides(files: Mapping[str, Sides]) -> tuple[dict[str, Sides], dict[str, str]]:
     """Return the result of `follow_moves`, and what has not followed, such as an import, by path."""
-    files = {path: sides for path, sides in files.items() if all(map(_is_plain_text, filter(None, sides)))}
-    base, ours, theirs = (_read_version(files, side) for side in range(3))
+    base, ours, theirs = (read_version(files, side) for side in range(3))
     flaws: dict[str, str] = {}
     blocks = [*_repeat_moves(base, ours, theirs, flaws), *_repeat_moves(base, theirs, ours, flaws)]
     paths = sorted({path for block in blocks for path in (block.source, block.target)} | flaws.keys())
@@ -49,12 +50,15 @@ def rewrite_sides(files: Mapping[str, Sides]) -> tuple[dict[str, Sides], dict[st
     return rewritten, flaws
 
 
-def _is_plain_text(content: bytes) -> bool:
-    return len(content) <= MAX_FILE_BYTES and b"\0" not in content and not has_conflict(content)
+def is_plain_text(sides: Sides) -> bool:
+    return not any(
+        len(text) > MAX_FILE_BYTES or b"\0" in text or has_conflict(text) for text in sides if text
+    )
 
 
-def _read_version(files: Mapping[str, Sides], side: int) -> _Version:
-    return {path: split_lines(text) for path, sides in files.items() if (text := sides[side]) is not None}
+def read_version(files: Mapping[str, Sides], side: int) -> _Version:
+    texts = {path: sides[side] for path, sides in files.items() if is_plain_text(sides)}
+    return {path: split_lines(text) for path, text in texts.items() if text is not None}
 
 
 def _join_lines(given: Sides, versions: Iterable[Lines | None]) -> Sides:
@@ -77,7 +81,9 @@ def _repeat_moves(
     for source in uncut:
         leaving = [transfer for transfer in transfers if transfer.block.source == source]
         base[source] = _cut(base[source], [transfer.block.old for transfer in leaving])
-        editor[source] = _cut(editor[source], [transfer.cut for transfer in leaving])
+        editor[source] = _cut(
+            editor[source], sorted((cut for each in leaving for cut in each.cuts), key=_START)
+        )
     transfers.sort(key=lambda transfer: (transfer.block.target, transfer.block.new.start))
     for target, group in groupby(transfers, key=lambda transfer: transfer.block.target):
         arriving = list(group)
@@ -119,10 +125,16 @@ def _plan_transfers(base: Files, mover: Files, editor: Files, flaws: dict[str, s
         is_reordered = any(block.target == source for block in blocks.values())
         if source in mover and not is_reordered and all(map(near.isdisjoint, blocks)):
             continue
-        for lines, cut in find_cuts(Alignment(old, new), list(blocks), is_deleted=source not in mover):
+        edit = Alignment(old, new)
+        cuts = {lines: [cut] for lines, cut in find_cuts(edit, list(blocks))}
+        if cuts and source not in mover:
+            adopt_definitions(source, edit, list(cuts.values()))
+        for lines, spans in cuts.items():
             block = blocks[lines]
-            if texts := restyle(_take(old, lines), _take(new, cut), _take(mover[block.target], block.new)):
-                yield _Transfer(blocks.pop(lines), cut, *texts)
+            spans.sort(key=_START)
+            edited = _join_paragraphs(new, spans)
+            if texts := restyle(_take(old, lines), edited, _take(mover[block.target], block.new)):
+                yield _Transfer(blocks.pop(lines), spans, *texts)
         removed = {at for hunk in hunks for at in hunk.old if not is_blank(old, at)}
         if missed := {block.target for block in blocks.values() if not removed.isdisjoint(block.old)} - {
             source
@@ -134,6 +146,15 @@ def _plan_transfers(base: Files, mover: Files, editor: Files, flaws: dict[str, s
 
 def _take(lines: Lines, span: range) -> Lines:
     return lines[span.start : span.stop]
+
+
+def _join_paragraphs(lines: Lines, spans: Sequence[range]) -> Lines:
+    """Return the lines of some spans. Each but the first keeps the blank lines above it."""
+    joined: list[bytes] = []
+    for span in spans:
+        margin = takewhile(bytes.isspace, reversed(lines[: span.start])) if joined and span else ()
+        joined += [*margin, *_take(lines, span)]
+    return joined
 
 
 def _with_margins(lines: Lines, spans: Iterable[range]) -> Iterator[range]:

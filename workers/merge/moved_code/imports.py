@@ -71,19 +71,13 @@ def follow_imports(
     if not _has_imports(language) or not targets:
         return {}
     before, after = (read_imports(_decode(lines)).keys() for lines in uncut)
-    available = _find_bound(language, uncut[1])
     followed = set[Import]()
     flaws = {}
     for path in (*sorted(targets), source):
         if path not in mover or not _has_imports(detect_language(path)):
             continue
         used = _find_uses(detect_language(path), editor[path])
-        missing = used & available - _find_uses(detect_language(path), mover[path]) - _find_uses(
-            detect_language(path), base[path]
-        )
-        if missing:
-            bound = _find_bound(language, editor[path]) | _find_bound(language, mover[path])
-            missing = set() if "*" in bound else missing - bound
+        missing = find_missing(path, uncut[1], editor[path], mover[path], base[path])
         if path != source:
             held = read_imports(_decode(editor[path]))
             outdated = {one for one in before - after if one.relocate(source, path) in held}
@@ -95,9 +89,7 @@ def follow_imports(
             missing -= {one.name for one in added}
             followed |= {one for one in after - before if one.name in used}
         if missing:
-            flaws[path] = (
-                f"code has moved out of {source}, and the import of {', '.join(sorted(missing))} is missing"
-            )
+            flaws[path] = describe_missing(source, missing)
     used = _find_uses(language, editor[source])
     editor[source] = _edit(editor[source], {one for one in followed if one.name not in used})
     # If only blank lines and imports that the mover lacks as well differ now, they are not worth a conflict.
@@ -105,6 +97,20 @@ def follow_imports(
     if before != after and _filled(editor[source]) == _filled(_edit(base[source], dropped)):
         editor[source] = base[source]
     return flaws
+
+
+def find_missing(path: str, source: Lines, edited: Lines, moved: Lines = (), base: Lines = ()) -> set[str]:
+    """Return the names of the editor's `source` that its edits use in a file, and that this file lacks."""
+    language = detect_language(path)
+    if not _has_imports(language) or edited == moved:
+        return set()
+    bound = _find_bound(language, edited) | _find_bound(language, moved)
+    used = _find_uses(language, edited) - _find_uses(language, moved) - _find_uses(language, base)
+    return set() if "*" in bound else used & _find_bound(language, source) - bound
+
+
+def describe_missing(source: str, names: Set[str]) -> str:
+    return f"code has moved out of {source}, and the import of {', '.join(sorted(names))} is missing"
 
 
 def _has_imports(language: str) -> bool:

@@ -28,6 +28,17 @@ def is_blank(lines: Lines, number: int) -> bool:
     return not 0 <= number < len(lines) or lines[number].isspace()
 
 
+def begins_definition(lines: Lines, number: int) -> bool:
+    """Return whether a line is not indented, and begins a paragraph."""
+    return is_blank(lines, number - 1) and not is_blank(lines, number) and not indentation(lines[number])
+
+
+def widen_to_definitions(lines: Lines, span: range) -> range:
+    start = next((at for at in range(span.start, 0, -1) if begins_definition(lines, at)), 0)
+    below = range(max(span.stop, start + 1), len(lines))
+    return range(start, next((at for at in below if begins_definition(lines, at)), len(lines)))
+
+
 def has_word(line: bytes) -> bool:
     return WORD.search(line) is not None
 

@@ -22,7 +22,7 @@ Files = Mapping[str, Lines]
 """One version of the text files, by path."""
 
 _BACKUP = re.compile(r"~|[._ -](?:bak|backup|old|orig|original|copy)(?:\.\w+)?$")
-_HEADER = re.compile(rb"""(?:import|from|use|using|require|package)\b|[#}"']|/[/*]| \*|\s*\w+,\s*$""")
+HEADER = re.compile(rb"""(?:import|from|use|using|require|package)\b|[#}"']|/[/*]| \*|\s*\w+,\s*$""")
 """Matches imports and opening comments, which each part of a split repeats."""
 _MAX_STAYING = 0.25
 """A block is a copy if a larger share of its anchors is still in the source."""
@@ -109,7 +109,7 @@ def _find_border(lines: Lines, left_over: Set[int], start: int, step: int) -> in
 
 
 def _without_copies(old: Lines, new: Lines, anchors: Anchors, staying: Set[int]) -> Anchors:
-    code = {number for number, _ in anchors if not _HEADER.match(old[number])}
+    code = {number for number, _ in anchors if not HEADER.match(old[number])}
     moved = set[int]()
     for block in grow_blocks(old, new, anchors):
         inside = code.intersection(block.old)

@@ -1,18 +1,89 @@
-"""Puts the edits that could not follow moved code between conflict markers, at the code's new place."""
+"""Puts the edits that could not follow moved code between conflict markers, at the code's new place.
 
+git would mark them in the old file, and so bring back the moved code, or the whole deleted file.
+"""
+
+from collections.abc import Mapping
 from typing import NamedTuple
+
+from codeconvoy.workers.merge.file_history import split_lines
+from codeconvoy.workers.merge.markers import draw_conflict, split_outside_conflicts
+from codeconvoy.workers.merge.moved_code.blocks import index_lines
+from codeconvoy.workers.merge.moved_code.lines import WORD, Lines, diff_lines, is_blank, widen_to_definitions
+from codeconvoy.workers.merge.moved_code.moves import HEADER
+from codeconvoy.workers.merge.sides import Sides
 
 
 class StrandedEdit(NamedTuple):
-    """An edit that could not follow moved code, and that conflict markers alone don't explain."""
+    """An edit that could not follow moved code, and that its conflict markers alone don't explain."""
 
     source: str
-    """The file in which the edit was made."""
-    diff: str
-    """The edit's lines, each after `-`, `+` or a space."""
+    """The file in which the edit was made: by the program if `is_yours`, and otherwise by others."""
     is_yours: bool
-    """The program has made the edit. Otherwise it has moved the code, and others have made the edit."""
+    diff: str
     path: str
-    """The file that holds the code now, or else its former neighbours."""
     line: int
-    """The place in that file, from 1."""
+    """The line of `path` at which the markers begin, from 1."""
+
+
+def strand_edits(
+    source: str, original: bytes, sides: Sides, targets: Mapping[str, bytes], *, is_yours: bool
+) -> tuple[bytes, dict[str, bytes], list[StrandedEdit]]:
+    """Return the editor's file without such edits, the targets that get them, and the edits to quote.
+
+    `sides` are the base's, the mover's and the editor's version of `source`, without the code whose edits
+    have followed. `original` is its whole base, and `targets` are the merged files that hold its code.
+    """
+    whole, old, kept, new = (split_lines(text or b"") for text in (original, *sides))
+    files = {path: [*split_outside_conflicts(text), b""] for path, text in targets.items()}
+    gone = {at for hunk in diff_lines(old, kept) for at in hunk.old if not is_blank(old, at)}
+    places = _find_places(whole, files)
+    quotes = []
+    marked = set()
+    for before, after in reversed(diff_lines(old, new)):
+        removed = old[before.start : before.stop]
+        added = new[after.start : after.stop]
+        near = [at for at in widen_to_definitions(old, before) if at in gone and old[at].strip() in places]
+        is_code = any(not HEADER.match(old[at]) for at in near)
+        has_moved = sides.ours is None or (is_code and not gone.isdisjoint(before or [before.start]))
+        if not (has_moved and b"".join(removed + added).strip()):
+            continue
+        new[after.start : after.stop] = removed
+        if near:
+            anchor = min(near, key=lambda at: abs(at - before.start))
+            path, line = places[old[anchor].strip()]
+            line = min(max(line + before.start - anchor, 0), len(files[path]) - 1)
+        else:  # the end of the file that shares the most words with the edit
+            words = set(WORD.findall(b"".join(removed + added)))
+            path = max(files, key=lambda name: len(words.intersection(WORD.findall(targets[name]))))
+            line = len(files[path]) - 1
+        if removed and files[path][line : line + len(removed)] == removed:
+            files[path][line : line + len(removed)] = [b""] * len(removed)
+            conflict = draw_conflict(added, removed, is_yours=is_yours)
+        else:
+            diff = _format_diff(old, before, added)
+            # A deletion has no lines of its own, and two empty sides would count as resolved.
+            conflict = draw_conflict(added if b"".join(added).strip() else [diff], [], is_yours=is_yours)
+            quotes.append((diff.decode(errors="replace"), path, conflict))
+        files[path][line] = conflict + files[path][line]
+        marked.add(path)
+    texts = {path: b"".join(files[path]) for path in marked}
+    stranded = [
+        StrandedEdit(source, is_yours, diff, path, texts[path].partition(conflict)[0].count(b"\n") + 1)
+        for diff, path, conflict in reversed(quotes)
+    ]
+    return b"".join(new), texts, stranded
+
+
+def _find_places(original: Lines, files: Mapping[str, Lines]) -> dict[bytes, tuple[str, int]]:
+    """Return the place of each line that occurs once in the original, and once in all the files."""
+    places = [(path, at) for path, lines in files.items() for at in range(len(lines))]
+    found = index_lines([files[path][at] for path, at in places], range(len(places)))
+    return {text: places[found[text]] for text in found.keys() & index_lines(original, range(len(original)))}
+
+
+def _format_diff(old: Lines, span: range, added: Lines) -> bytes:
+    parts = (old[: span.start][-1:], old[span.start : span.stop], added, old[span.stop :][:1])
+    return b"".join(
+        b"%c%b" % (sign, line) for sign, part in zip(b" -+ ", parts, strict=True) for line in part
+    )

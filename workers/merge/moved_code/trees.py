@@ -7,11 +7,14 @@ from codeconvoy.schemas.events import Entry, Strategy
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.merge_rules import MergeRule
 from codeconvoy.schemas.proposals import Terms
+from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.merge.duplicate_names import doubled_names
 from codeconvoy.workers.merge.file_history import split_lines
+from codeconvoy.workers.merge.folder_renames import SideChanges
 from codeconvoy.workers.merge.moved_code.blocks import MIN_LINES
-from codeconvoy.workers.merge.moved_code.following import rewrite_sides
+from codeconvoy.workers.merge.moved_code.following import read_version, rewrite_sides
 from codeconvoy.workers.merge.moved_code.lines import diff_lines, has_word
+from codeconvoy.workers.merge.moved_code.moves import find_moved_blocks
 from codeconvoy.workers.merge.object_store import Tree
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.three_way import (
@@ -59,7 +62,7 @@ def merge_moved_code(trees: Trees, read: Read) -> MergedTree | None:
     paths = {path for tree in trees for path in tree if len({side.get(path) for side in trees}) > 1}
     if len(paths) > MAX_FILES:
         return None
-    given = _read_texts(trees, paths, read)
+    given = read_texts(trees, paths, read)
     rewritten, flaws = rewrite_sides(given)
     if not rewritten:
         return None
@@ -82,12 +85,25 @@ def merge_moved_code(trees: Trees, read: Read) -> MergedTree | None:
         if doubled := doubled_names(path, merged[path].content, given[path]):
             flaws[path] = f"both sides add {', '.join(doubled)}"
     rules = (MergeRule.MOVES.value,)
-    return replace(
-        result, merged=tuple(merged.values()), rules=rules, moved_code=tuple(rewritten), flaws=flaws
-    )
+    return replace(result, merged=tuple(merged.values()), rules=rules, moved_code=rewritten, flaws=flaws)
 
 
-def _read_texts(trees: Trees, paths: Collection[str], read: Read) -> dict[str, Sides]:
+def find_successors(base: Tree, side: Tree, read: Read) -> dict[str, tuple[str, ...]]:
+    """Return the other files to which one side has renamed each file, or has moved code out of it."""
+    paths = {path for path in base.keys() | side.keys() if base.get(path) != side.get(path)}
+    changes = SideChanges((Changed(path, base.get(path), side.get(path)) for path in paths), lambda _: True)
+    pairs = {(old, new) for new, old in changes.find_renames(read).items()}
+    if 1 < len(paths) <= MAX_FILES:
+        texts = read_texts((base, side, side), paths, read)
+        before, after = (read_version(texts, index) for index in range(2))
+        pairs |= {(block.source, block.target) for block in find_moved_blocks(before, after, before)}
+    successors: dict[str, tuple[str, ...]] = {}
+    for old, new in sorted(pair for pair in pairs if pair[0] != pair[1]):
+        successors[old] = (*successors.get(old, ()), new)
+    return successors
+
+
+def read_texts(trees: Trees, paths: Collection[str], read: Read) -> dict[str, Sides]:
     return {
         path: Sides(*(read(tree[path].blob) if path in tree else None for tree in trees))
         for path in sorted(paths)

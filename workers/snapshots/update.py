@@ -27,7 +27,7 @@ from codeconvoy.workers.merge.moved_code.trees import Read, find_successors, rea
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.standalone import mark_conflicts
 from codeconvoy.workers.merge.text_merge import conflict_reason, merge_text
-from codeconvoy.workers.merge.three_way import Clash
+from codeconvoy.workers.merge.three_way import Clash, MergedTree
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 _UNCHECKED = "edits have followed code that was moved here, and no check has confirmed that they fit"
@@ -137,6 +137,35 @@ def plan_move(
         moved_code=tuple(tree.moved_code) if follows_moves else (),
         successors={path: (target,) for path, target in moves.targets.items()} | by_others | by_program,
     )
+    wanted = _choose_contents(tree, move, mine)
+    if not follows_moves:
+        followed = [
+            path for path in tree.moved_code if wanted.get(path) not in (mine.get(path), others.get(path))
+        ]
+        unchecked = {path: _UNCHECKED for path in followed if path not in move.conflicts}
+        for reasons in (move.conflicts, move.refusals, move.unmarked):
+            reasons.update(unchecked)
+    sources = move.conflicts.keys() & (by_others.keys() ^ by_program.keys())
+    for source, given in read_texts((base, others, mine), sources, read).items():
+        targets = {
+            path: read(wanted[path].blob)
+            for path in move.successors[source]
+            if path in wanted.keys() - sources
+        }
+        rest = tree.moved_code.get(source, given)
+        move = _strand(source, given, rest, targets, move, wanted, is_yours=source in by_others)
+    _separate(move, wanted, mine)
+    for path in paths | wanted.keys():
+        if wanted.get(path) != on_disk.get(path) or path in moves.targets:
+            entry = wanted.get(path)
+            move.files[path] = entry
+            if entry is not None and entry.blob not in new.contents:  # the program's, under another name
+                new.contents.add(entry.blob, read(entry.blob))
+    return move
+
+
+def _choose_contents(tree: MergedTree, move: Move, mine: Mapping[str, Entry]) -> dict[str, Entry]:
+    """Return the files of a merge, also those that conflict, and note in `move` what became of them."""
     wanted = dict(tree.files)
     for file in tree.merged:
         if _is_unresolved(file.sides):
@@ -148,7 +177,7 @@ def plan_move(
             )
             continue
         move.merged.append(file.path)
-        new.contents.add(wanted[file.path].blob, file.content)
+        move.tree.contents.add(wanted[file.path].blob, file.content)
         if file.to_confirm:
             move.to_confirm[file.path] = file.to_confirm
     for clash in tree.clashes:
@@ -160,38 +189,22 @@ def plan_move(
         wanted[clash.path] = _store(move, content, clash.mode)
         move.conflicts[clash.path] = clash.reason
         move.unmarked[clash.path] = clash.reason
-    for path in () if follows_moves else wanted.keys() & tree.moved_code.keys() - move.conflicts.keys():
-        if wanted[path] not in (mine.get(path), others.get(path)):
-            for reasons in (move.conflicts, move.refusals, move.unmarked):
-                reasons[path] = _UNCHECKED
-    sources = move.conflicts.keys() & (by_others.keys() ^ by_program.keys())
-    for source, given in read_texts((base, others, mine), sources, read).items():
-        rest = tree.moved_code.get(source, given)
-        move = _strand(source, given, rest, move, wanted, read, is_yours=source in by_others)
-    _separate(move, wanted, mine)
-    for path in paths | wanted.keys():
-        if wanted.get(path) != on_disk.get(path) or path in moves.targets:
-            entry = wanted.get(path)
-            move.files[path] = entry
-            if entry is not None and entry.blob not in new.contents:  # the program's, under another name
-                new.contents.add(entry.blob, read(entry.blob))
-    return move
+    return wanted
 
 
 def _strand(
     source: str,
     given: Sides,
     rest: Sides,
+    targets: Mapping[str, bytes],
     move: Move,
     wanted: dict[str, Entry],
-    read: Read,
     *,
     is_yours: bool,
 ) -> Move:
     """Take the conflicts of a file that code has left to that code. `rest` lacks what has followed it."""
     from codeconvoy.workers.merge.moved_code.imports import describe_missing, find_missing  # needs a parser
 
-    targets = {path: read(wanted[path].blob) for path in move.successors[source] if path in wanted}
     sides = rest if is_yours else Sides(rest.base, rest.theirs, rest.ours)
     edited = given.theirs if is_yours else given.ours
     if not (targets and given.base and edited and is_plain_text(given)):
@@ -201,9 +214,13 @@ def _strand(
         wanted[path] = _store(move, text, wanted[path].mode)
         move.conflicts.setdefault(path, f"an edit of {source} could not follow the moved code")
         move.unmarked.pop(path, None)
-        chosen = take_own_side(text) if is_yours else take_other_side(text)[0]
-        if missing := find_missing(path, split_lines(edited), split_lines(chosen)):
-            move.refusals[path] = describe_missing(source, missing)
+        versions = (
+            take_own_side(one) if is_yours else take_other_side(one)[0]
+            for one in (edited, text, targets[path])
+        )
+        if missing := find_missing(path, *map(split_lines, versions)):
+            flaws = (move.refusals.get(path), describe_missing(source, missing))
+            move.refusals[path] = "; ".join(filter(None, flaws))
     if texts or sides.ours is None:
         for reasons in (move.conflicts, move.refusals, move.unmarked):
             reasons.pop(source, None)

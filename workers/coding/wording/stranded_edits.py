@@ -16,8 +16,8 @@ def stranded_message(stranded: Sequence[StrandedEdit]) -> str:
         place = f"{edit.path}:{edit.line}"
         author = "You" if edit.is_yours else "Others"
         quote = (
-            f"{author} made this edit in {edit.source}. It could not follow the moved code, so it is at {place}, "
-            f"between conflict markers. Apply it where it belongs now.\n{indent(edit.diff.rstrip(), '    ')}"
+            f"{author} made this edit in {edit.source}. It could not follow the moved code. It is between "
+            f"markers at {place}. Apply it to the code as it is now.\n{indent(edit.diff.rstrip(), '    ', bool)}"
         )
         if len(quote) <= room:
             parts.append(quote)

@@ -2,9 +2,8 @@
 
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Iterator, Sequence, Set
+from collections.abc import Iterable, Iterator, Sequence, Set
 
-from codeconvoy.workers.merge.duplicate_names import names_in
 from codeconvoy.workers.merge.line_diff import LineSpans
 from codeconvoy.workers.merge.moved_code.blocks import find_anchors
 from codeconvoy.workers.merge.moved_code.lines import (
@@ -150,21 +149,33 @@ def find_cuts(edit: Alignment, blocks: Sequence[range]) -> Iterator[LineSpans]:
             yield LineSpans(block, range(filled[0], filled[-1] + 1) if filled else _at(stop))
 
 
-def adopt_definitions(path: str, edit: Alignment, groups: Sequence[list[range]]) -> None:
-    """Add each new definition of a deleted file to the cut that first uses it, or else to its neighbour."""
+def adopt_definitions(path: str, edit: Alignment, groups: Sequence[list[range]], *, is_deleted: bool) -> None:
+    """Add each new definition to the group of the first cut that uses it, unless the staying code does.
+
+    If the file is deleted, the other new definitions go with their neighbours.
+    """
+    from codeconvoy.workers.merge.moved_code.imports import find_bound  # needs a parser
+
     new = edit.new
-    free = edit.inserted.difference(*(group[0] for group in groups))
-    words = [set(WORD.findall(b"".join(new[at] for at in group[0]))) for group in groups]
-    for start in sorted(at for at in free if begins_definition(new, at)):
-        filled = [at for at in widen_to_definitions(new, range(start, start)) if not is_blank(new, at)]
-        above = [group for group in reversed(groups) if group[0].start <= start]
-        is_header = not above and all(HEADER.match(new[at]) or not has_word(new[at]) for at in filled)
-        if is_header or not free.issuperset(filled):
+    staying = set(range(len(new))).difference(*(cut for [cut] in groups))
+    words = [_find_words(new, cut) for [cut] in groups]
+    for start in sorted(at for at in staying & edit.inserted if begins_definition(new, at)):
+        filled = {at for at in widen_to_definitions(new, range(start, start)) if not is_blank(new, at)}
+        if not filled <= staying & edit.inserted:
             continue
-        span = range(start, filled[-1] + 1)
-        names = {name.encode() for name in names_in(path, b"".join(new[at] for at in span))}
-        users = [group for group, used in zip(groups, words, strict=True) if names & used]
-        [*users, *above, *groups][0].append(span)
+        span = range(start, max(filled) + 1)
+        is_code = any(has_word(new[at]) and not HEADER.match(new[at]) for at in filled)
+        names = {name.encode() for name in find_bound(path, new[start : span.stop]) if is_code}
+        hosts = [group for group, used in zip(groups, words, strict=True) if names & used]
+        if is_deleted:
+            hosts += [group for group in reversed(groups) if group[0].start <= start]
+            hosts += groups if is_code else ()
+        if hosts and (is_deleted or names.isdisjoint(_find_words(new, staying - filled))):
+            hosts[0].append(span)
+
+
+def _find_words(lines: Lines, numbers: Iterable[int]) -> set[bytes]:
+    return {word for number in numbers for word in WORD.findall(lines[number])}
 
 
 def _extend_down(lines: Lines, stop: int, free: Set[int], moved: Set[int]) -> int:

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby, takewhile
-from operator import attrgetter
 from typing import NamedTuple
 
 from codeconvoy.workers.merge.file_history import split_lines
@@ -17,7 +16,6 @@ MAX_FILE_BYTES = 1024 * 1024
 """Code is followed neither out of a larger file nor into one."""
 _NEARBY = 3
 """An edit this many lines from a block may conflict with its removal."""
-_START = attrgetter("start")
 _Version = dict[str, Lines]
 
 
@@ -51,9 +49,8 @@ def rewrite_sides(files: Mapping[str, Sides]) -> tuple[dict[str, Sides], dict[st
 
 
 def is_plain_text(sides: Sides) -> bool:
-    return not any(
-        len(text) > MAX_FILE_BYTES or b"\0" in text or has_conflict(text) for text in sides if text
-    )
+    texts = filter(None, sides)
+    return not any(len(text) > MAX_FILE_BYTES or b"\0" in text or has_conflict(text) for text in texts)
 
 
 def read_version(files: Mapping[str, Sides], side: int) -> _Version:
@@ -81,9 +78,8 @@ def _repeat_moves(
     for source in uncut:
         leaving = [transfer for transfer in transfers if transfer.block.source == source]
         base[source] = _cut(base[source], [transfer.block.old for transfer in leaving])
-        editor[source] = _cut(
-            editor[source], sorted((cut for each in leaving for cut in each.cuts), key=_START)
-        )
+        cuts = [cut for transfer in leaving for cut in transfer.cuts]
+        editor[source] = _cut(editor[source], sorted(cuts, key=lambda cut: cut.start))
     transfers.sort(key=lambda transfer: (transfer.block.target, transfer.block.new.start))
     for target, group in groupby(transfers, key=lambda transfer: transfer.block.target):
         arriving = list(group)
@@ -127,11 +123,10 @@ def _plan_transfers(base: Files, mover: Files, editor: Files, flaws: dict[str, s
             continue
         edit = Alignment(old, new)
         cuts = {lines: [cut] for lines, cut in find_cuts(edit, list(blocks))}
-        if cuts and source not in mover:
-            adopt_definitions(source, edit, list(cuts.values()))
+        adopt_definitions(source, edit, list(cuts.values()), is_deleted=source not in mover)
         for lines, spans in cuts.items():
             block = blocks[lines]
-            spans.sort(key=_START)
+            spans.sort(key=lambda span: span.start)
             edited = _join_paragraphs(new, spans)
             if texts := restyle(_take(old, lines), edited, _take(mover[block.target], block.new)):
                 yield _Transfer(blocks.pop(lines), spans, *texts)

@@ -104,9 +104,9 @@ def find_missing(path: str, source: Lines, edited: Lines, moved: Lines = (), bas
     language = detect_language(path)
     if not _has_imports(language) or edited == moved:
         return set()
-    bound = _find_bound(language, edited) | _find_bound(language, moved)
+    bound = find_bound(path, edited) | find_bound(path, moved)
     used = _find_uses(language, edited) - _find_uses(language, moved) - _find_uses(language, base)
-    return set() if "*" in bound else used & _find_bound(language, source) - bound
+    return set() if "*" in bound else used & find_bound(path, source) - bound
 
 
 def describe_missing(source: str, names: Set[str]) -> str:
@@ -135,7 +135,10 @@ def _filled(lines: Lines) -> Lines:
     return [line for line in lines if not line.isspace()]
 
 
-def _find_bound(language: str, lines: Lines) -> set[str]:
+def find_bound(path: str, lines: Lines) -> set[str]:
+    """Return the names of a file that another one can use only with an import."""
+    if not _has_imports(language := detect_language(path)):
+        return set()
     return outermost_names(language, b"".join(lines)) | {one.name for one in read_imports(_decode(lines))}
 
 

@@ -44,19 +44,22 @@ def strand_edits(
         removed = old[before.start : before.stop]
         added = new[after.start : after.stop]
         near = [at for at in widen_to_definitions(old, before) if at in gone and old[at].strip() in places]
-        is_code = any(not HEADER.match(old[at]) for at in near)
-        has_moved = sides.ours is None or (is_code and not gone.isdisjoint(before or [before.start]))
+        is_code = any(not HEADER.match(old[at].lstrip()) for at in near)
+        touched = before if removed or is_blank(new, after.stop - 1) else [before.start]
+        has_moved = sides.ours is None or (is_code and not gone.isdisjoint(touched))
         if not (has_moved and b"".join(removed + added).strip()):
             continue
         new[after.start : after.stop] = removed
-        if near:
+        if is_code or not set(near).isdisjoint(before):
             anchor = min(near, key=lambda at: abs(at - before.start))
             path, line = places[old[anchor].strip()]
             line = min(max(line + before.start - anchor, 0), len(files[path]) - 1)
-        else:  # the end of the file that shares the most words with the edit
+        else:  # the end of the header, in the file that shares the most words with the edit
             words = set(WORD.findall(b"".join(removed + added)))
             path = max(files, key=lambda name: len(words.intersection(WORD.findall(targets[name]))))
-            line = len(files[path]) - 1
+            line = next(
+                at for at, text in enumerate(files[path]) if not (HEADER.match(text) or text.isspace())
+            )
         if removed and files[path][line : line + len(removed)] == removed:
             files[path][line : line + len(removed)] = [b""] * len(removed)
             conflict = draw_conflict(added, removed, is_yours=is_yours)

@@ -125,6 +125,7 @@ def plan_move(
     )
     place = partial(put_on_base, NetChange(base, mine), others, read, disputed=moves.conflicts)
     tree, broken = place(terms)
+    plain = tree
     if tree.clashes and not follows_moves:  # the program is sent back anyway, and can stand in for the check
         tree, broken = place(replace(terms, follows_moves=True))
     by_others, by_program = (find_successors(base, side, read) for side in (others, mine))
@@ -139,8 +140,9 @@ def plan_move(
     )
     wanted = _choose_contents(tree, move, mine)
     if not follows_moves:
+        known = (mine, others, plain.files)
         followed = [
-            path for path in tree.moved_code if wanted.get(path) not in (mine.get(path), others.get(path))
+            path for path in tree.moved_code if all(wanted.get(path) != side.get(path) for side in known)
         ]
         unchecked = {path: _UNCHECKED for path in followed if path not in move.conflicts}
         for reasons in (move.conflicts, move.refusals, move.unmarked):

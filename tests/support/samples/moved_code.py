@@ -35,3 +35,27 @@ def merge_projects(*versions: Mapping[str, str]) -> tuple[dict[str, str], Merged
     tree = put_on_base(NetChange(base, theirs), ours, contents.__getitem__, terms).tree
     contents |= {tree.files[file.path].blob: file.content for file in tree.merged}
     return {path: contents[entry.blob].decode() for path, entry in tree.files.items()}, tree
+
+
+def twin_modules() -> tuple[dict[str, str], ...]:
+    """Return five modules with copies of two tests, a rename of their package, an edit of one, and both."""
+    rules = "".join(
+        f"\n    @Test\n    void {rule}() {{\n        Rules.{rule}(getClass().getPackage(), LIMIT);\n    }}\n"
+        for rule in ("noSleeps", "noPrints", "noCycles")
+    )
+    base = {
+        f"{name}/src/io/acme/{test}.java": (
+            f"package io.acme;\n\n/** {about} */\nclass {test} {{\n    static final int LIMIT = 10;\n{rules}}}\n"
+        )
+        for name in ("core", "mutiny", "reactor", "streams", "vertx")
+        for test, about in (("RulesTest", "Rules for all tests."), ("LayersTest", f"Layers of {name}."))
+    }
+    edited = {path: text.replace("10", "77") if "streams" in path else text for path, text in base.items()}
+    renamed, both = (
+        {
+            path.replace("io/acme", "org/tidy"): text.replace("io.acme", "org.tidy")
+            for path, text in files.items()
+        }
+        for files in (base, edited)
+    )
+    return base, renamed, edited, both

@@ -15,9 +15,10 @@ def stranded_message(stranded: Sequence[StrandedEdit]) -> str:
     for edit in stranded:
         place = f"{edit.path}:{edit.line}"
         author = "You" if edit.is_yours else "Others"
+        diff = indent(edit.diff.rstrip("\n").replace("\0", "\\0"), "    ", bool)
         quote = (
             f"{author} made this edit in {edit.source}. It could not follow the moved code. It is between "
-            f"markers at {place}. Apply it to the code as it is now.\n{indent(edit.diff.rstrip(), '    ', bool)}"
+            f"markers at {place}. Apply it to the code as it is now.\n{diff}"
         )
         if len(quote) <= room:
             parts.append(quote)

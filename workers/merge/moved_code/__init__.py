@@ -16,4 +16,5 @@ so none is lost or doubled.
 2. `cuts` finds the editor's version of a block, and `restyling` indents it as the mover did.
 3. `following` cuts and pastes, and `imports` adds what the edit needs at its new place.
 4. `trees` merges the result.
+5. If an agent gets the conflict, `stranded` puts the remaining edits between markers in cart.py.
 """

@@ -13,7 +13,7 @@ from codeconvoy.schemas.tasks import RevertWork
 from codeconvoy.workers.git.rebase.commits import pick
 from codeconvoy.workers.tasks.git_work.executor import GitTasks
 from tests.support.samples.git_repos import commit, git, repository
-from tests.support.samples.moved_code import CART, MAIN, TAX, module
+from tests.support.samples.moved_code import CART, MAIN, TAX, module, twin_modules
 from tests.support.worlds.checkout_world import CheckoutWorld, edits, move
 from tests.support.worlds.task_world import TaskWorld, a_task
 
@@ -42,6 +42,33 @@ def test_a_merge_task_follows_if_there_is_a_check(first, second):
     assert (proposed.rules, proposed.needs_check) == (("moves",), True)
     with pytest.raises(FilesNotMerged):
         run_merge_task(first, second, is_gated=False)
+
+
+def land_both(base, first, second):
+    """Return the files after a merge task, for two projects that were made from one base."""
+    texts = [{path: text.encode() for path, text in files.items()} for files in (base, first, second)]
+    world = TaskWorld(texts[0])
+    for name, files in zip(("first", "second"), texts[1:], strict=True):
+        changed = {path: files.get(path) for path in {*base, *files} if files.get(path) != texts[0].get(path)}
+        world.propose(changed, name, snapshot=0, strategies=(Strategy.STRUCTURAL,), is_gated=True)
+    landed = texts[1] | contents(asyncio.run(world.merger.execute(world.merges[0])))
+    return {path: text.decode() for path, text in landed.items() if text is not None}
+
+
+@pytest.mark.parametrize("step", [1, -1])
+def test_a_merge_task_follows_a_rename_among_twin_files(step):
+    base, *sides, both = twin_modules()
+    assert land_both(base, *sides[::step]) == both
+
+
+@pytest.mark.parametrize("step", [1, -1])
+def test_a_merge_task_takes_a_helper_above_the_first_function_into_the_package(step):
+    helper = "def ask():\n    return input()\n"
+    base = {"shop.py": module("import sys\n", MAIN, CART, TAX)}
+    editor = {"shop.py": module("import sys\n", helper, MAIN.replace("input", "ask"), CART, TAX)}
+    package = {"shop/main.py": MAIN, "shop/cart.py": CART, "shop/tax.py": TAX}
+    both = {**package, "shop/main.py": module(helper, MAIN.replace("input", "ask"))}
+    assert land_both(base, *(package, editor)[::step]) == both
 
 
 def test_git_alone_does_not_merge_the_deletion_of_moved_code():

@@ -1,0 +1,178 @@
+"""What an agent's files hold if one side has moved code that the other has edited, in both roles."""
+
+import pytest
+
+from codeconvoy.workers.merge.moved_code import trees
+from tests.support.samples.moved_code import CART, MAIN, TAX, module, twin_modules
+from tests.support.worlds.move_world import MoveWorld
+
+LIMIT = "MOST_ITEMS = 100\n"
+SHOP = {"shop.py": module(LIMIT, MAIN, CART, TAX)}
+PACKAGE = {"shop/main.py": module(MAIN, LIMIT), "shop/cart.py": CART, "shop/tax.py": TAX}
+SPLIT = {"shop.py": module(LIMIT, MAIN, TAX), "cart.py": CART}
+HELPER = "def refuse(amount):\n    raise ValueError(amount)\n"
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory):
+    return MoveWorld(tmp_path_factory.mktemp("world"))
+
+
+class Roles:
+    """Merges with the agent as the editor, or as the mover."""
+
+    def __init__(self, world, is_editor):
+        self.world = world
+        self.is_editor = is_editor
+
+    def merge(self, base, mover, editor, **options):
+        return self.world.merge(base, *((mover, editor) if self.is_editor else (editor, mover)), **options)
+
+    def conflict(self, edited, moved=""):
+        mine, others = (edited, moved) if self.is_editor else (moved, edited)
+        return f"<<<<<<< yours\n{mine}=======\n{others}>>>>>>> others\n"
+
+
+@pytest.fixture(params=["editor", "mover"])
+def roles(world, request):
+    return Roles(world, request.param == "editor")
+
+
+def edited(files, old, new):
+    return {path: text.replace(old, new) for path, text in files.items()}
+
+
+@pytest.mark.parametrize("position", range(1, 5))
+def test_a_new_helper_goes_with_the_code_that_uses_it(roles, position):
+    tax = TAX.replace("round", "refuse")
+    parts = [LIMIT, MAIN, CART, tax]
+    parts.insert(position, HELPER)
+    files, move = roles.merge(SHOP, PACKAGE, {"shop.py": module(*parts)})
+    assert files == {**PACKAGE, "shop/tax.py": module(tax, HELPER) if position == 4 else module(HELPER, tax)}
+    assert not move.conflicts
+
+
+def test_a_function_without_a_user_goes_with_the_first_moved_one(roles):
+    main = MAIN.replace("print", "repr")
+    files, move = roles.merge(SHOP, PACKAGE, {"shop.py": module(LIMIT, HELPER, main, CART, TAX)})
+    assert (files, move.conflicts) == ({**PACKAGE, "shop/main.py": module(HELPER, main, LIMIT)}, {})
+
+
+def test_a_helper_leaves_a_file_that_stays_unless_that_uses_it_too(roles):
+    cart = CART.replace("10", "refuse(10)")
+    files, move = roles.merge(SHOP, SPLIT, {"shop.py": module(LIMIT, HELPER, MAIN, cart, TAX)})
+    assert (files, move.conflicts) == ({**SPLIT, "cart.py": module(HELPER, cart)}, {})
+    tax = TAX.replace("round", "refuse")
+    files, move = roles.merge(SHOP, SPLIT, {"shop.py": module(LIMIT, HELPER, MAIN, cart, tax)})
+    assert files == {"shop.py": module(LIMIT, HELPER, MAIN, tax), "cart.py": cart}
+    assert move.unmarked == {"cart.py": "code has moved out of shop.py, and the import of refuse is missing"}
+
+
+def test_only_the_edit_that_could_not_follow_is_between_markers(roles):
+    files, move = roles.merge(SHOP, PACKAGE, edited(edited(SHOP, "100", "500"), "/ 5", "/ 4"))
+    conflict = roles.conflict("MOST_ITEMS = 500\n", LIMIT)
+    assert files == edited(edited(PACKAGE, LIMIT, conflict), "/ 5", "/ 4")
+    assert (list(move.conflicts), move.refusals, move.stranded) == (["shop/main.py"], {}, ())
+
+
+def test_a_file_that_stays_gets_no_markers_for_code_that_has_left_it(roles):
+    mover = {"shop.py": module(MAIN, TAX), "cart.py": module(CART, LIMIT)}
+    files, move = roles.merge(SHOP, mover, edited(edited(SHOP, "100", "500"), "/ 5", "/ 4"))
+    assert files == edited(edited(mover, LIMIT, roles.conflict("MOST_ITEMS = 500\n", LIMIT)), "/ 5", "/ 4")
+    assert list(move.conflicts) == ["cart.py"]
+
+
+def test_a_file_that_stays_keeps_its_own_conflict(roles):
+    mover = {"shop.py": module(MAIN, TAX.replace("5", "6")), "cart.py": module(CART, LIMIT)}
+    files, move = roles.merge(SHOP, mover, edited(edited(SHOP, "100", "500"), "/ 5", "/ 4"))
+    conflict = roles.conflict("    share = amount / 4\n", "    share = amount / 6\n")
+    assert files["shop.py"] == module(MAIN, TAX.replace("    share = amount / 5\n", conflict))
+    assert move.conflicts.keys() == mover.keys()
+
+
+def test_an_edit_of_dropped_code_is_quoted_with_the_import_that_it_needs(roles):
+    base = {"shop.py": module("import math\n", SHOP["shop.py"])}
+    mover = {"shop/main.py": module(LIMIT, MAIN), "shop/cart.py": CART}
+    line = "    return math.floor(share * self.count)\n"
+    base = edited(base, "MOST_ITEMS", "MOST")
+    files, move = roles.merge(base, mover, edited(base, "    return round(share)\n", line))
+    assert files == {**mover, "shop/cart.py": roles.conflict(line) + CART}
+    diff = f"     share = amount / 5\n-    return round(share)\n+{line}"
+    assert move.stranded == (("shop.py", roles.is_editor, diff, "shop/cart.py", 1),)
+    assert move.refusals == {
+        "shop/cart.py": "code has moved out of shop.py, and the import of math is missing"
+    }
+
+
+def test_a_deletion_that_could_not_follow_leaves_something_to_decide(roles):
+    mover = edited(PACKAGE, "100", "200")
+    files, move = roles.merge(SHOP, mover, {"shop.py": module(MAIN, CART, TAX.replace("5", "4"))})
+    mover = edited(mover, "/ 5", "/ 4")
+    [edit] = move.stranded
+    assert edit.diff.startswith(f"-{LIMIT}")
+    assert files == {**mover, edit.path: roles.conflict(edit.diff) + mover[edit.path]}
+
+
+def test_markers_are_never_drawn_into_markers(roles):
+    mover = edited(PACKAGE, "input()", "ask()")
+    files, _ = roles.merge(SHOP, mover, edited(edited(SHOP, "100", "500"), "input()", "read()"))
+    options = roles.conflict("    options = read()\n", "    options = ask()\n")
+    main = MAIN.replace("    options = input()\n", options)
+    assert files["shop/main.py"] == module(main, roles.conflict("MOST_ITEMS = 500\n", LIMIT))
+
+
+def test_a_new_import_of_go_comes_out_in_the_file_that_needs_it(roles):
+    head = 'package shop\n\nimport (\n\t"fmt"\n)\n\n'
+    show = "func Show(price int) {\n\ttext := fmt.Sprint(price)\n\tprintln(text)\n}\n"
+    name = "func Name(code int) string {\n\tlabel := fmt.Sprint(code)\n\treturn label\n}\n"
+    base = {"shop.go": f"{head}{show}\n{name}"}
+    mover = {"items/a.go": head + show, "items/b.go": head + name}
+    change = ("return label", "return strings.ToUpper(label)")
+    files, move = roles.merge(base, mover, edited(edited(base, *change), '"fmt"\n', '"fmt"\n\t"strings"\n'))
+    assert files.keys() == mover.keys()
+    assert change[1] in files["items/b.go"]
+    assert '\t"strings"\n' in files["items/b.go"]
+    assert list(move.conflicts) == ["items/b.go"]
+
+
+def test_without_a_check_the_agent_confirms_what_has_followed(roles):
+    notes = "".join(f"Note {number}.\n" for number in range(9))
+    base = {**SHOP, "old.txt": notes}
+    mover = {**PACKAGE, "new.txt": notes}
+    editor = edited(edited(base, "/ 5", "/ 4"), "Note 1", "Hint 1")
+    files, move = roles.merge(base, mover, editor, has_check=False)
+    assert files == edited(edited(mover, "/ 5", "/ 4"), "Note 1", "Hint 1")
+    assert list(move.conflicts) == list(move.refusals) == list(move.unmarked) == ["shop/tax.py"]
+    assert not move.moved_code, "that would need a check"
+
+
+def test_a_file_that_is_only_deleted_stays_a_conflict(world):
+    files, move = world.merge(SHOP, {}, edited(SHOP, "100", "500"))
+    assert (list(files), list(move.conflicts), move.successors) == (["shop.py~yours"], ["shop.py"], {})
+
+
+@pytest.mark.parametrize(
+    ("mover", "successors"),
+    [
+        (PACKAGE, ("shop/cart.py", "shop/main.py", "shop/tax.py")),
+        (SPLIT, ("cart.py",)),
+        ({"store.py": SHOP["shop.py"]}, ("store.py",)),
+    ],
+)
+def test_successors_are_named_also_if_nobody_has_edited_the_code(roles, mover, successors):
+    assert roles.merge(SHOP, mover, {**SHOP, "new.py": "x = 1\n"})[1].successors == {"shop.py": successors}
+
+
+def test_a_copy_and_a_new_order_have_no_successors(world, monkeypatch):
+    assert not world.merge(SHOP, {"shop.py": module(TAX, LIMIT, MAIN, CART), "a.py": CART}, SHOP)[
+        1
+    ].successors
+    monkeypatch.setattr(trees, "MAX_FILES", 1)
+    assert not world.merge(SHOP, SPLIT, SHOP)[1].successors
+
+
+def test_twin_files_are_followed_within_their_module(roles):
+    base, renamed, editor, both = twin_modules()
+    files, move = roles.merge(base, renamed, editor)
+    assert files == both
+    assert move.successors == {path: (path.replace("io/acme", "org/tidy"),) for path in base}

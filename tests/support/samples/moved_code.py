@@ -45,7 +45,7 @@ def twin_modules() -> tuple[dict[str, str], ...]:
     )
     base = {
         f"{name}/src/io/acme/{test}.java": (
-            f"package io.acme;\n\n/** {about} */\nclass {test} {{\n    static final int LIMIT = 10;\n{rules}}}\n"
+            f"package io.acme;\n\n/** {about} */\nclass {test} {{\n    final int LIMIT = 10;\n{rules}}}\n"
         )
         for name in ("core", "mutiny", "reactor", "streams", "vertx")
         for test, about in (("RulesTest", "Rules for all tests."), ("LayersTest", f"Layers of {name}."))

@@ -121,12 +121,13 @@ def _at(position: int) -> range:
     return range(position, position)
 
 
-def find_cuts(edit: Alignment, blocks: Sequence[range]) -> Iterator[LineSpans]:
+def find_cuts(edit: Alignment, blocks: Sequence[range], *, is_deleted: bool) -> Iterator[LineSpans]:
     """Yield each block with the editor's lines for it. Leave it out if an edit has blurred its border.
 
     Args:
         edit: the file in the base, and the editor's version.
         blocks: the lines that have moved, in their order.
+        is_deleted: the mover has deleted the file, so new definitions can't stay in it.
     """
     old = edit.old
     new = edit.new
@@ -140,7 +141,7 @@ def find_cuts(edit: Alignment, blocks: Sequence[range]) -> Iterator[LineSpans]:
     free = (edit.inserted | {number for number, line in enumerate(new) if line.isspace()}) - moved
     reached = 0
     for block, cut in cuts:
-        stop = _extend_down(new, cut.stop, free, moved)
+        stop = _extend_down(new, cut.stop, free, moved, is_deleted=is_deleted)
         # A cut above a line that is indented further would tear a definition apart.
         depth = max(_next_depth(old, block.start), _next_depth(old, block.stop))
         if reached <= cut.start <= stop and max(_next_depth(new, cut.start), _next_depth(new, stop)) <= depth:
@@ -149,43 +150,44 @@ def find_cuts(edit: Alignment, blocks: Sequence[range]) -> Iterator[LineSpans]:
             yield LineSpans(block, range(filled[0], filled[-1] + 1) if filled else _at(stop))
 
 
-def adopt_definitions(path: str, edit: Alignment, groups: Sequence[list[range]], *, is_deleted: bool) -> None:
-    """Add each new definition to the group of the first cut that uses it, unless the staying code does.
+def find_new_definitions(
+    path: str, edit: Alignment, cuts: Sequence[range], *, is_deleted: bool
+) -> Iterator[tuple[range, list[range]]]:
+    """Yield each new definition that has to leave the file, and the cuts that it can join, the best first.
 
-    If the file is deleted, the other new definitions go with their neighbours.
+    It joins its users, unless the staying code is one. If the file is deleted, it may also join a neighbour.
     """
     from codeconvoy.workers.merge.moved_code.imports import find_bound  # needs a parser
 
     new = edit.new
-    staying = set(range(len(new))).difference(*(cut for [cut] in groups))
-    words = [_find_words(new, cut) for [cut] in groups]
-    for start in sorted(at for at in staying & edit.inserted if begins_definition(new, at)):
-        filled = {at for at in widen_to_definitions(new, range(start, start)) if not is_blank(new, at)}
-        if not filled <= staying & edit.inserted:
+    staying = set(range(len(new))).difference(*cuts)
+    free = staying & edit.inserted
+    for start in sorted(at for at in free if begins_definition(new, at)):
+        span = widen_to_definitions(new, range(start, start))
+        if not all(at in free or is_blank(new, at) for at in span):
             continue
-        span = range(start, max(filled) + 1)
-        is_code = any(has_word(new[at]) and not HEADER.match(new[at]) for at in filled)
+        is_code = any(has_word(new[at]) and not HEADER.match(new[at]) for at in span)
         names = {name.encode() for name in find_bound(path, new[start : span.stop]) if is_code}
-        hosts = [group for group, used in zip(groups, words, strict=True) if names & used]
+        users = [cut for cut in cuts if names & _find_words(new, cut)]
         if is_deleted:
-            hosts += [group for group in reversed(groups) if group[0].start <= start]
-            hosts += groups if is_code else ()
-        if hosts and (is_deleted or names.isdisjoint(_find_words(new, staying - filled))):
-            hosts[0].append(span)
+            above = [cut for cut in reversed(cuts) if cut.start <= start]
+            yield span, [*users, *above, *(cuts if is_code else ())]
+        elif names.isdisjoint(_find_words(new, staying.difference(span))):
+            yield span, users
 
 
 def _find_words(lines: Lines, numbers: Iterable[int]) -> set[bytes]:
     return {word for number in numbers for word in WORD.findall(lines[number])}
 
 
-def _extend_down(lines: Lines, stop: int, free: Set[int], moved: Set[int]) -> int:
+def _extend_down(lines: Lines, stop: int, free: Set[int], moved: Set[int], *, is_deleted: bool) -> int:
     """Return the end of a block with the new lines that belong to it, such as a further method."""
     start = stop
     number = stop
     while number in free:
         if not is_blank(lines, number):
             parent = _find_parent(lines, number)
-            belongs = number == stop if parent is None else parent in moved or parent >= start
+            belongs = number == stop if parent is None else parent in moved or parent >= start or is_deleted
             if not belongs:
                 break
             stop = number + 1

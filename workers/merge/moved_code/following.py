@@ -1,15 +1,16 @@
 """Makes the moves of each side in the base and in the other side, too."""
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby, takewhile
 from typing import NamedTuple
 
 from codeconvoy.workers.merge.file_history import split_lines
 from codeconvoy.workers.merge.markers import has_conflict
-from codeconvoy.workers.merge.moved_code.cuts import Alignment, adopt_definitions, find_cuts
-from codeconvoy.workers.merge.moved_code.lines import Lines, diff_lines, is_blank
+from codeconvoy.workers.merge.moved_code.cuts import Alignment, find_cuts, find_new_definitions
+from codeconvoy.workers.merge.moved_code.lines import Lines, diff_lines, is_blank, widen_to_definitions
 from codeconvoy.workers.merge.moved_code.moves import Files, MovedBlock, find_moved_blocks
-from codeconvoy.workers.merge.moved_code.restyling import restyle
+from codeconvoy.workers.merge.moved_code.restyling import line_ending, restyle
 from codeconvoy.workers.merge.sides import Sides
 
 MAX_FILE_BYTES = 1024 * 1024
@@ -23,12 +24,14 @@ class _Transfer(NamedTuple):
     """A block to cut and paste."""
 
     block: MovedBlock
-    cuts: Sequence[range]
-    """The block's lines in the editor's file, and the new definitions that go with them."""
+    cut: range
+    """The block's lines in the editor's file."""
     base: Lines
     """The lines to paste into the base."""
     edited: Lines
     """The lines to paste into the editor's side."""
+    definitions: Sequence[range] = ()
+    """The editor's new definitions that go with the block."""
 
 
 def follow_moves(files: Mapping[str, Sides]) -> Mapping[str, Sides]:
@@ -78,7 +81,7 @@ def _repeat_moves(
     for source in uncut:
         leaving = [transfer for transfer in transfers if transfer.block.source == source]
         base[source] = _cut(base[source], [transfer.block.old for transfer in leaving])
-        cuts = [cut for transfer in leaving for cut in transfer.cuts]
+        cuts = [cut for transfer in leaving for cut in (transfer.cut, *transfer.definitions)]
         editor[source] = _cut(editor[source], sorted(cuts, key=lambda cut: cut.start))
     transfers.sort(key=lambda transfer: (transfer.block.target, transfer.block.new.start))
     for target, group in groupby(transfers, key=lambda transfer: transfer.block.target):
@@ -122,14 +125,15 @@ def _plan_transfers(base: Files, mover: Files, editor: Files, flaws: dict[str, s
         if source in mover and not is_reordered and all(map(near.isdisjoint, blocks)):
             continue
         edit = Alignment(old, new)
-        cuts = {lines: [cut] for lines, cut in find_cuts(edit, list(blocks))}
-        adopt_definitions(source, edit, list(cuts.values()), is_deleted=source not in mover)
-        for lines, spans in cuts.items():
+        cuts = list(find_cuts(edit, list(blocks), is_deleted=source not in mover))
+        transfers = []
+        for lines, cut in cuts:
             block = blocks[lines]
-            spans.sort(key=lambda span: span.start)
-            edited = _join_paragraphs(new, spans)
-            if texts := restyle(_take(old, lines), edited, _take(mover[block.target], block.new)):
-                yield _Transfer(blocks.pop(lines), spans, *texts)
+            if texts := restyle(_take(old, lines), _take(new, cut), _take(mover[block.target], block.new)):
+                transfers.append(_Transfer(blocks.pop(lines), cut, *texts))
+        spans = [cut.new for cut in cuts]
+        definitions = find_new_definitions(source, edit, spans, is_deleted=source not in mover)
+        yield from _add_definitions(transfers, definitions, new, mover)
         removed = {at for hunk in hunks for at in hunk.old if not is_blank(old, at)}
         if missed := {block.target for block in blocks.values() if not removed.isdisjoint(block.old)} - {
             source
@@ -143,13 +147,33 @@ def _take(lines: Lines, span: range) -> Lines:
     return lines[span.start : span.stop]
 
 
-def _join_paragraphs(lines: Lines, spans: Sequence[range]) -> Lines:
-    """Return the lines of some spans. Each but the first keeps the blank lines above it."""
-    joined: list[bytes] = []
-    for span in spans:
-        margin = takewhile(bytes.isspace, reversed(lines[: span.start])) if joined and span else ()
-        joined += [*margin, *_take(lines, span)]
-    return joined
+def _add_definitions(
+    transfers: Sequence[_Transfer], definitions: Iterable[tuple[range, list[range]]], new: Lines, mover: Files
+) -> Iterator[_Transfer]:
+    """Give each new definition to the first of its cuts whose block shares no definition with another."""
+    wide = {each.cut: widen_to_definitions(mover[each.block.target], each.block.new) for each in transfers}
+    owners = Counter((each.block.target, at) for each in transfers for at in wide[each.cut])
+    alone = {
+        each.cut
+        for each in transfers
+        if each.cut and all(owners[each.block.target, at] == 1 for at in wide[each.cut])
+    }
+    hosts = {span: next(filter(alone.__contains__, cuts), None) for span, cuts in definitions}
+    for transfer in transfers:
+        block, cut, base, edited, _ = transfer
+        if not (spans := [span for span, host in hosts.items() if host == cut]):
+            yield transfer
+            continue
+        # The mover may have added lines to the definition, such as a decorator. Nothing must get in between.
+        moved = mover[block.target]
+        head = moved[wide[cut].start : block.new.start]
+        tail = moved[block.new.stop : wide[cut].stop]
+        lines: list[bytes] = []
+        for span in sorted([cut, *spans], key=lambda span: span.start):
+            margin = takewhile(bytes.isspace, reversed(new[: span.start])) if lines else ()
+            lines += [*margin, *([*head, *edited, *tail] if span == cut else _take(new, span))]
+        ended = [line.removesuffix(line_ending(line)) + line_ending(moved[0]) for line in lines]
+        yield _Transfer(block._replace(new=wide[cut]), cut, [*head, *base, *tail], ended, spans)
 
 
 def _with_margins(lines: Lines, spans: Iterable[range]) -> Iterator[range]:

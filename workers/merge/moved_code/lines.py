@@ -34,9 +34,13 @@ def begins_definition(lines: Lines, number: int) -> bool:
 
 
 def widen_to_definitions(lines: Lines, span: range) -> range:
+    """Return the lines of the outermost definitions that a span touches, with decorators and comments."""
     start = next((at for at in range(span.start, 0, -1) if begins_definition(lines, at)), 0)
     below = range(max(span.stop, start + 1), len(lines))
-    return range(start, next((at for at in below if begins_definition(lines, at)), len(lines)))
+    stop = next((at for at in below if begins_definition(lines, at)), len(lines))
+    while stop > span.stop and is_blank(lines, stop - 1):
+        stop -= 1
+    return range(start, stop)
 
 
 def has_word(line: bytes) -> bool:

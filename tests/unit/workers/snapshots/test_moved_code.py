@@ -1,5 +1,7 @@
 """What an agent's files hold if one side has moved code that the other has edited, in both roles."""
 
+from textwrap import indent
+
 import pytest
 
 from codeconvoy.workers.merge.moved_code import trees
@@ -50,6 +52,44 @@ def test_a_new_helper_goes_with_the_code_that_uses_it(roles, position):
     files, move = roles.merge(SHOP, PACKAGE, {"shop.py": module(*parts)})
     assert files == {**PACKAGE, "shop/tax.py": module(tax, HELPER) if position == 4 else module(HELPER, tax)}
     assert not move.conflicts
+
+
+@pytest.mark.parametrize("is_above", [True, False])
+def test_a_helper_does_not_get_into_what_the_mover_has_added_to_its_user(roles, is_above):
+    def add_helper(tax):
+        return module(*(HELPER, tax.replace("/ 5", "/ refuse(5)"))[:: 1 if is_above else -1])
+
+    wrapped = f"@cached\n{TAX}\n    # Never reached.\n    raise SystemExit\n"
+    editor = {"shop.py": module(LIMIT, MAIN, CART, add_helper(TAX))}
+    files, _ = roles.merge(SHOP, {**PACKAGE, "shop/tax.py": wrapped.replace("\n", "\r\n")}, editor)
+    assert files == {**PACKAGE, "shop/tax.py": add_helper(wrapped).replace("\n", "\r\n")}
+
+
+def test_a_helper_follows_into_a_file_that_exists(roles):
+    base = {**SHOP, "fees.py": "FEE = 2\n"}
+    mover = {"shop.py": module(LIMIT, MAIN, CART), "fees.py": module("FEE = 2\n", TAX)}
+    tax = TAX.replace("round", "refuse")
+    files, _ = roles.merge(base, mover, {**base, "shop.py": module(LIMIT, HELPER, MAIN, CART, tax)})
+    assert files == {**mover, "fees.py": module("FEE = 2\n", HELPER, tax)}
+
+
+def test_a_helper_is_not_pasted_between_two_methods(roles):
+    mover = {"desk.py": "class Desk:\n" + indent(f"{TAX}\n{MAIN}", "    "), "cart.py": module(CART, LIMIT)}
+    editor = {"shop.py": module(LIMIT, MAIN, CART, TAX.replace("round", "refuse"), HELPER)}
+    files, move = roles.merge(SHOP, mover, editor)
+    assert files == {**edited(mover, "round", "refuse"), "cart.py": module(CART, HELPER, LIMIT)}
+    assert list(move.unmarked) == ["desk.py"]
+
+
+def test_a_new_method_of_a_deleted_class_goes_with_its_neighbour(roles):
+    wrap, ship = CART.removeprefix("class Cart:\n").split("\n\n")
+    clear = "\n    def clear(self):\n        self.count = 0\n"
+    mover = {
+        "a.py": f"class Wrapper:\n    pass\n\n\nif True:\n{wrap}\n",
+        "b.py": module(MAIN, TAX, f"if 1:\n{ship}"),
+    }
+    files, move = roles.merge(SHOP, mover, edited(SHOP, CART, CART + clear))
+    assert (files, move.conflicts) == ({**mover, "b.py": mover["b.py"] + clear}, {})
 
 
 def test_a_function_without_a_user_goes_with_the_first_moved_one(roles):

@@ -153,6 +153,38 @@ def test_a_deletion_that_could_not_follow_leaves_something_to_decide(roles):
     assert files == {**mover, edit.path: roles.conflict(edit.diff) + mover[edit.path]}
 
 
+def test_an_edit_across_the_border_of_moved_code_is_quoted_at_that_code(roles):
+    last = "        return self.count + 4\n"
+    joined = "        amount = self.weigh()\n    if amount:\n"
+    mover = {"shop.py": module(LIMIT, MAIN), "cart.py": CART, "tax.py": TAX}
+    files, move = roles.merge(SHOP, mover, edited(SHOP, f"{last}\n\ndef tax(amount):\n", joined))
+    assert files == {**mover, "cart.py": CART.replace(last, roles.conflict(joined) + last)}
+    [edit] = move.stranded
+    assert (edit.path, edit.line, list(move.conflicts)) == ("cart.py", 8, ["cart.py"])
+    assert "-def tax(amount):\n+        amount" in edit.diff
+
+
+@pytest.mark.parametrize("added", ["# At most.\n", "FEWEST = 1\n\n\n"])
+def test_lines_above_a_moved_line_are_marked_at_it_unless_they_are_a_definition(roles, added):
+    base = {"shop.py": module(MAIN, LIMIT, TAX, CART)}
+    mover = {"shop.py": module(MAIN, TAX.replace("5", "6")), "cart.py": module(CART, LIMIT)}
+    files, _ = roles.merge(base, mover, edited(edited(base, LIMIT, added + LIMIT), "/ 5", "/ 4"))
+    is_comment = added.startswith("#")
+    assert (added in files["shop.py"]) != is_comment
+    assert files["cart.py"] == module(CART, (roles.conflict(added) if is_comment else "") + LIMIT)
+
+
+def test_a_deleted_file_with_markers_is_set_aside_whole(world):
+    parts = {"a.py": MAIN, "b.py": TAX, "c.py": HELPER}
+    base = {"shop.py": module(*parts.values())}
+    marked = "<<<<<<< yours\nA = 1\n=======\nA = 2\n>>>>>>> others\n" + base["shop.py"]
+    assert world.merge(base, parts, {"shop.py": marked})[0] == {**parts, "shop.py~yours": marked}
+
+
+def test_without_a_check_a_merge_that_git_can_do_needs_nobody(roles):
+    assert not roles.merge(SHOP, SPLIT, {"shop.py": module(LIMIT, MAIN, TAX)}, has_check=False)[1].conflicts
+
+
 def test_markers_are_never_drawn_into_markers(roles):
     mover = edited(PACKAGE, "input()", "ask()")
     files, _ = roles.merge(SHOP, mover, edited(edited(SHOP, "100", "500"), "input()", "read()"))

@@ -2,19 +2,22 @@
 
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Iterator, Sequence, Set
+from collections.abc import Iterable, Iterator, Sequence, Set
 
 from codeconvoy.workers.merge.line_diff import LineSpans
 from codeconvoy.workers.merge.moved_code.blocks import find_anchors
 from codeconvoy.workers.merge.moved_code.lines import (
     WORD,
     Lines,
+    begins_definition,
     diff_lines,
     has_word,
     indentation,
     is_blank,
     is_similar,
+    widen_to_definitions,
 )
+from codeconvoy.workers.merge.moved_code.moves import HEADER
 
 
 class Alignment:
@@ -26,6 +29,8 @@ class Alignment:
         hunks = diff_lines(old, _undo_small_edits(old, new))
         self.hunks = [part for hunk in hunks for part in _split_at_bracket(old, new, hunk)]
         self._added = {number for hunk in self.hunks for number in hunk.new}
+        insertions = [hunk.new for hunk in self.hunks if all(is_blank(old, at) for at in hunk.old)]
+        self.inserted = {number for span in insertions for number in span}
 
     def locate(self, position: int) -> range:
         """Return the new lines at a position: none, an insertion, or those that could lie on either side."""
@@ -126,15 +131,14 @@ def find_cuts(edit: Alignment, blocks: Sequence[range], *, is_deleted: bool) -> 
     """
     old = edit.old
     new = edit.new
-    inserted = {at for hunk in edit.hunks if all(is_blank(old, line) for line in hunk.old) for at in hunk.new}
     cuts = []
     for block in blocks:
         above = edit.locate(block.start)
         below = edit.locate(block.stop)
-        if inserted.issuperset([*above, *below]):
+        if edit.inserted.issuperset([*above, *below]):
             cuts.append(LineSpans(block, range(edit.locate_start(block.start), below.start)))
     moved = {number for cut in cuts for number in cut.new}
-    free = (inserted | {number for number, line in enumerate(new) if line.isspace()}) - moved
+    free = (edit.inserted | {number for number, line in enumerate(new) if line.isspace()}) - moved
     reached = 0
     for block, cut in cuts:
         stop = _extend_down(new, cut.stop, free, moved, is_deleted=is_deleted)
@@ -146,6 +150,36 @@ def find_cuts(edit: Alignment, blocks: Sequence[range], *, is_deleted: bool) -> 
             yield LineSpans(block, range(filled[0], filled[-1] + 1) if filled else _at(stop))
 
 
+def find_new_definitions(
+    path: str, edit: Alignment, cuts: Sequence[range], *, is_deleted: bool
+) -> Iterator[tuple[range, list[range]]]:
+    """Yield each new definition that has to leave the file, and the cuts that it can join, the best first.
+
+    It joins its users, unless the staying code is one. If the file is deleted, it may also join a neighbour.
+    """
+    from codeconvoy.workers.merge.moved_code.imports import find_bound  # needs a parser
+
+    new = edit.new
+    staying = set(range(len(new))).difference(*cuts)
+    free = staying & edit.inserted
+    for start in sorted(at for at in free if begins_definition(new, at)):
+        span = widen_to_definitions(new, range(start, start))
+        if not all(at in free or is_blank(new, at) for at in span):
+            continue
+        is_code = any(has_word(new[at]) and not HEADER.match(new[at]) for at in span)
+        names = {name.encode() for name in find_bound(path, new[start : span.stop]) if is_code}
+        users = [cut for cut in cuts if names & _find_words(new, cut)]
+        if is_deleted:
+            above = [cut for cut in reversed(cuts) if cut.start <= start]
+            yield span, [*users, *above, *(cuts if is_code else ())]
+        elif names.isdisjoint(_find_words(new, staying.difference(span))):
+            yield span, users
+
+
+def _find_words(lines: Lines, numbers: Iterable[int]) -> set[bytes]:
+    return {word for number in numbers for word in WORD.findall(lines[number])}
+
+
 def _extend_down(lines: Lines, stop: int, free: Set[int], moved: Set[int], *, is_deleted: bool) -> int:
     """Return the end of a block with the new lines that belong to it, such as a further method."""
     start = stop
@@ -153,8 +187,8 @@ def _extend_down(lines: Lines, stop: int, free: Set[int], moved: Set[int], *, is
     while number in free:
         if not is_blank(lines, number):
             parent = _find_parent(lines, number)
-            belongs = number == stop if parent is None else parent in moved or parent >= start
-            if not (belongs or is_deleted):
+            belongs = number == stop if parent is None else parent in moved or parent >= start or is_deleted
+            if not belongs:
                 break
             stop = number + 1
         number += 1

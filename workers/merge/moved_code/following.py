@@ -1,15 +1,16 @@
 """Makes the moves of each side in the base and in the other side, too."""
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import groupby
+from itertools import groupby, takewhile
 from typing import NamedTuple
 
 from codeconvoy.workers.merge.file_history import split_lines
 from codeconvoy.workers.merge.markers import has_conflict
-from codeconvoy.workers.merge.moved_code.cuts import Alignment, find_cuts
-from codeconvoy.workers.merge.moved_code.lines import Lines, diff_lines, is_blank
+from codeconvoy.workers.merge.moved_code.cuts import Alignment, find_cuts, find_new_definitions
+from codeconvoy.workers.merge.moved_code.lines import Lines, diff_lines, is_blank, widen_to_definitions
 from codeconvoy.workers.merge.moved_code.moves import Files, MovedBlock, find_moved_blocks
-from codeconvoy.workers.merge.moved_code.restyling import restyle
+from codeconvoy.workers.merge.moved_code.restyling import line_ending, restyle
 from codeconvoy.workers.merge.sides import Sides
 
 MAX_FILE_BYTES = 1024 * 1024
@@ -29,6 +30,8 @@ class _Transfer(NamedTuple):
     """The lines to paste into the base."""
     edited: Lines
     """The lines to paste into the editor's side."""
+    definitions: Sequence[range] = ()
+    """The editor's new definitions that go with the block."""
 
 
 def follow_moves(files: Mapping[str, Sides]) -> Mapping[str, Sides]:
@@ -38,8 +41,7 @@ def follow_moves(files: Mapping[str, Sides]) -> Mapping[str, Sides]:
 
 def rewrite_sides(files: Mapping[str, Sides]) -> tuple[dict[str, Sides], dict[str, str]]:
     """Return the result of `follow_moves`, and what has not followed, such as an import, by path."""
-    files = {path: sides for path, sides in files.items() if all(map(_is_plain_text, filter(None, sides)))}
-    base, ours, theirs = (_read_version(files, side) for side in range(3))
+    base, ours, theirs = (read_version(files, side) for side in range(3))
     flaws: dict[str, str] = {}
     blocks = [*_repeat_moves(base, ours, theirs, flaws), *_repeat_moves(base, theirs, ours, flaws)]
     paths = sorted({path for block in blocks for path in (block.source, block.target)} | flaws.keys())
@@ -49,12 +51,14 @@ def rewrite_sides(files: Mapping[str, Sides]) -> tuple[dict[str, Sides], dict[st
     return rewritten, flaws
 
 
-def _is_plain_text(content: bytes) -> bool:
-    return len(content) <= MAX_FILE_BYTES and b"\0" not in content and not has_conflict(content)
+def is_plain_text(sides: Sides) -> bool:
+    texts = filter(None, sides)
+    return not any(len(text) > MAX_FILE_BYTES or b"\0" in text or has_conflict(text) for text in texts)
 
 
-def _read_version(files: Mapping[str, Sides], side: int) -> _Version:
-    return {path: split_lines(text) for path, sides in files.items() if (text := sides[side]) is not None}
+def read_version(files: Mapping[str, Sides], side: int) -> _Version:
+    texts = {path: sides[side] for path, sides in files.items() if is_plain_text(sides)}
+    return {path: split_lines(text) for path, text in texts.items() if text is not None}
 
 
 def _join_lines(given: Sides, versions: Iterable[Lines | None]) -> Sides:
@@ -77,7 +81,8 @@ def _repeat_moves(
     for source in uncut:
         leaving = [transfer for transfer in transfers if transfer.block.source == source]
         base[source] = _cut(base[source], [transfer.block.old for transfer in leaving])
-        editor[source] = _cut(editor[source], [transfer.cut for transfer in leaving])
+        cuts = [cut for transfer in leaving for cut in (transfer.cut, *transfer.definitions)]
+        editor[source] = _cut(editor[source], sorted(cuts, key=lambda cut: cut.start))
     transfers.sort(key=lambda transfer: (transfer.block.target, transfer.block.new.start))
     for target, group in groupby(transfers, key=lambda transfer: transfer.block.target):
         arriving = list(group)
@@ -119,10 +124,16 @@ def _plan_transfers(base: Files, mover: Files, editor: Files, flaws: dict[str, s
         is_reordered = any(block.target == source for block in blocks.values())
         if source in mover and not is_reordered and all(map(near.isdisjoint, blocks)):
             continue
-        for lines, cut in find_cuts(Alignment(old, new), list(blocks), is_deleted=source not in mover):
+        edit = Alignment(old, new)
+        cuts = list(find_cuts(edit, list(blocks), is_deleted=source not in mover))
+        transfers = []
+        for lines, cut in cuts:
             block = blocks[lines]
             if texts := restyle(_take(old, lines), _take(new, cut), _take(mover[block.target], block.new)):
-                yield _Transfer(blocks.pop(lines), cut, *texts)
+                transfers.append(_Transfer(blocks.pop(lines), cut, *texts))
+        spans = [cut.new for cut in cuts]
+        definitions = find_new_definitions(source, edit, spans, is_deleted=source not in mover)
+        yield from _add_definitions(transfers, definitions, new, mover)
         removed = {at for hunk in hunks for at in hunk.old if not is_blank(old, at)}
         if missed := {block.target for block in blocks.values() if not removed.isdisjoint(block.old)} - {
             source
@@ -134,6 +145,35 @@ def _plan_transfers(base: Files, mover: Files, editor: Files, flaws: dict[str, s
 
 def _take(lines: Lines, span: range) -> Lines:
     return lines[span.start : span.stop]
+
+
+def _add_definitions(
+    transfers: Sequence[_Transfer], definitions: Iterable[tuple[range, list[range]]], new: Lines, mover: Files
+) -> Iterator[_Transfer]:
+    """Give each new definition to the first of its cuts whose block shares no definition with another."""
+    wide = {each.cut: widen_to_definitions(mover[each.block.target], each.block.new) for each in transfers}
+    owners = Counter((each.block.target, at) for each in transfers for at in wide[each.cut])
+    alone = {
+        each.cut
+        for each in transfers
+        if each.cut and all(owners[each.block.target, at] == 1 for at in wide[each.cut])
+    }
+    hosts = {span: next(filter(alone.__contains__, cuts), None) for span, cuts in definitions}
+    for transfer in transfers:
+        block, cut, base, edited, _ = transfer
+        if not (spans := [span for span, host in hosts.items() if host == cut]):
+            yield transfer
+            continue
+        # The mover may have added lines to the definition, such as a decorator. Nothing must get in between.
+        moved = mover[block.target]
+        head = moved[wide[cut].start : block.new.start]
+        tail = moved[block.new.stop : wide[cut].stop]
+        lines: list[bytes] = []
+        for span in sorted([cut, *spans], key=lambda span: span.start):
+            margin = takewhile(bytes.isspace, reversed(new[: span.start])) if lines else ()
+            lines += [*margin, *([*head, *edited, *tail] if span == cut else _take(new, span))]
+        ended = [line.removesuffix(line_ending(line)) + line_ending(moved[0]) for line in lines]
+        yield _Transfer(block._replace(new=wide[cut]), cut, [*head, *base, *tail], ended, spans)
 
 
 def _with_margins(lines: Lines, spans: Iterable[range]) -> Iterator[range]:

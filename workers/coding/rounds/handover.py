@@ -70,6 +70,9 @@ class Handover:
             edits |= await self._label_markers(edits, {*conflicts, *moved.to_confirm})
         request = self._write_request(edits, conflicts)
         places = await asyncio.to_thread(quote_places, [*self._list_merged(edits, former)])
+        changed = {path for change in changes.values() for path in (*change.paths, *change.deleted)}
+        shared = {*changed.intersection(read), *moved.followed}
+        successors = {path: targets for path, targets in moved.successors.items() if path in shared}
         diffs = ""
         if not (request and places):  # else the places have the lines that matter
             # The diff of a file whose code has moved would lead the agent to port it again.
@@ -78,7 +81,7 @@ class Handover:
         is_strong = self._run.task.terms.consistency is Consistency.STRONG
         news = paragraphs(
             places,
-            messages.moved_code_message(moved.successors),
+            messages.moved_code_message(successors, has_conflicts=bool(conflicts)),
             messages.changes_message(changes, must_read=is_strong),
             diffs,
         )

@@ -256,15 +256,16 @@ def changes_message(changes: OtherChanges, *, must_read: bool = False) -> str:
     return f"{heading}\n{list_changes(changes)}"
 
 
-def moved_code_message(successors: Mapping[str, Sequence[str]]) -> str:
+def moved_code_message(successors: Mapping[str, Sequence[str]], *, has_conflicts: bool) -> str:
     """Give the present names of files whose code has moved; empty if there are none."""
     moves = [f"from {path} to {listed(targets)}" for path, targets in sorted(successors.items())]
     if not moves:
         return ""
     more = f"; and from {len(moves) - MAX_MOVES} more files" if len(moves) > MAX_MOVES else ""
+    edits = "Except as stated above, the edits" if has_conflicts else "The edits"
     return (
-        f"Code has moved {'; '.join(moves[:MAX_MOVES])}{more}. The edits of both sides have moved with it, "
-        "so don't apply them again, and use the new paths from now on."
+        f"Code has moved {'; '.join(moves[:MAX_MOVES])}{more}. {edits} of both sides have moved with it, "
+        "so don't apply them again."
     )
 
 

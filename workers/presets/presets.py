@@ -89,6 +89,15 @@ class Personal(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     """Settings files of the home or of `directory` that are only searched for the `omitted` settings."""
     omitted: Mapping[str, OmittedSetting] = {}
     """The settings that stay behind, by the name that users are shown."""
+    irrelevant: tuple[str, ...] = ()
+    """Globs for the keys, and for variables as `env.NAME`, that an agent does not miss.
+
+    Users are told of every other one that is not copied, so that a program's new setting is noticed.
+    """
+    variable_prefixes: tuple[str, ...] = ()
+    """The prefixes by which the program's variables are found in the user's shell."""
+    session_variable: str = ""
+    """Set in a shell that the program has started. Its variables there are not the user's settings."""
 
 
 class Instructions(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

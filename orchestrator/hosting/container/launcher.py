@@ -36,6 +36,7 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.git.command import read_config
 from codeconvoy.workers.git.identity import choose_identity
+from codeconvoy.workers.presets.presets import of_all_presets
 from codeconvoy.workers.run_program import run_program
 
 PORTS = 16

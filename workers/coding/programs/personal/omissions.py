@@ -1,6 +1,7 @@
 """Names the parts of a user's setup that their agent does not get. No value of a setting is shown."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from fnmatch import fnmatchcase
 from typing import Any, NamedTuple
 
 import jmespath
@@ -8,8 +9,10 @@ import jmespath
 from codeconvoy.workers.presets.presets import Personal
 
 _NAMES_SHOWN = 4
-_CONNECTION_PREFIXES = ("ANTHROPIC_", "CLAUDE_CODE_USE_", "CLAUDE_CODE_OAUTH_", "AWS_")
-"""The prefixes of variables that choose the model's server, which the worker applies itself."""
+_OTHER_SETTINGS = "settings"
+_VARIABLES = "variables"
+_SHOWN_IN_FULL = (_OTHER_SETTINGS, _VARIABLES)
+"""A user knows their servers and plugins, but can't guess which of their settings are left out."""
 
 
 class Omission(NamedTuple):
@@ -29,10 +32,42 @@ def omitted_settings(
             yield from (Omission(kind, name, omitted.remedy) for name, value in entries.items() if value)
         elif entries:
             yield Omission(kind, "", omitted.remedy)
+    yield from _omitted_variables(personal, settings.get("env") or (), shared_variables)
+
+
+def omitted_shell_variables(
+    personal: Personal, environment: Mapping[str, str], shared_variables: Collection[str]
+) -> Iterator[Omission]:
+    if personal.session_variable not in environment:
+        names = [name for name, value in environment.items() if value]
+        own = sorted(name for name in names if name.startswith(personal.variable_prefixes))
+        yield from _omitted_variables(personal, own, shared_variables)
+
+
+def _omitted_variables(
+    personal: Personal, names: Iterable[str], shared_variables: Collection[str]
+) -> Iterator[Omission]:
     passed = {*personal.variables, *shared_variables}
-    for name in settings.get("env") or ():
-        if name not in passed and not name.startswith(_CONNECTION_PREFIXES):
-            yield Omission("variables", name, "set them in CONVOY_SANDBOX_VARIABLES")
+    for name in names:
+        if name not in passed and not _is_irrelevant(personal, f"env.{name}"):
+            yield Omission(_VARIABLES, name, "set them in CONVOY_SANDBOX_VARIABLES")
+
+
+def other_settings(personal: Personal, settings: Mapping[str, Any]) -> Iterator[Omission]:
+    """Yield the keys that the preset does not know. They are not copied, since they may hold secrets."""
+    known = {"env", *personal.keys, *(omitted.key for omitted in personal.omitted.values())}
+    split_tables = {key.partition(".")[0] for key in known if "." in key}
+    for name, value in settings.items():
+        keys = [name]
+        if name in split_tables and isinstance(value, dict):
+            keys = [f"{name}.{inner}" for inner in value]
+        for key in keys:
+            if key not in known and not _is_irrelevant(personal, key):
+                yield Omission(_OTHER_SETTINGS, key, f"commit them in {personal.project_settings[0]}")
+
+
+def _is_irrelevant(personal: Personal, key: str) -> bool:
+    return any(fnmatchcase(key, glob) for glob in personal.irrelevant)
 
 
 def committed_entries(
@@ -43,6 +78,9 @@ def committed_entries(
         for settings in read_committed(omitted.project_file) if omitted.project_file else ():
             if isinstance(entries := jmespath.search(omitted.key, settings), dict):
                 yield from (Omission(kind, name, omitted.remedy) for name in entries)
+    for settings in read_committed(personal.project_settings[0]) if personal.project_settings else ():
+        if isinstance(settings, dict):
+            yield from other_settings(personal, settings)
 
 
 def describe_omissions(omissions: Iterable[Omission]) -> str:
@@ -52,8 +90,9 @@ def describe_omissions(omissions: Iterable[Omission]) -> str:
         groups.setdefault((kind, remedy), []).append(name)
     parts = []
     for (kind, remedy), names in groups.items():
-        subject = f"{kind} {', '.join(names[:_NAMES_SHOWN])}".strip()
-        if len(names) > _NAMES_SHOWN:
-            subject += f" and {len(names) - _NAMES_SHOWN} more"
+        shown = names if kind in _SHOWN_IN_FULL else names[:_NAMES_SHOWN]
+        subject = f"{kind} {', '.join(shown)}".strip()
+        if len(names) > len(shown):
+            subject += f" and {len(names) - len(shown)} more"
         parts.append(f"{subject} ({remedy})")
     return "; ".join(parts)

@@ -52,10 +52,13 @@ DATA = "/var/lib/codeconvoy"
 
 _TOOL_VARIABLES = "|".join(gather(lambda ecosystem: ecosystem.container_variables))
 _TOOL_FOLDERS = "|".join(gather(lambda ecosystem: ecosystem.host_variables))
+_AGENT_VARIABLES = "|".join(
+    of_all_presets(lambda preset: preset.personal.variables if preset.personal else ())
+)
 _PASSED = re.compile(
     r"(?:CONVOY|ANTHROPIC|CLAUDE_CODE|CODEX|OPENAI|GEMINI|GOOGLE|GCLOUD|CLOUD_ML|VERTEX|AWS|AZURE)_\w+"
     r"|(?:GH|GL|GITHUB|GITLAB|GITEA|OTEL)_\w+|\w+_(?:KEY|TOKEN|BASE_URL|CUSTOM_HEADERS)|CI_SERVER_URL"
-    rf"|{_TOOL_VARIABLES}|(?i:(?:https?|all|no)_proxy)"
+    rf"|{_TOOL_VARIABLES}|{_AGENT_VARIABLES}|(?i:(?:https?|all|no)_proxy)"
     r"|GIT_(?:AUTHOR|COMMITTER)_(?:NAME|EMAIL)|EMAIL|USER|TERM|COLORTERM|NO_COLOR|COLUMNS|TZ|CI"
 )
 _NOT_PASSED = re.compile(rf"CONVOY_(?:DATA|CACHE)|CODEX_HOME|{_TOOL_FOLDERS}")

@@ -260,6 +260,7 @@ def test_a_small_vm_is_named_with_the_command_that_enlarges_it(machine):
 def test_the_container_gets_accounts_and_mirrors_but_not_the_paths_of_this_machine():
     passed = {"CORP_API_KEY": "k", "https_proxy": "p", "CONVOY_SANDBOX_VARIABLES": "DB, A=1", "DB": "d"}
     passed |= dict.fromkeys(("CORP_CUSTOM_HEADERS", "PIP_INDEX_URL", "npm_config_registry", "GOPRIVATE"), "x")
+    passed["ENABLE_PROMPT_CACHING_1H"] = "1"
     own = {"HOME": "/Users/a", "PATH": "/opt/bin", "CONVOY_DATA": "/x", "CODEX_HOME": "/c", "JAVA_HOME": "/j"}
     tree = Path("/Users/a/tree")
     git = {"author.name": "A", "core.hookspath": "/h"}

@@ -566,6 +566,17 @@ class TurnBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """None for the worker's first turn in this round, whose cause only the job knows."""
 
 
+class CacheExpired(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CacheExpired"):
+    """A coding agent's call has paid for its conversation again, since a wait has outlasted the cache."""
+
+    task_id: str
+    expiry_id: str
+    nano_usd: int
+    """The billionths of a dollar that a warm cache would have saved. `CallEnded` includes them."""
+    is_of_earlier_turn: bool
+    """The wait was between two turns. Otherwise the worker has held a request back."""
+
+
 class PullLinked(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PullLinked"):
     """`convoy publish` has opened the job's pull request, or pushed to it, after the job's end."""
 
@@ -649,6 +660,7 @@ FactPayload = (
     | TurnBegun
     | ClaimAnswered
     | GroupFact
+    | CacheExpired
 )
 
 

@@ -1,5 +1,7 @@
-"""The reasons for which a coding agent gets a turn."""
+"""The reasons for which a coding agent gets a turn, and what turns cost."""
 
+from collections import Counter
+from collections.abc import Mapping
 from enum import StrEnum
 
 import msgspec
@@ -36,3 +38,17 @@ class TurnCause(msgspec.Struct, frozen=True):
 
     reason: TurnReason
     paths: tuple[str, ...] = ()
+
+
+class TurnCosts(msgspec.Struct, frozen=True, kw_only=True):
+    """The cost of a task's or a job's turns in billionths of a dollar, by `TurnReason`."""
+
+    calls: Mapping[str, int] = {}
+    expired_caches: Mapping[str, int] = {}
+    """The part of `calls` that was paid because a cache had expired while the fleet waited."""
+
+    def __add__(self, other: "TurnCosts") -> "TurnCosts":
+        return TurnCosts(
+            calls=dict(Counter(self.calls) + Counter(other.calls)),
+            expired_caches=dict(Counter(self.expired_caches) + Counter(other.expired_caches)),
+        )

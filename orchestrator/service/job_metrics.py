@@ -16,7 +16,7 @@ from typing_extensions import override
 
 from codeconvoy.orchestrator.service.owner_metrics import OwnerMetrics
 from codeconvoy.schemas.answers import AnswerKind
-from codeconvoy.schemas.budget import used_share
+from codeconvoy.schemas.budget import NANO, used_share
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.life_cycle.preflight import is_preflight
 from codeconvoy.schemas.job.life_cycle.submission_replies import was_refused
@@ -31,7 +31,7 @@ from codeconvoy.schemas.job.state import (
 )
 from codeconvoy.schemas.job.work_kinds import queue_of
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.paid_turns import TurnReason
+from codeconvoy.schemas.paid_turns import TurnCosts, TurnReason
 from codeconvoy.schemas.queues import queue_name, split_queue
 from codeconvoy.schemas.results import Checked, Reviewed, Tested
 from codeconvoy.workers.runtime.engine.fold_consumer import Changes, Observer
@@ -108,6 +108,10 @@ class JobMetrics(Collector, Observer[JobState]):
         self._checks = counter("checks", "Runs of jobs' own checks, by outcome", outcome=outcomes)
         self._rejections = counter("gate_rejections", "Proposals that a gate has sent back")
         self._turns = counter("turns", "Turns of coding agents, by reason", reason=tuple(TurnReason))
+        text = "Dollars that turns of coding agents have cost, by reason"
+        self._turn_cost = counter("turn_cost_usd", text, reason=tuple(TurnReason))
+        text = "Dollars of that cost that were paid because a cache expired while the fleet waited"
+        self._cache_cost = counter("expired_cache_cost_usd", text, reason=tuple(TurnReason))
         self._owners = OwnerMetrics()
         registry.register(self)
 
@@ -191,6 +195,7 @@ class JobMetrics(Collector, Observer[JobState]):
                 self._count_task(now, after.pool)
         if after.tally is not before.tally:
             self._count_tally(before.tally, after.tally)
+        self._count_costs(before.turn_costs, after.turn_costs)
         if after.ended and not before.ended:
             seconds = (after.updated_at - after.submitted_at) / 1_000
             self._seconds.labels(after.status).observe(max(0.0, seconds))
@@ -211,6 +216,12 @@ class JobMetrics(Collector, Observer[JobState]):
             case Checked(passed=passed):
                 verdict = "passed" if passed else "failed"
                 self._checks.labels(verdict).inc()
+
+    def _count_costs(self, before: TurnCosts, after: TurnCosts) -> None:
+        for reason, nano_usd in _increases(before.calls, after.calls):
+            self._turn_cost.labels(reason).inc(nano_usd / NANO)
+        for reason, nano_usd in _increases(before.expired_caches, after.expired_caches):
+            self._cache_cost.labels(reason).inc(nano_usd / NANO)
 
     def _count_tally(self, before: Tally, after: Tally) -> None:
         self._conflicts.inc(after.conflicts - before.conflicts)

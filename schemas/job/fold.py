@@ -51,9 +51,10 @@ from codeconvoy.schemas.job.timing.deadlines import (
     on_waiting,
 )
 from codeconvoy.schemas.job.timing.pauses import note_running, on_paused
-from codeconvoy.schemas.job.turn_counts import on_turn_begun
+from codeconvoy.schemas.job.turn_counts import count_turn_cost, on_cache_expired, on_turn_begun
 from codeconvoy.schemas.job_facts import (
     ApplyRefused,
+    CacheExpired,
     CallBegun,
     CallEnded,
     CancelRequested,
@@ -134,7 +135,7 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
         return _on_heartbeat(step, payload)
     # Facts that come after the end count, but the time of the end stays.
     updated_at = job.updated_at if job.ended else max(job.updated_at, fact.timestamp)
-    if isinstance(payload, CallBegun | CallEnded | TurnBegun):
+    if isinstance(payload, CallBegun | CallEnded | TurnBegun | CacheExpired):
         _on_spending(step, payload, fact.timestamp)
     elif isinstance(payload, _WithoutPasses):
         _on_fact_without_passes(step, payload)
@@ -250,13 +251,15 @@ def _on_queued(step: Step, queued: Queued) -> None:
             stack_next(step, queued.task_id)
 
 
-def _on_spending(step: Step, fact: CallBegun | CallEnded | TurnBegun, timestamp: int) -> None:
+def _on_spending(step: Step, fact: CallBegun | CallEnded | TurnBegun | CacheExpired, timestamp: int) -> None:
     """Count a turn, or what a model call costs, also if that is known only after the job's end."""
     if step.job.spec is None:
         return
     ledger = step.job.ledger
     if isinstance(fact, TurnBegun):
         on_turn_begun(step, fact)
+    elif isinstance(fact, CacheExpired):
+        on_cache_expired(step, fact)
     elif isinstance(fact, CallBegun):
         begun = budget.began(ledger, fact.call_id, fact.worst, timestamp, fact.task_id, fact.estimate)
         step.change(ledger=begun)
@@ -264,5 +267,6 @@ def _on_spending(step: Step, fact: CallBegun | CallEnded | TurnBegun, timestamp:
             stop_if_over_limit(step, fact.task_id, fact.round)
     elif (call := ledger.open.get(fact.call_id)) is not None:
         step.change(ledger=budget.ended(ledger, fact.call_id, fact.spent, fact.assumed))
+        count_turn_cost(step, call.task_id, fact.spent.nano_usd)
         count_call(step, call.task_id, fact.spent)
         count_goal_cost(step, call.task_id, fact.spent)

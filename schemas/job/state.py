@@ -25,6 +25,7 @@ from codeconvoy.schemas.job_facts import ApplyRefused, JobStatus, MergeBegun, Qu
 from codeconvoy.schemas.job_purpose import JobPurpose
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage, new_rule
+from codeconvoy.schemas.paid_turns import TurnCosts
 from codeconvoy.schemas.persistent_map import PersistentHeap, PersistentMap
 from codeconvoy.schemas.project_setup import ProjectSetup
 from codeconvoy.schemas.proposals import MAX_CONTESTED, Terms
@@ -490,6 +491,7 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
 
     tally: Tally = Tally()
     ledger: Ledger = Ledger()
+    turn_costs: TurnCosts = TurnCosts()
     usd: float = 0.0
     """The cost that rounds have reported, for a pull request or a campaign. Stopped ones report none."""
     forgotten_usd: Mapping[str, float] = {}

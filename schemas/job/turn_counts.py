@@ -1,4 +1,4 @@
-"""Counts the turns of a job's coding agents, by reason and by file. No rule of the fold reads the counts.
+"""Counts the turns of a job's coding agents, and their cost. No rule of the fold reads the counts.
 
 Rounds would be the wrong measure: one can have several turns, or none. So a worker reports each start of an
 agent's program. It knows the cause of a further turn in its round, and the job knows that of the first:
@@ -8,6 +8,8 @@ agent's program. It knows the cause of a further turn in its round, and the job 
     RoundAnswered: urls.py conflicts
     TurnBegun                          conflict, urls.py
     TurnBegun, by another worker       restart
+
+The cost of a call counts for the turn that has begun last when the call ends.
 """
 
 from collections import Counter
@@ -15,14 +17,16 @@ from collections import Counter
 from msgspec.structs import replace
 
 from codeconvoy.schemas.answers import Answer, AnswerKind
-from codeconvoy.schemas.job.state import TaskState
+from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step, more
-from codeconvoy.schemas.job_facts import TurnBegun
-from codeconvoy.schemas.paid_turns import MAX_TURN_PATHS, TurnCause, TurnReason
+from codeconvoy.schemas.job_facts import CacheExpired, TurnBegun
+from codeconvoy.schemas.paid_turns import MAX_TURN_PATHS, TurnCause, TurnCosts, TurnReason
 from codeconvoy.schemas.tasks import CarryWork, EditWork
 
 MAX_COUNTED_FILES = 100
 _RESTART = TurnCause(TurnReason.RESTART)
+_STARTED_BY_USER = (TurnReason.FIRST, TurnReason.MESSAGE)
+"""Before such a turn the conversation has waited for its user, as in a follow-up job."""
 
 
 def note_next_cause(state: TaskState, answer: Answer) -> TaskState:
@@ -57,7 +61,7 @@ def on_turn_begun(step: Step, fact: TurnBegun) -> None:
     if state is None or fact.turn_id == state.paid_turns.latest:
         return
     cause = _find_cause(state, fact)
-    paid_turns = state.paid_turns.updated(latest=fact.turn_id)
+    paid_turns = state.paid_turns.updated(latest=fact.turn_id, reason=cause.reason)
     if fact.round == state.task.round:
         paid_turns = paid_turns.updated(next_cause=_RESTART)
     step.put_task(replace(state, paid_turns=paid_turns))
@@ -81,3 +85,26 @@ def _find_cause(state: TaskState, fact: TurnBegun) -> TurnCause:
     if cause.reason is TurnReason.MESSAGE and not state.unread and state.task.feedback:
         return TurnCause(TurnReason.REVIEW)  # of a change that has landed
     return cause
+
+
+def count_turn_cost(step: Step, task_id: str, nano_usd: int) -> None:
+    state = step.tasks.get(task_id)
+    # While a proposal is merged, the task's calls are the merger's.
+    if state and state.paid_turns.reason and nano_usd and state.status is not TaskStatus.MERGING:
+        _add_costs(step, state, TurnCosts(calls={state.paid_turns.reason.value: nano_usd}))
+
+
+def on_cache_expired(step: Step, fact: CacheExpired) -> None:
+    state = step.tasks.get(fact.task_id)
+    if state is None or fact.expiry_id == state.paid_turns.latest_expiry:
+        return
+    reason = state.paid_turns.reason
+    if reason is None or (fact.is_of_earlier_turn and reason in _STARTED_BY_USER):
+        return
+    state = replace(state, paid_turns=state.paid_turns.updated(latest_expiry=fact.expiry_id))
+    _add_costs(step, state, TurnCosts(expired_caches={reason.value: fact.nano_usd}))
+
+
+def _add_costs(step: Step, state: TaskState, added: TurnCosts) -> None:
+    step.put_task(replace(state, paid_turns=state.paid_turns.updated(costs=state.paid_turns.costs + added)))
+    step.change(turn_costs=step.job.turn_costs + added)

@@ -330,6 +330,15 @@ class Spending(Shape):
     seconds: float = "The total duration of the calls; counted only if the job has a budget."
     calls: int = "The number of calls; counted only if the job has a budget."
     assumed_usd: float = "The part of `usd` that is assumed, because a price or the usage was unknown."
+    turns_usd: dict[str, float] = (
+        "The part of `usd` that coding agents have spent, by the reason for the turn."
+    )
+    further_turns_usd: float = (
+        "The cost of all turns except `first`, `message` and `helper`, without `expired_caches_usd`."
+    )
+    expired_caches_usd: float = (
+        "The part of `usd` that was paid because caches expired while the fleet waited."
+    )
 
 
 class Tally(Shape, source=state.Tally):

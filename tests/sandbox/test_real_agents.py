@@ -13,8 +13,9 @@ from codeconvoy.orchestrator.views.tasks.drafts import read_draft
 from codeconvoy.orchestrator.views.tasks.timeline import Timeline
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.workers.coding.wording.first_message import OTHER_GOALS, RULES
+from codeconvoy.workers.llm.proxy import agent_calls
 from tests.support.agents.agent_roles import COSTLY, KEYS, REAL_ROLES, SED_ROLE, real_roles, sed
-from tests.support.models.agent_model import Held, editor, perform, prompts_in, results
+from tests.support.models.agent_model import Held, call_shell, editor, perform, prompts_in, results
 from tests.support.models.llm_server import Asked, Fault, ModelServer, status
 from tests.support.models.llm_shapes import Said
 from tests.support.processes.agent_jobs import FILES, KEY, Place, activity, authors, state_of
@@ -345,6 +346,23 @@ def test_an_agent_that_polls_a_build_and_then_heeds_the_notice_of_a_loop_finishe
     for notice in notices.values():
         assert "cat old.txt" in notice
         assert "notes.txt" not in notice
+
+
+@pytest.mark.parametrize("role", REAL_ROLES)
+def test_a_further_turn_and_its_expired_cache_are_priced(place, monkeypatch, role):
+    def answer(asked):
+        said = call_shell(asked, "date > fixed.txt") if len(place.server.asked) == 3 else editor(asked)
+        return replace(said, usage=(20_000, 0, 0), written=20_000)
+
+    # Every call finds its cache expired, but only one of them has waited for the fleet.
+    monkeypatch.setattr(agent_calls, "CACHE_SECONDS", 0.001)
+    place.server.model = answer
+    check = "test ! -e now.txt || test -e fixed.txt"
+    ended = place.fleet.run_job(place.job({"role": role, "goal": "RUN date > now.txt"}, check=check))
+    spent = ended["spent"]
+    assert spent["turns_usd"] == pytest.approx({"first": 0.15, "check": 0.15})
+    assert spent["expired_caches_usd"] == pytest.approx(0.015)
+    assert spent["further_turns_usd"] == pytest.approx(0.135)
 
 
 def test_diff_shows_the_edits_of_a_running_agent_long_before_a_checkpoint_is_due(place):

@@ -45,6 +45,8 @@ class InputSize:
     """An upper bound on the tokens of the request's new parts."""
     is_cached: bool = False
     """The server is expected to have the earlier request in its cache."""
+    cached_until: float = 0.0
+    """When that request leaves the cache at the earliest, in seconds since the epoch; 0: it never got in."""
 
 
 _TOO_MANY = 2**40

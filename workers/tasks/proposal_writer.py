@@ -10,6 +10,7 @@ from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.attachments import NO_WORKSPACE, Upload
 from codeconvoy.schemas.errors import TooLarge
 from codeconvoy.schemas.job_facts import (
+    CacheExpired,
     FactPayload,
     JobFact,
     RefMoved,
@@ -155,6 +156,17 @@ class ProposalWriter:
         turn_id = ids.derived("turn", task.task_id, task.round, self.source, self.now())
         begun = TurnBegun(task_id=task.task_id, round=task.round, turn_id=turn_id, cause=cause)
         await self._report(task, turn_id, begun)
+
+    async def report_expired_cache(self, task: Task, nano_usd: int, is_of_earlier_turn: bool) -> None:
+        """Write to the log of a task's job what a call has paid for an expired cache."""
+        expiry_id = ids.derived("expired cache", task.task_id, self.source, self.now())
+        expired = CacheExpired(
+            task_id=task.task_id,
+            expiry_id=expiry_id,
+            nano_usd=nano_usd,
+            is_of_earlier_turn=is_of_earlier_turn,
+        )
+        await self._report(task, expiry_id, expired)
 
     async def report_pause(self, task: Task, pause: WorkPaused) -> None:
         """Write to the log of a task's job that its deadlines are to wait."""

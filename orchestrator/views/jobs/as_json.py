@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec.structs import asdict
 
 from codeconvoy.orchestrator.fleet.client_records import current_audience
+from codeconvoy.orchestrator.views.jobs.avoidable_cost import expired_caches_usd, further_turns_usd
 from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
@@ -156,7 +157,7 @@ def _campaign_json(campaign: CampaignView | None) -> dict[str, Any] | None:
     }
 
 
-def _spent_json(view: JobView) -> dict[str, float] | None:
+def _spent_json(view: JobView) -> dict[str, Any] | None:
     """Return the ledger in the units of a budget. A call whose cost is unknown counts with its worst case."""
     job = view.job
     usd = job_cost(job, view.usd)
@@ -169,6 +170,9 @@ def _spent_json(view: JobView) -> dict[str, float] | None:
         "seconds": total.ms / 1000,
         "calls": job.ledger.calls,
         "assumed_usd": sum(job.ledger.assumed.values()) / NANO,
+        "turns_usd": {reason: nano_usd / NANO for reason, nano_usd in job.turn_costs.calls.items()},
+        "further_turns_usd": further_turns_usd(job.turn_costs),
+        "expired_caches_usd": expired_caches_usd(job.turn_costs),
     }
 
 

@@ -17,7 +17,7 @@ from codeconvoy.schemas.group_records import FinishMark, StartCause, TargetReque
 from codeconvoy.schemas.job_facts import MergeBegun, Submission
 from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage
-from codeconvoy.schemas.paid_turns import TurnCause, TurnReason
+from codeconvoy.schemas.paid_turns import TurnCause, TurnCosts, TurnReason
 from codeconvoy.schemas.pull_records import PullReport, Retest, Upkeep
 from codeconvoy.schemas.queue_records import MergeWish
 from codeconvoy.schemas.results import PullRequestLink
@@ -307,6 +307,11 @@ class PaidTurns(Part, frozen=True, kw_only=True):
     next_cause: TurnCause = TurnCause(TurnReason.FIRST)
     latest: str = ""
     """The id of the latest turn, whose fact may come twice."""
+    reason: TurnReason | None = None
+    """The reason for the latest turn; None if no coding agent has worked on the task."""
+    latest_expiry: str = ""
+    """The id of the latest expired cache, whose fact may come twice."""
+    costs: TurnCosts = TurnCosts()
 
 
 class ClaimStatus(StrEnum):

@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
 from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.events import Strategy, Tried
 from codeconvoy.schemas.job.fold import fold
 from codeconvoy.schemas.job.reviews.voting import awaits_vote
@@ -11,6 +12,9 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import Command, Dispatch, Propose, Say, strategies_for
 from codeconvoy.schemas.job.timing.waits import due_facts, next_wait
 from codeconvoy.schemas.job_facts import (
+    CacheExpired,
+    CallBegun,
+    CallEnded,
     CancelRequested,
     ClaimAnswered,
     CloseAnswered,
@@ -243,6 +247,23 @@ class JobWorld:
     def queues(self, task: Task, merges: int = 0) -> None:
         """The round's proposal joins the gate's queue, after this try to merge."""
         self.say(Queued(task_id=task.task_id, round=task.round, proposal=merges, merges=merges))
+
+    def pays(
+        self, task: Task, usd: float, expired_usd: float = 0, *, is_of_earlier_turn: bool = True
+    ) -> None:
+        """Book a call of a task's agent. Each fact comes twice, as after a producer's retry."""
+        name = str(self.state.facts)
+        cost = Amounts(nano_usd=round(usd * NANO))
+        self.say(CallBegun(call_id=name, task_id=task.task_id, round=task.round, worst=cost))
+        self.say(*[CallEnded(call_id=name, spent=cost)] * 2)
+        if expired_usd:
+            expired = CacheExpired(
+                task_id=task.task_id,
+                expiry_id=name,
+                nano_usd=round(expired_usd * NANO),
+                is_of_earlier_turn=is_of_earlier_turn,
+            )
+            self.say(expired, expired)
 
     def begins_turn(self, task: Task, cause: TurnCause | None = None) -> TurnBegun:
         begun = TurnBegun(task_id=task.task_id, round=task.round, turn_id=str(self.state.facts), cause=cause)

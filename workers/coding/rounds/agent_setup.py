@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -204,11 +204,18 @@ class AgentRuns:
         if cause is not None:
             paths = tuple(clean_text(path, self.tools.redact) for path in cause.paths)
             cause = TurnCause(cause.reason, paths)
+        await self._report("a turn", self.tools.writer.report_turn(self.task, cause))
+
+    async def _report_expired_cache(self, nano_usd: int, is_of_earlier_turn: bool) -> None:
+        writing = self.tools.writer.report_expired_cache(self.task, nano_usd, is_of_earlier_turn)
+        await self._report("an expired cache", writing)
+
+    async def _report(self, subject: str, writing: Awaitable[None]) -> None:
         try:
             async with asyncio.timeout(REPORT_SECONDS):
-                await self.tools.writer.report_turn(self.task, cause)
+                await writing
         except (Refused, Unavailable, TimeoutError) as error:  # a count is no reason to give up paid work
-            logger.warning("a turn was not reported to job %s: %r", self.task.job_id, error)
+            logger.warning("%s was not reported to job %s: %r", subject, self.task.job_id, error)
 
     async def _open_checkout(
         self,
@@ -271,6 +278,7 @@ class AgentRuns:
             can_resume=can_resume,
         )
         calls = await stack.enter_async_context(proxy)
+        calls.expired_caches.report = self._report_expired_cache
         return socket, calls
 
     async def _briefing(self, tree: SnapshotTree, sandbox: Sandbox) -> Briefing:

@@ -46,6 +46,7 @@ from codeconvoy.workers.llm.proxy.conversation import (
     system_of,
 )
 from codeconvoy.workers.llm.proxy.endpoints import ProxyRequest, read_request
+from codeconvoy.workers.llm.proxy.expired_caches import ExpiredCaches
 from codeconvoy.workers.llm.proxy.longest_reply import MAX_OUTPUT_TOKENS, longest_reply
 from codeconvoy.workers.llm.proxy.models import Models
 from codeconvoy.workers.llm.proxy.pause import Pause
@@ -128,6 +129,7 @@ class AgentCalls:
         self.cut_by = ""
         """Names the limit of ours with which the latest call was cut off or refused; otherwise empty."""
         self._conversation = Conversation()
+        self.expired_caches = ExpiredCaches(CACHE_SECONDS)
         self._identities = Identities()
         self._delivered: Counter[str] = Counter()
         """The number of replies delivered for each request. A repeated request needs a new reply."""
@@ -316,6 +318,7 @@ class AgentCalls:
         self._check_task_limit(self.spent)
         bound, new = await self._most_input(asked, model, parts)
         asked_at = time.time()
+        self.expired_caches.note_request(asked_at)
         identity = self._identities.of(asked.target, asked.document, parts)
         origin = self._origin
         number = self._delivered[identity]
@@ -377,6 +380,8 @@ class AgentCalls:
             self._conversation.add(counted)
             if name := _conversation_key(model, parts):
                 await self._models.counts.change(name, lambda _state, _now: (counted, None))
+        role = self._models.role_for(model)
+        await self.expired_caches.note_reply(role, forwarded.input_size, reply, time.time())
         return reply
 
     async def _settled(self) -> None:

@@ -92,7 +92,8 @@ class Conversation:
             return InputSize(new=_bound(parts))
         closest, new = self._closest(parts)
         counted = min(closest.tokens_in, _bound(parts) - _bound(new) + closest.excess)
-        return InputSize(counted, _bound(new), is_cached=now < closest.cached_until)
+        cached_until = closest.cached_until
+        return InputSize(counted, _bound(new), is_cached=now < cached_until, cached_until=cached_until)
 
     def _closest(self, parts: Sequence[RequestPart]) -> tuple[CountedRequest, list[RequestPart]]:
         compared = ((known, _new_parts(parts, known)) for known in reversed(self._counted))

@@ -55,7 +55,7 @@ class Models:
                 known = ", ".join(self._providers)
                 raise BadInput("model", f"{model!r} is one model too many", f"Use one of {known}")
             # An agent tries again itself, so a budget need not hold more than one request.
-            self._providers[model] = self._chain.around(self._role_for(model), self._forwarding, attempts=1)
+            self._providers[model] = self._chain.around(self.role_for(model), self._forwarding, attempts=1)
         return self._providers[model]
 
     async def book(self, origin: Origin, spent: Amounts, assumption: str) -> None:
@@ -75,7 +75,7 @@ class Models:
         for model in dict.fromkeys((self.role.model, *self._providers)):
             await self.usage_limits.check(replace(self.role, model=model))
 
-    def _role_for(self, model: str) -> Role:
+    def role_for(self, model: str) -> Role:
         """Return the role with the model of a request.
 
         The role's prices hold for all models of its own server. At the vendor or a cloud they hold for

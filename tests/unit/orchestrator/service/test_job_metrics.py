@@ -89,6 +89,18 @@ def test_turns_are_counted_by_reason() -> None:
     assert [of("turns_total", reason=reason) for reason in ("first", "restart", "conflict")] == [2, 1, 0]
 
 
+def test_the_cost_of_turns_and_of_expired_caches_is_counted_by_reason() -> None:
+    world = edits()
+    of = Watched(world)
+    task = world.one(EditWork, "a.py")[0]
+    for number in (1, 2):
+        world.begins_turn(task)
+        world.pays(task, usd=number, expired_usd=0.5)
+        of.store()
+    assert [of("turn_cost_usd_total", reason=reason) for reason in ("first", "restart", "check")] == [1, 2, 0]
+    assert [of("expired_cache_cost_usd_total", reason=reason) for reason in ("first", "restart")] == [0, 0.5]
+
+
 def test_reviews_tests_checks_and_stale_reads_are_counted() -> None:
     world = JobWorld(spec(check="make", pipeline=Pipeline(generate=("g",), review=("r",), test=("t",))))
     of = Watched(world)

@@ -3,12 +3,14 @@
 import pytest
 
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
+from codeconvoy.orchestrator.views.jobs.as_json import job_json
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.turn_counts import MAX_COUNTED_FILES
 from codeconvoy.schemas.job_spec import Pipeline, TaskSpec
-from codeconvoy.schemas.paid_turns import TurnCause, TurnReason
+from codeconvoy.schemas.paid_turns import TurnCause, TurnCosts, TurnReason
 from codeconvoy.schemas.results import Reviewed
 from codeconvoy.schemas.tasks import EditWork, ReviewWork, Task
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
@@ -98,3 +100,68 @@ def test_the_summary_names_only_the_files_that_have_cost_many_turns(world):
     assert read_row() == "5 in all; where agents met: 4 for uv.lock, 3 for a.py"
     meet(world, 60, "uv.lock")
     assert read_row() == "65 in all; where agents met: 64 for uv.lock"
+
+
+def pay_turn(world: JobWorld, reason: TurnReason, usd: float, expired_usd: float = 0) -> None:
+    world.begins_turn(author(world), TurnCause(reason))
+    world.pays(author(world), usd, expired_usd)
+
+
+def avoidable(world: JobWorld) -> str:
+    return dict(summary(JobView(world.state), 0)).get("avoidable", "")
+
+
+def test_a_task_and_its_job_know_what_each_kind_of_turn_has_cost(world):
+    world.pays(author(world), 4)
+    pay_turn(world, TurnReason.CONFLICT, 2, expired_usd=1.5)
+    pay_turn(world, TurnReason.CONFLICT, 1)
+    pay_turn(world, TurnReason.MESSAGE, 8)
+    calls = {"first": 4 * NANO, "conflict": 3 * NANO, "message": 8 * NANO}
+    costs = TurnCosts(calls=calls, expired_caches={"conflict": 1.5 * NANO})
+    assert world.state.turn_costs == world.state.tasks[author(world).task_id].paid_turns.costs == costs
+    spent = job_json(JobView(world.state), 0)["spent"]
+    assert spent["turns_usd"] == {"first": 4, "conflict": 3, "message": 8}
+    assert (spent["usd"], spent["further_turns_usd"], spent["expired_caches_usd"]) == (15, 1.5, 1.5)
+
+
+def test_a_cache_that_expired_while_the_user_was_away_is_not_the_fleets(world):
+    world.pays(author(world), 1, expired_usd=0.5)
+    pay_turn(world, TurnReason.MESSAGE, 1, expired_usd=0.5)
+    assert world.state.turn_costs.expired_caches == {}
+    world.pays(author(world), 1, expired_usd=0.5, is_of_earlier_turn=False)
+    assert world.state.turn_costs.expired_caches == {"message": NANO // 2}
+
+
+def test_calls_of_a_task_without_a_coding_agent_belong_to_no_turn():
+    world = JobWorld(spec(pipeline=EDITS_ONLY))
+    world.imports("a.py")
+    world.pays(author(world), 1, expired_usd=0.5, is_of_earlier_turn=False)
+    assert (world.state.ledger.spent.usd, world.state.turn_costs) == (1, TurnCosts())
+
+
+def test_the_mergers_calls_belong_to_no_turn(world):
+    task = author(world)
+    world.merges(task)
+    world.pays(task, 1)
+    assert world.state.turn_costs == TurnCosts()
+
+
+@pytest.mark.parametrize(
+    ("first_usd", "further_usd", "is_shown"),
+    [(4, 1, True), (4.1, 1, False), (0.1, 0.25, True), (0.1, 0.24, False)],
+)
+def test_the_summary_names_an_avoidable_cost_only_if_it_is_much(world, first_usd, further_usd, is_shown):
+    world.pays(author(world), first_usd)
+    pay_turn(world, TurnReason.CHECK, further_usd)
+    assert bool(avoidable(world)) == is_shown
+
+
+def test_the_remedy_is_for_the_largest_part(world):
+    pay_turn(world, TurnReason.CHECK, 1)
+    assert avoidable(world).startswith("$1.00 for further turns. Most followed failed checks: ")
+    pay_turn(world, TurnReason.CONFLICT, 2)
+    assert avoidable(world).startswith("$3.00 for further turns. Most followed conflicts: ")
+    pay_turn(world, TurnReason.CHECK, 5, expired_usd=4.5)
+    line = avoidable(world)
+    assert line.startswith("$4.50 for caches that expired during waits, $3.50 for further turns. ")
+    assert '"promptCacheTtl": "1h"' in line

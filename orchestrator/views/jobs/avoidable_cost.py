@@ -1,0 +1,46 @@
+"""The part of a job's cost that further turns and expired caches have caused, and how to lower it."""
+
+from codeconvoy.schemas.budget import NANO, dollars
+from codeconvoy.schemas.paid_turns import TurnCosts, TurnReason
+
+MUCH_SHARE = 0.2
+MUCH_USD = 0.25
+"""Two runs of one job differ by a tenth, so a smaller share is noise. A few cents are not worth a line."""
+_ONE_GOAL = "give the work on the same code to one goal"
+_TURN_REMEDIES = {
+    TurnReason.CONFLICT: f"Most followed conflicts: {_ONE_GOAL}",
+    TurnReason.CONFIRMATION: f"Most followed merges: {_ONE_GOAL}",
+    TurnReason.CHECK: "Most followed failed checks: add what they demand to your agent's instructions",
+    TurnReason.REVIEW: "Most followed reviews: add what they demand to your agent's instructions",
+    TurnReason.OBJECTION: "Most followed refused edits: add the project's rules to your agent's instructions",
+    TurnReason.RESTART: "Most followed stops: raise a tight --budget, and run `convoy doctor`",
+}
+"""The reasons of further turns. A first turn, a helper's, and one that the user asks for are needed."""
+_CACHE_REMEDY = 'Make the check quicker, or set "promptCacheTtl": "1h" in Claude Code\'s settings'
+
+
+def further_turns_usd(costs: TurnCosts) -> float:
+    """Return the cost of further turns without their expired caches, so that the two can be added."""
+    return sum(_cost_if_cached(costs, reason) for reason in _TURN_REMEDIES) / NANO
+
+
+def expired_caches_usd(costs: TurnCosts) -> float:
+    return sum(costs.expired_caches.values()) / NANO
+
+
+def avoidable_line(costs: TurnCosts, total_usd: float) -> str:
+    """Describe the avoidable cost, with the remedy for its largest part; empty unless it is much."""
+    turns = further_turns_usd(costs)
+    caches = expired_caches_usd(costs)
+    if turns + caches < max(MUCH_USD, MUCH_SHARE * total_usd):
+        return ""
+    remedy = _CACHE_REMEDY
+    if turns > caches:
+        remedy = _TURN_REMEDIES[max(_TURN_REMEDIES, key=lambda reason: _cost_if_cached(costs, reason))]
+    parts = {"caches that expired during waits": caches, "further turns": turns}
+    amounts = ", ".join(f"{dollars(usd)} for {name}" for name, usd in parts.items() if usd)
+    return f"{amounts}. {remedy}"
+
+
+def _cost_if_cached(costs: TurnCosts, reason: TurnReason) -> int:
+    return max(0, costs.calls.get(reason, 0) - costs.expired_caches.get(reason, 0))

@@ -179,6 +179,7 @@ def test_each_difference_between_the_requests_is_listed(programs, place, agent):
     job = place.job({"role": agent, "goal": GOAL}, workspace=agent, budget={"usd": 20})
     done = place.fleet.convoy("run", place.fleet.job_file(job)).good()
     in_job = [parts_of(asked) for asked in place.server.asked]
+    assert len(in_job) == len(alone)
     differences = {
         name: (theirs.get(name), ours.get(name))
         for theirs, ours in zip(alone, in_job, strict=True)

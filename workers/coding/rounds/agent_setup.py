@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
@@ -192,7 +193,7 @@ class AgentRuns:
                 refusals=Refusals(network.forwarding.failures),
                 web_contacts=lambda: network.forwarding.contacts,
                 folders=tools.folders,
-                report_turn=self._report_turn,
+                report_turn=partial(self._report_turn, calls),
             )
             try:
                 yield run
@@ -200,7 +201,8 @@ class AgentRuns:
                 error.usage = run.usage
                 raise
 
-    async def _report_turn(self, cause: TurnCause | None) -> None:
+    async def _report_turn(self, calls: AgentCalls, cause: TurnCause | None) -> None:
+        calls.expired_caches.turn_began_at = time.time()
         if cause is not None:
             paths = tuple(clean_text(path, self.tools.redact) for path in cause.paths)
             cause = TurnCause(cause.reason, paths)

@@ -177,7 +177,6 @@ class AgentRun:
         """Run the program once. With a subscription, check the budget before, and book the cost after."""
         if self.program.subscription:
             await self.calls.check_budget(self.usage)
-        self.calls.expired_caches.turn_began_at = time.time()
         if self.report_turn is not None:
             await self.report_turn(self._next_cause)
         self._next_cause = TurnCause(TurnReason.MESSAGE)  # unless the turn ends with an objection

@@ -90,10 +90,7 @@ class Personal(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     omitted: Mapping[str, OmittedSetting] = {}
     """The settings that stay behind, by the name that users are shown."""
     irrelevant: tuple[str, ...] = ()
-    """Globs for the keys, and for variables as `env.NAME`, that an agent does not miss.
-
-    Users are told of every other one that is not copied, so that a program's new setting is noticed.
-    """
+    """Globs for the keys, and for variables as `env.NAME`, that an agent does not miss."""
     variable_prefixes: tuple[str, ...] = ()
     """The prefixes by which the program's variables are found in the user's shell."""
     session_variable: str = ""

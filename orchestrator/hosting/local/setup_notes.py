@@ -21,8 +21,8 @@ from codeconvoy.workers.coding.programs.personal.omissions import (
     committed_entries,
     describe_omissions,
     omitted_settings,
-    omitted_shell_variables,
     other_settings,
+    shell_settings,
 )
 from codeconvoy.workers.coding.programs.program import has_internet, may_grant_internet
 from codeconvoy.workers.git.source import open_source
@@ -79,12 +79,12 @@ def _personal_omissions(settings: Settings, spec: JobSpec, preset: Preset) -> It
     read_committed = partial(_committed_settings, spec, settings.cache)
     committed = set(committed_entries(preset.personal, read_committed))
     omissions: list[Omission] = []
-    for content in (*copies.read_further_settings(), *copies.settings):
+    shell = shell_settings(preset.personal, os.environ)
+    for content in (*copies.read_further_settings(), *copies.settings, shell):
         omissions += omitted_settings(preset.personal, content, shared)
     for content in copies.settings:  # the further files hold the program's state, too
         omissions += other_settings(preset.personal, content)
     yield from (omission for omission in omissions if omission not in committed)
-    yield from omitted_shell_variables(preset.personal, os.environ, shared)
     yield from copies.omissions
 
 

@@ -6,10 +6,9 @@ from codeconvoy.schemas.paid_turns import TurnCosts, TurnReason
 MUCH_SHARE = 0.2
 MUCH_USD = 0.25
 """Two runs of one job differ by a tenth, so a smaller share is noise. A few cents are not worth a line."""
-_ONE_GOAL = "give the work on the same code to one goal"
 _TURN_REMEDIES = {
-    TurnReason.CONFLICT: f"Most followed conflicts: {_ONE_GOAL}",
-    TurnReason.CONFIRMATION: f"Most followed merges: {_ONE_GOAL}",
+    TurnReason.CONFLICT: "Most followed conflicts: give the work on the same code to one goal",
+    TurnReason.CONFIRMATION: "Most followed merges: give the work on the same code to one goal",
     TurnReason.CHECK: "Most followed failed checks: add what they demand to your agent's instructions",
     TurnReason.REVIEW: "Most followed reviews: add what they demand to your agent's instructions",
     TurnReason.OBJECTION: "Most followed refused edits: add the project's rules to your agent's instructions",

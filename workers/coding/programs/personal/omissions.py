@@ -6,13 +6,10 @@ from typing import Any, NamedTuple
 
 import jmespath
 
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.presets.presets import Personal
 
-_NAMES_SHOWN = 4
-_OTHER_SETTINGS = "settings"
-_VARIABLES = "variables"
-_SHOWN_IN_FULL = (_OTHER_SETTINGS, _VARIABLES)
-"""A user knows their servers and plugins, but can't guess which of their settings are left out."""
+_NAMES_SHOWN = 10
 
 
 class Omission(NamedTuple):
@@ -32,25 +29,18 @@ def omitted_settings(
             yield from (Omission(kind, name, omitted.remedy) for name, value in entries.items() if value)
         elif entries:
             yield Omission(kind, "", omitted.remedy)
-    yield from _omitted_variables(personal, settings.get("env") or (), shared_variables)
-
-
-def omitted_shell_variables(
-    personal: Personal, environment: Mapping[str, str], shared_variables: Collection[str]
-) -> Iterator[Omission]:
-    if personal.session_variable not in environment:
-        names = [name for name, value in environment.items() if value]
-        own = sorted(name for name in names if name.startswith(personal.variable_prefixes))
-        yield from _omitted_variables(personal, own, shared_variables)
-
-
-def _omitted_variables(
-    personal: Personal, names: Iterable[str], shared_variables: Collection[str]
-) -> Iterator[Omission]:
     passed = {*personal.variables, *shared_variables}
-    for name in names:
+    for name in settings.get("env") or ():
         if name not in passed and not _is_irrelevant(personal, f"env.{name}"):
-            yield Omission(_VARIABLES, name, "set them in CONVOY_SANDBOX_VARIABLES")
+            yield Omission("variables", name, "set them in CONVOY_SANDBOX_VARIABLES")
+
+
+def shell_settings(personal: Personal, environment: Mapping[str, str]) -> dict[str, Any]:
+    """Return the names of the program's variables in the user's shell, in the place of a file's `env`."""
+    if personal.session_variable in environment:
+        return {}
+    names = sorted(name for name, value in environment.items() if value)
+    return {"env": [name for name in names if name.startswith(personal.variable_prefixes)]}
 
 
 def other_settings(personal: Personal, settings: Mapping[str, Any]) -> Iterator[Omission]:
@@ -63,7 +53,7 @@ def other_settings(personal: Personal, settings: Mapping[str, Any]) -> Iterator[
             keys = [f"{name}.{inner}" for inner in value]
         for key in keys:
             if key not in known and not _is_irrelevant(personal, key):
-                yield Omission(_OTHER_SETTINGS, key, f"commit them in {personal.project_settings[0]}")
+                yield Omission("settings", key, f"commit them in {personal.project_settings[0]}")
 
 
 def _is_irrelevant(personal: Personal, key: str) -> bool:
@@ -90,9 +80,6 @@ def describe_omissions(omissions: Iterable[Omission]) -> str:
         groups.setdefault((kind, remedy), []).append(name)
     parts = []
     for (kind, remedy), names in groups.items():
-        shown = names if kind in _SHOWN_IN_FULL else names[:_NAMES_SHOWN]
-        subject = f"{kind} {', '.join(shown)}".strip()
-        if len(names) > len(shown):
-            subject += f" and {len(names) - len(shown)} more"
+        subject = f"{kind} {first_names(names, _NAMES_SHOWN)}".strip()
         parts.append(f"{subject} ({remedy})")
     return "; ".join(parts)

@@ -59,8 +59,8 @@ def test_a_committed_key_is_no_longer_named(note):
 
 
 def test_a_long_list_of_plugins_is_shortened(note):
-    named = note("claude-code", {CLAUDE: {"enabledPlugins": dict.fromkeys("abcdef", True)}})
-    assert named == "plugins a, b, c, d and 2 more (copy their skills to ~/.claude/skills)"
+    named = note("claude-code", {CLAUDE: {"enabledPlugins": dict.fromkeys("abcdefghijkl", True)}})
+    assert named == "plugins a, b, c, d, e, f, g, h, i, j and 2 more (copy their skills to ~/.claude/skills)"
 
 
 def test_the_programs_variables_in_the_shell_are_named(note, monkeypatch):

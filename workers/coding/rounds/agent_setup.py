@@ -2,7 +2,8 @@
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Mapping
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -197,7 +198,7 @@ class AgentRuns:
                 refusals=Refusals(network.forwarding.failures),
                 web_contacts=lambda: network.forwarding.contacts,
                 folders=tools.folders,
-                report_turn=self._report_turn,
+                report_turn=partial(self._report_turn, calls),
             )
             try:
                 yield run
@@ -205,15 +206,23 @@ class AgentRuns:
                 error.usage = run.usage
                 raise
 
-    async def _report_turn(self, cause: TurnCause | None) -> None:
+    async def _report_turn(self, calls: AgentCalls, cause: TurnCause | None) -> None:
+        calls.expired_caches.turn_began_at = time.time()
         if cause is not None:
             paths = tuple(clean_text(path, self.tools.redact) for path in cause.paths)
             cause = TurnCause(cause.reason, paths)
+        await self._report("a turn", self.tools.writer.report_turn(self.task, cause))
+
+    async def _report_expired_cache(self, nano_usd: int, is_of_earlier_turn: bool) -> None:
+        writing = self.tools.writer.report_expired_cache(self.task, nano_usd, is_of_earlier_turn)
+        await self._report("an expired cache", writing)
+
+    async def _report(self, subject: str, writing: Awaitable[None]) -> None:
         try:
             async with asyncio.timeout(REPORT_SECONDS):
-                await self.tools.writer.report_turn(self.task, cause)
+                await writing
         except (Refused, Unavailable, TimeoutError) as error:  # a count is no reason to give up paid work
-            logger.warning("a turn was not reported to job %s: %r", self.task.job_id, error)
+            logger.warning("%s was not reported to job %s: %r", subject, self.task.job_id, error)
 
     async def _open_checkout(
         self,
@@ -276,6 +285,7 @@ class AgentRuns:
             can_resume=can_resume,
         )
         calls = await stack.enter_async_context(proxy)
+        calls.expired_caches.report = self._report_expired_cache
         return socket, calls
 
     async def _briefing(self, tree: SnapshotTree, sandbox: Sandbox) -> Briefing:

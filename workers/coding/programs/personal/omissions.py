@@ -1,15 +1,15 @@
 """Names the parts of a user's setup that their agent does not get. No value of a setting is shown."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from fnmatch import fnmatchcase
 from typing import Any, NamedTuple
 
 import jmespath
 
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.presets.presets import Personal
 
-_NAMES_SHOWN = 4
-_CONNECTION_PREFIXES = ("ANTHROPIC_", "CLAUDE_CODE_USE_", "CLAUDE_CODE_OAUTH_", "AWS_")
-"""The prefixes of variables that choose the model's server, which the worker applies itself."""
+_NAMES_SHOWN = 10
 
 
 class Omission(NamedTuple):
@@ -31,8 +31,33 @@ def omitted_settings(
             yield Omission(kind, "", omitted.remedy)
     passed = {*personal.variables, *shared_variables}
     for name in settings.get("env") or ():
-        if name not in passed and not name.startswith(_CONNECTION_PREFIXES):
+        if name not in passed and not _is_irrelevant(personal, f"env.{name}"):
             yield Omission("variables", name, "set them in CONVOY_SANDBOX_VARIABLES")
+
+
+def shell_settings(personal: Personal, environment: Mapping[str, str]) -> dict[str, Any]:
+    """Return the names of the program's variables in the user's shell, in the place of a file's `env`."""
+    if personal.session_variable in environment:
+        return {}
+    names = sorted(name for name, value in environment.items() if value)
+    return {"env": [name for name in names if name.startswith(personal.variable_prefixes)]}
+
+
+def other_settings(personal: Personal, settings: Mapping[str, Any]) -> Iterator[Omission]:
+    """Yield the keys that the preset does not know. They are not copied, since they may hold secrets."""
+    known = {"env", *personal.keys, *(omitted.key for omitted in personal.omitted.values())}
+    split_tables = {key.partition(".")[0] for key in known if "." in key}
+    for name, value in settings.items():
+        keys = [name]
+        if name in split_tables and isinstance(value, dict):
+            keys = [f"{name}.{inner}" for inner in value]
+        for key in keys:
+            if key not in known and not _is_irrelevant(personal, key):
+                yield Omission("settings", key, f"commit them in {personal.project_settings[0]}")
+
+
+def _is_irrelevant(personal: Personal, key: str) -> bool:
+    return any(fnmatchcase(key, glob) for glob in personal.irrelevant)
 
 
 def committed_entries(
@@ -43,6 +68,9 @@ def committed_entries(
         for settings in read_committed(omitted.project_file) if omitted.project_file else ():
             if isinstance(entries := jmespath.search(omitted.key, settings), dict):
                 yield from (Omission(kind, name, omitted.remedy) for name in entries)
+    for settings in read_committed(personal.project_settings[0]) if personal.project_settings else ():
+        if isinstance(settings, dict):
+            yield from other_settings(personal, settings)
 
 
 def describe_omissions(omissions: Iterable[Omission]) -> str:
@@ -52,8 +80,6 @@ def describe_omissions(omissions: Iterable[Omission]) -> str:
         groups.setdefault((kind, remedy), []).append(name)
     parts = []
     for (kind, remedy), names in groups.items():
-        subject = f"{kind} {', '.join(names[:_NAMES_SHOWN])}".strip()
-        if len(names) > _NAMES_SHOWN:
-            subject += f" and {len(names) - _NAMES_SHOWN} more"
+        subject = f"{kind} {first_names(names, _NAMES_SHOWN)}".strip()
         parts.append(f"{subject} ({remedy})")
     return "; ".join(parts)

@@ -289,7 +289,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "workers.llm.shared_state": ("workers.llm.safeguards.shared_state",),
     "workers.llm.traced": ("workers.llm.safeguards.traced",),
     "workers.llm.worst_case": ("workers.llm.safeguards.worst_case",),
-    "workers.merge.gone_work": ("workers.merge.concurrent.words",),
+    "workers.merge.gone_work": ("workers.merge.concurrent.remains",),
     "workers.merge.names": ("workers.merge.duplicate_names",),
     "workers.merge.restoration": ("workers.merge.concurrent.restoration",),
     "workers.merge.structural.rules": ("workers.merge.structural.edit_rules",),

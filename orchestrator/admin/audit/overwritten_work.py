@@ -1,4 +1,4 @@
-"""Finds changes that removed or rewrote concurrent work, although their agent had no notice of it.
+"""Finds changes after which concurrent work is gone, although their agent had no notice of it.
 
 It compares the contents of the files, so it does not rely on what a worker has found.
 
@@ -15,8 +15,7 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.proposals import UNKNOWN_START, Proposed
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.merge.concurrent.fate import trace_changes
-from codeconvoy.workers.merge.concurrent.restoration import restore
+from codeconvoy.workers.merge.concurrent.fate import Fate, trace_changes
 from codeconvoy.workers.merge.file_history import FileVersion
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.tasks.agent_work.concurrent_work import read_concurrent_work, steps_of
@@ -58,9 +57,8 @@ async def _find_undone(
     exempt = own | {other.number for other in merged}
     work = replace(work, exempt=exempt, notices=set(landed.notices), known=set(landed.known_changes))
     traces = await asyncio.to_thread(trace_changes, work)
-    traces = [trace for trace in traces if skipped.isdisjoint((trace.path, trace.edited.path))]
-    restoration = await asyncio.to_thread(restore, work, traces)
-    return [after for undoing in restoration.undoings for _, after in undoing.changes]
+    gone = (trace for trace in traces if trace.fate is Fate.GONE and not trace.is_known)
+    return [trace.version for trace in gone if skipped.isdisjoint((trace.path, trace.edited.path))]
 
 
 async def _paths_of_tester(landed: Proposed, read: ReadProposal) -> set[str]:

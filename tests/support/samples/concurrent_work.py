@@ -14,7 +14,7 @@ from codeconvoy.workers.merge.file_history import HistoryStep, trace_files
 class Meeting:
     """Each step maps paths to texts, or to None for a deletion. The last one is the agent's."""
 
-    def __init__(self, base, *steps, has_notice=False, is_checked=True):
+    def __init__(self, base, *steps, has_notice=False):
         self._contents = {}
         self.files = dict(base)
         *theirs, mine = (HistoryStep(number, self._apply(step)) for number, step in enumerate(steps, 1))
@@ -24,13 +24,14 @@ class Meeting:
             trace_files(theirs, self._contents),
             self._contents,
             notices=notices if has_notice else set(),
+            paths={number: {file.path for file in files} for number, files in theirs},
         )
         work = follow_authors(work)
         self.traces = trace_changes(work)
-        restoration = restore(work, self.traces, is_checked=is_checked)
+        restoration = restore(work, self.traces)
         contents = self._contents | restoration.contents
         self._apply({path: one and contents[one.blob].decode() for path, one in restoration.files.items()})
-        self.questions = {path: question for path, _, question in restoration.undoings if question}
+        self.questions = [undoing.path for undoing in restoration.undoings if undoing.needs_agent]
         self.is_restored = bool(restoration.undoings)
         self.is_altered = any(trace.is_altered for trace in self.traces)
 

@@ -13,13 +13,9 @@ from codeconvoy.workers.coding.wording.other_changes import (
     list_changes,
     whole_diffs,
 )
-from codeconvoy.workers.coding.wording.undo_notice import (
-    MARKED,
-    FileVersion,
-    Undoing,
-    undone_changes,
-    write_notice,
-)
+from codeconvoy.workers.coding.wording.undo_notice import write_notice
+from codeconvoy.workers.merge.concurrent.restoration import Undoing
+from codeconvoy.workers.merge.file_history import FileVersion
 
 LINES = b"".join(b"line %d\n" % number for number in range(400))
 
@@ -52,22 +48,22 @@ def test_only_lines_without_room_need_a_file():
     assert "# b: Both\nbbb" in whole_diffs(both)
 
 
-def notice_of(question):
+def notice_of(needs_agent):
     versions = tuple(FileVersion("shop.py", Entry(blob=blob, mode=Mode.FILE), 1) for blob in "ab")
-    undoings = [Undoing("cart.py", [versions], question)]
+    undoings = [Undoing("shop.py", [versions], needs_agent, ["cart.py"])]
     contents = {"a": b"class Cart:\n    fee = 1\n    tax = 2\n", "b": b"class Cart:\n    tax = 2\n"}
-    shown = undone_changes(undoings, {1: "Remove the fee"}, contents, {"cart.py": contents["a"]})
-    return write_notice(undoings, shown)
+    return write_notice(undoings, {1: "Remove the fee"}, contents, {"cart.py": contents["a"]})
 
 
-def test_a_change_of_moved_code_names_both_files(message):
-    message("sent_back/undone_in_moved_code", notice_of("").message)
+def test_a_question_about_moved_code_names_both_files(message):
+    message("sent_back/asked_for_moved_code", notice_of(True).stored)
 
 
 def test_the_notice_of_a_hook_names_the_hook():
-    notice = notice_of("").followed_by(notice_of(MARKED))
-    assert "pre-commit hook" in notice.message
-    assert (notice.stored, notice.diffs) == (notice_of("").stored, notice_of(MARKED).diffs)
+    notice = notice_of(False).followed_by(notice_of(True))
+    before, after = notice.stored.split("pre-commit hook")
+    assert "now back in your files" in before
+    assert "as you left them" in after
 
 
 def test_a_hunk_that_just_fits_has_no_ellipsis():
@@ -77,7 +73,3 @@ def test_a_hunk_that_just_fits_has_no_ellipsis():
 
 def test_a_very_large_file_has_no_lines():
     assert diff_file("a", b"text\n", LINES * 300) == QuotedDiff("a")
-
-
-def test_a_question_stands_beside_its_file():
-    assert "was made; you have deleted the file\n" in notice_of("you have deleted the file").message

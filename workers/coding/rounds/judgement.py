@@ -22,10 +22,8 @@ from codeconvoy.workers.coding.rounds.drafts import stored_name
 from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
-from codeconvoy.workers.coding.wording.first_message import paragraphs
-from codeconvoy.workers.merge.concurrent.restoration import MARKED, Undoing
+from codeconvoy.workers.merge.concurrent.restoration import Undoing
 from codeconvoy.workers.merge.markers import (
-    conflicts_by_line,
     has_conflict,
     new_marker,
     original_of,
@@ -148,17 +146,12 @@ def unapplied_work(files: Sequence[LeftOut]) -> Objection:
     return Objection(reason, messages.side_work_message(named), is_final=True)
 
 
-def undoes_others(undoings: Sequence[Undoing], collected: Collected) -> Objection:
+def undoes_others(undoings: Sequence[Undoing]) -> Objection:
     """Object to edits that would undo the work of others. The caller adds the notice that shows this work."""
     named = _brief(messages.listed([undoing.path for undoing in undoings]), len(undoings))
-    marked = [path for path, _, question in undoings if question == MARKED]
-    conflicts = {
-        edit.path: conflicts_by_line(edit.content or b"") for edit in collected.edits if edit.path in marked
-    }
-    message = paragraphs(messages.conflict_message(marked, {}, ()), messages.markers_note(conflicts))
     reason = f"it would undo the work of others in {named}"
     paths = tuple(dict.fromkeys(undoing.path for undoing in undoings))
-    return Objection(reason, message, is_conflict=True, undone_paths=paths, marked=marked)
+    return Objection(reason, "", undone_paths=paths)
 
 
 def _brief(named: str, count: int) -> str:

@@ -18,18 +18,13 @@ from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.checkouts.collecting import Collected
-from codeconvoy.workers.coding.wording.undo_notice import UndoNotice, undone_changes, write_notice
+from codeconvoy.workers.coding.wording.undo_notice import UndoNotice, write_notice
 from codeconvoy.workers.git.commit_text import title_of
-from codeconvoy.workers.merge.concurrent.fate import Fate, Trace, trace_changes
-from codeconvoy.workers.merge.concurrent.restoration import MARKED, Undoing, list_undoings, restore
+from codeconvoy.workers.merge.concurrent.fate import Fate, trace_changes
+from codeconvoy.workers.merge.concurrent.restoration import Undoing, list_undoings, restore
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, make_notice
 from codeconvoy.workers.merge.file_history import HistoryStep
-from codeconvoy.workers.merge.marker_labels import label_conflicts
-from codeconvoy.workers.merge.markers import (
-    drop_settled,
-    has_conflict,
-    original_of,
-)
+from codeconvoy.workers.merge.markers import drop_settled, has_conflict, original_of
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.snapshots.update import FileChange
@@ -54,13 +49,14 @@ class Reconciled:
     writes: Sequence[FileChange]
     """The files in which `collected` differs from the checkout."""
     restored: Sequence[Undoing]
+    """The work that was merged back or, if the edits are as the agent has left them, that it is asked for."""
     overlaps: Sequence[Overlap]
     notice: UndoNotice
     """The message that explains `restored` to the agent."""
 
     @property
     def questions(self) -> list[Undoing]:
-        return [undoing for undoing in self.restored if undoing.question]
+        return [undoing for undoing in self.restored if undoing.needs_agent]
 
 
 class OthersWork:
@@ -89,7 +85,9 @@ class OthersWork:
         if has_landed and stored.session is None:  # the agent holds nothing of that time
             return
         self.began = draft.start
-        self._notices = set(draft.notices)
+        # A draft that is judged before its agent runs has not delivered the question that it stores.
+        if not (stored.is_unjudged and stored.objection):
+            self._notices = set(draft.notices)
         self._known_changes = set(draft.known_changes)
         if stored.session is not None and draft.began != UNKNOWN_START:  # older ones include its own edits
             self.known = {file.path: file.content for file in stored.session.known}
@@ -111,23 +109,21 @@ class OthersWork:
         edits = self._without_settled(by_path)
         changes, work = await self.read(edits)
         traces = await asyncio.to_thread(trace_changes, work)
-        restoration = await asyncio.to_thread(restore, work, traces, is_checked=self._task.terms.is_gated)
+        restoration = await asyncio.to_thread(restore, work, traces)
         contents = {**work.contents, **restoration.contents}
-        shown = undone_changes(restoration.undoings, self.titles(changes), contents, _contents(edits))
+        notice = write_notice(restoration.undoings, self.titles(changes), contents, _contents(edits))
         restored = {
             path: (entry, contents[entry.blob] if entry else None)
             for path, entry in restoration.files.items()
         }
         edits = self._with_files(edits, restored)
-        marked = [path for path, _, question in restoration.undoings if question == MARKED and path in edits]
-        edits = {
-            **edits,
-            **await asyncio.to_thread(_labelled, edits, marked, work, traces, self.titles(changes)),
-        }
         rewritten = list_undoings(trace for trace in traces if trace.fate is not Fate.KEPT)
         self._notices |= notices_of(rewritten) & work.notices  # the audit needs those that were only listed
-        undone = list_undoings(trace for trace in traces if trace.is_altered)
-        merged = [undoing for undoing in restoration.undoings if not undoing.question]
+        merged = [undoing for undoing in restoration.undoings if not undoing.needs_agent]
+        # A draft with an open question lacks that work, and the user can rescue it as it is.
+        gone = (trace for trace in traces if trace.fate is Fate.GONE)
+        is_asked = len(merged) < len(restoration.undoings)
+        undone = list_undoings(trace for trace in gone if trace.is_known or is_asked)
         return Reconciled(
             collected=replace(
                 collected,
@@ -144,7 +140,7 @@ class OthersWork:
                 *overlaps_of(undone, changes, is_undone=True),
                 *overlaps_of(merged, changes, is_undone=False),
             ],
-            notice=write_notice(restoration.undoings, shown),
+            notice=notice,
         )
 
     async def reconcile_again(
@@ -248,25 +244,6 @@ def _changed(edits: Edits) -> list[Changed]:
 
 def _contents(edits: Edits) -> Mapping[str, bytes]:
     return {path: edit.content or b"" for path, edit in edits.items()}
-
-
-def _labelled(
-    edits: Edits,
-    marked: Sequence[str],
-    work: ConcurrentWork,
-    traces: Sequence[Trace],
-    titles: Mapping[int, str],
-) -> Edits:
-    """Return the `marked` edits, with the titles of the other changes on their conflict markers."""
-    labelled = {}
-    for path in marked:
-        if (edit := edits[path]).after is not None:
-            # Code that the agent has moved here has the history of its former file.
-            sources = (one.history for one in traces if path in (one.edited.path, *one.targets))
-            history = work.histories.get(path) or next(sources, None)
-            content = label_conflicts(edit.content or b"", history, work.contents, titles)
-            labelled[path] = FileChange(path, edit.before, *_text(edit.after, content))
-    return labelled
 
 
 def change_title(change: Change) -> str:

@@ -117,7 +117,7 @@ class TurnJudge:
         # The stored objection names no attached file, which a later round's sandbox lacks.
         self._state.objection = paragraphs("" if objection.is_conflict else objection.message, notice.stored)
         diffs = await attach_diffs(self._run.sandbox, notice.diffs)
-        return replace(objection, message=paragraphs(objection.message, attached, notice.message, diffs))
+        return replace(objection, message=paragraphs(objection.message, attached, notice.stored, diffs))
 
     def _update_report(self, said: Sequence[LastMessage], *, has_edits: bool) -> None:
         written = ASSESSMENT.take(self._run, self._restored)
@@ -181,9 +181,7 @@ class TurnJudge:
         collected = reconciled.collected
         side_work = await find_side_work(self._checkout, collected.edits)  # also reads the commits' messages
         if reconciled.questions:
-            return undoes_others(reconciled.questions, collected)
-        if reconciled.restored and not collected.edits:  # all of its work was to undo that of others
-            return undoes_others(reconciled.restored, collected)
+            return undoes_others(reconciled.questions)
         if side_work:
             return unapplied_work(side_work)
         return await asyncio.to_thread(
@@ -212,7 +210,7 @@ class TurnJudge:
             again = partial(self._state.others.reconcile_again, reconciled, collected, changed)
             reconciled = await retry_while_unavailable(again, READ_SECONDS, "reading the workspace's changes")
         if refusal is None and reconciled.questions:
-            return reconciled, undoes_others(reconciled.questions, reconciled.collected)
+            return reconciled, undoes_others(reconciled.questions)
         return reconciled, refusal
 
     async def _run_check(self, tree: SnapshotTree, collected: Collected) -> tuple[Objection | None, str]:

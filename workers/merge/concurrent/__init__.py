@@ -1,22 +1,23 @@
 """Finds out what an agent's edits have made of the changes that landed while it worked.
 
-Those changes are copied into its checkout, so git sees no conflict if the agent then writes a file from
-memory. A read is no proof that it knows them: a search reads files that its model never sees. Its text is.
+An agent's files can be newer than what it remembers: its conversation is resumed, or it is a user's own
+program, whose checkout is updated while it runs. git sees no conflict if it then writes a file from memory.
+A read is no proof that it knows a change: a search reads files that its model never sees. Its text is.
 
 Suppose that a change adds `fee += self.tax` to a method in shop.py. `fate.trace_changes` reports:
 
     if the agent                                    the change is    see
     edits another method                            kept
-    moves the class to cart.py, with that line      moved            `places`
-    renames `tax` everywhere, also in that line     adapted          `renames`, `evidence`
-    moves or copies the class without that line     gone             `places`, `words`
+    moves the class to cart.py, with that line      adapted          `places`
+    renames `tax` everywhere, also in that line     adapted          `renames`
+    writes `fee += self.tax + self.tip` instead     doubtful         `evidence`
+    moves or rewrites the class without that line   gone             `remains`
 
 That also holds if a third agent has moved the class meanwhile: see `authorship`.
 
-Only work that is gone has consequences:
+1. If the agent knows the change, its edits land as written. The summary lists a gone change as `altered`.
+2. Otherwise `restoration` merges a doubtful or gone change back, if that merge is clean.
+3. Otherwise the agent is asked, with its files as it has left them. From then on it knows the change.
 
-- If the agent had a notice of the change, or has evidently edited its lines, the edits land. The job's
-  summary lists the work as `altered`.
-- Otherwise `restoration` merges the work back. If that fails, the agent gets a notice and another turn.
-  The audit reports a landed change that would need either.
+The audit reports a change that is gone, although the agent did not know it.
 """

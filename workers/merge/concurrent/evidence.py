@@ -6,12 +6,12 @@ So nothing that the change has removed may be back, and each of its lines that t
 - moved: it is still beside one of its neighbours;
 - inherited: the change has only moved it here, or it is an import for such lines;
 - joined: the change has edited it, and the agent's line contains that edit; or
-- regenerated: only a number or a digest differs, in a file that a program writes.
+- regenerated: only a number or a digest differs, in a generated file or beside a line that is kept.
 """
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Sequence, Set
+from collections.abc import Sequence, Set
 from dataclasses import dataclass
 from functools import cached_property, partial
 from itertools import pairwise
@@ -24,7 +24,6 @@ from codeconvoy.workers.merge.concurrent.balance import (
     list_pairs_around,
     strip_lines,
 )
-from codeconvoy.workers.merge.concurrent.words import MAX_COMPARISONS
 from codeconvoy.workers.merge.concurrent.work import TextChange
 from codeconvoy.workers.merge.file_history import count_changed_lines, split_lines
 from codeconvoy.workers.merge.lock_files import is_lock_file
@@ -32,11 +31,15 @@ from codeconvoy.workers.merge.losses import is_like
 from codeconvoy.workers.merge.moved_code.lines import diff_lines, indentation
 
 _TOKEN = re.compile(rb"[\w\x80-\xff]+|\S")
-_DIGEST = re.compile(rb"\b(?=[0-9a-f]*\d)[0-9a-f]{7,}\b|\b(?=[A-Za-z+/]*\d)[A-Za-z0-9+/]{32,}=*")
-_VALUE = re.compile(_DIGEST.pattern + rb"|\b\d[\dTZ]*\b")
+_DIGEST = rb"\b(?=[0-9a-f]*\d)[0-9a-f]{7,}\b|\b(?=[A-Za-z+/]*\d)[A-Za-z0-9+/]{32,}=*"
+_VALUE = re.compile(_DIGEST + rb"|\b\d[\dTZ]*\b")
 _GENERATED = re.compile(rb"@generated|auto-?generated|generated (?:by|from|file)|do not edit", re.IGNORECASE)
 _IMPORT = re.compile(rb"(?:import|from|use|using|#include|\} from) |(?:type )?\w+,$")
+_PROSE_SUFFIXES = (".md", ".markdown", ".mdx", ".rst", ".adoc")
+_HEADING = re.compile(rb"^(?:[#=]+ .*|.+\n([-=~^])\1{2,}\r?)\n", re.MULTILINE)
 _HEADER_BYTES = 500
+_MAX_COMPARISONS = 100_000
+"""The most pairs of a missing and an added line, which take about a second. Beyond that, none is joined."""
 _MIN_DELETED_LINES = 3
 """If a change deletes fewer lines, an agent's new lines there may be its rewrite of those."""
 
@@ -62,7 +65,7 @@ class LineEvidence:
     def missing(self) -> list[int]:
         """Return the change's lines that are neither in their place nor moved."""
         lines = sorted(self.written & self.touched)
-        return [line for line in lines if has_word(self._lines[line]) and not self._has_moved(line)]
+        return [line for line in lines if has_word(self.lines[line]) and not self._has_moved(line)]
 
     @cached_property
     def unexplained(self) -> list[int]:
@@ -70,7 +73,7 @@ class LineEvidence:
         lines = [
             line for line in self.missing if not (self._is_inherited(line) or self._is_regenerated(line))
         ]
-        if len(lines) * (len(self.mine.added) + len(self._theirs.removed)) > MAX_COMPARISONS:
+        if len(lines) * (len(self.mine.added) + len(self.theirs.removed)) > _MAX_COMPARISONS:
             return lines
         return [line for line in lines if not self._is_joined(line)]
 
@@ -91,7 +94,7 @@ class LineEvidence:
             is_bound = all(indentation(new[line]) for line in hunk.new)
             removes = any(old[line].strip() for line in hunk.old)
             pairs = list_pairs_around(old, hunk.old) if removes or is_bound else []
-            dropped = [pair for pair in pairs if self._theirs.pairs[pair] < 0 and not self._may_meet(pair)]
+            dropped = [pair for pair in pairs if self.theirs.pairs[pair] < 0 and not self._may_meet(pair)]
             if any(self.mine.pairs[pair] > 0 for pair in dropped):
                 return True
             if not hunk.new and any(self._is_back_edited(pair.first, pair.second) for pair in dropped):
@@ -101,51 +104,65 @@ class LineEvidence:
     @property
     def is_disturbed(self) -> bool:
         """Return whether the agent has touched the neighbours of removed lines, or has most of those."""
-        touched = {self._lines[line].strip() for line in self.touched}
-        returned = -self._theirs.pairs & +self.mine.pairs
-        if len(returned) >= _MIN_DELETED_LINES and 2 * len(returned) > len(-self._theirs.pairs):
+        touched = {self.lines[line].strip() for line in self.touched}
+        returned = -self.theirs.pairs & +self.mine.pairs
+        if len(returned) >= _MIN_DELETED_LINES and 2 * len(returned) > len(-self.theirs.pairs):
             return True
-        is_parted = bool(+self._theirs.pairs & -self.mine.pairs)
+        is_parted = bool(+self.theirs.pairs & -self.mine.pairs)
         return is_parted or any(not touched.isdisjoint((pair.first, pair.second)) for pair in returned)
 
     @cached_property
     def is_conclusive(self) -> bool:
         """Return whether the lines show anything. Those of a small deletion, or of brackets, don't."""
-        if self.targets or self._kept or any(has_word(self._lines[n]) for n in self.written & self.touched):
+        if self.targets or self._kept or any(has_word(self.lines[n]) for n in self.written & self.touched):
             return True
-        return sum(1 for line in self._theirs.removed if has_word(line)) >= _MIN_DELETED_LINES
+        return sum(1 for line in self.theirs.removed if has_word(line)) >= _MIN_DELETED_LINES
 
     @cached_property
     def keeps_most(self) -> bool:
         """Return whether the agent has half of the new lines, which nobody writes from memory."""
         return bool(self._kept) and 2 * len(self._kept) >= len(self._novel)
 
-    def is_edited_in_place(self) -> bool:
-        """Return whether each unexplained line has a successor that was evidently made from it."""
-        if len(self.unexplained) * (len(self.mine.added) + len(self.written)) > MAX_COMPARISONS:
-            return False
-        successors = list(self.mine.added.elements())
-        for line in self.unexplained:
-            successor = min(successors, key=partial(_measure_distance, self._lines[line]), default=b"")
-            is_new_value = self._keeps_new_line and _mask(successor) == _mask(self._lines[line])
-            if not (is_new_value or self._is_edit_inside_block(line, successor)):
-                return False
-            successors.remove(successor)
-        return True
+    def is_opening(self, line: int) -> bool:
+        """Return whether a line is the first new one of its paragraph."""
+        above = line - 1
+        while above in self.written and above not in self._novel and self.lines[above].strip():
+            above -= 1
+        return line in self._novel and above not in self._novel
 
     @cached_property
-    def _lines(self) -> Sequence[bytes]:
+    def builds_on_change(self) -> bool:
+        """Return whether the agent's text is closer to the file after the change than to the one before."""
+        _, before, after = self.change
+        mine = b"".join(edit.after for edit in (self.edited, *self.targets))
+        return count_changed_lines(after, mine) < count_changed_lines(before, mine)
+
+    @property
+    def shares_only_headings(self) -> bool:
+        """Return whether the change has removed a document's section, whose heading the agent's text needs.
+
+        That happens if the user drops the goal that wrote the first entry of a changelog.
+        """
+        if not self.change.path.lower().endswith(_PROSE_SUFFIXES) or self.theirs.added:
+            return False
+        headings = {line for found in _HEADING.finditer(self.change.before) for line in strip_lines(found[0])}
+        removed = self.theirs.removed.keys()
+        returned = removed & self.mine.added.keys()
+        return bool(returned) and returned <= headings and not removed <= headings
+
+    @cached_property
+    def lines(self) -> Sequence[bytes]:
         return split_lines(self.edited.before)
 
     @cached_property
-    def _theirs(self) -> Balance:
+    def theirs(self) -> Balance:
         return Balance([self.change])
 
     @cached_property
     def _novel(self) -> set[int]:
         older = set(strip_lines(self.change.before))
-        distinctive = (line for line in self.written if is_distinctive(self._lines[line]))
-        return {line for line in distinctive if self._lines[line].strip() not in older}
+        distinctive = (line for line in self.written if is_distinctive(self.lines[line]))
+        return {line for line in distinctive if self.lines[line].strip() not in older}
 
     @cached_property
     def _kept(self) -> set[int]:
@@ -154,18 +171,18 @@ class LineEvidence:
     @cached_property
     def _keeps_new_line(self) -> bool:
         """Return whether a line is kept that is more than a new value: two agents can reach one total."""
-        replaced = set(map(_mask, self._theirs.removed))
-        kept = (self._lines[line] for line in self.written - {*self.missing})
-        return any(has_word(text) and _mask(text) not in replaced for text in kept)
+        replaced = set(map(mask_values, self.theirs.removed))
+        kept = (self.lines[line] for line in self.written - {*self.missing})
+        return any(has_word(text) and mask_values(text) not in replaced for text in kept)
 
     def _may_meet(self, pair: Pair) -> bool:
         """Return whether two lines that the change has only parted may meet again as definitions move out."""
-        is_parted = self._theirs.removed.keys().isdisjoint((pair.first, pair.second))
+        is_parted = self.theirs.removed.keys().isdisjoint((pair.first, pair.second))
         return bool(self.targets) and is_parted and b"\n\n" + pair.second in self.change.before
 
     def _has_moved(self, line: int) -> bool:
-        text = self._lines[line]
-        pairs = list_pairs_around(self._lines, range(line, line + 1))
+        text = self.lines[line]
+        pairs = list_pairs_around(self.lines, range(line, line + 1))
         intact = [pair for pair in pairs if self.mine.pairs[pair] >= 0]
         if text.strip() in self.mine.removed:  # the agent may have removed an equal line elsewhere
             return bool(pairs) and intact == pairs
@@ -173,40 +190,36 @@ class LineEvidence:
         return bool(intact) or (line in self._novel and not indentation(text))
 
     def _is_inherited(self, line: int) -> bool:
-        text = self._lines[line].strip()
+        text = self.lines[line].strip()
         serves_move = _IMPORT.match(text) is not None and self._is_mostly_carried
-        return (text in self.carried or serves_move) and self._builds_on_change
+        return (text in self.carried or serves_move) and self.builds_on_change
 
     @cached_property
     def _is_mostly_carried(self) -> bool:
-        return 2 * len(self._theirs.added.keys() & self.carried) > len(self._theirs.added)
-
-    @cached_property
-    def _builds_on_change(self) -> bool:
-        _, before, after = self.change
-        mine = b"".join(edit.after for edit in (self.edited, *self.targets))
-        return count_changed_lines(after, mine) < count_changed_lines(before, mine)
+        return 2 * len(self.theirs.added.keys() & self.carried) > len(self.theirs.added)
 
     def _is_regenerated(self, line: int) -> bool:
-        return _mask(self._lines[line]) in self._regenerated
+        return mask_values(self.lines[line]) in self._regenerated
 
     @cached_property
     def _regenerated(self) -> set[bytes]:
-        """Return the masks of the lines that a generator has given other values."""
-        before = Counter(map(_mask, self.mine.removed.elements()))
-        after = Counter(map(_mask, self.mine.added.elements()))
+        """Return the masks of the lines that the agent or a generator has given other values."""
+        before = Counter(map(mask_values, self.mine.removed.elements()))
+        after = Counter(map(mask_values, self.mine.added.elements()))
         masks = {mask for mask in before if after[mask] >= before[mask]}
-        is_declared = is_lock_file(self.edited.path) or _GENERATED.search(self.edited.before[:_HEADER_BYTES])
-        if not self._keeps_new_line:  # an entry such as `404,` may then have lost its place to `500,`
-            inserted = Counter(map(_mask, self._theirs.added)) - Counter(map(_mask, self._theirs.removed))
-            masks -= inserted.keys() & set(map(_mask, strip_lines(self.change.before)))
-            return masks if is_declared else set()
-        has_new_digest = any(_mask(text) in masks and _DIGEST.search(text) for text in self._theirs.added)
-        return masks if is_declared or has_new_digest else set()
+        if self._keeps_new_line:
+            return masks
+        if not (is_lock_file(self.edited.path) or _GENERATED.search(self.edited.before[:_HEADER_BYTES])):
+            return set()
+        # An entry such as `404,` may have lost its place to `500,`.
+        inserted = Counter(map(mask_values, self.theirs.added)) - Counter(
+            map(mask_values, self.theirs.removed)
+        )
+        return masks - (inserted.keys() & set(map(mask_values, strip_lines(self.change.before))))
 
     def _is_joined(self, line: int) -> bool:
-        text = self._lines[line]
-        old = min(self._theirs.removed, key=partial(_measure_distance, text), default=b"")
+        text = self.lines[line]
+        old = min(self.theirs.removed, key=partial(_measure_distance, text), default=b"")
         gained = _count_tokens(text) - _count_tokens(old)
         if not (gained and _is_related(old, text)):
             return False
@@ -221,7 +234,7 @@ class LineEvidence:
 
     def _is_back_edited(self, neighbour: bytes, deleted: bytes) -> bool:
         """Return whether the agent has a line that resembles a deleted one, in that one's place."""
-        if deleted not in self._theirs.removed:
+        if deleted not in self.theirs.removed:
             return False
         followers = (pair.second for pair in self._new_pairs if pair.first == neighbour)
         return any(is_like(_list_words(deleted), _list_words(text)) for text in followers)
@@ -231,31 +244,9 @@ class LineEvidence:
         known = set(strip_lines(self.edited.before))
         return [pair for pair in +self.mine.pairs if pair.second not in known]
 
-    def _is_edit_inside_block(self, line: int, successor: bytes) -> bool:
-        """Return whether the agent has kept most of the new lines around one, including their first.
 
-        Two agents may write nearly the same function, but they give it different names.
-        """
-        text = self._lines[line]
-        block = sorted(self._novel.intersection(self._walk_block(line)))
-        kept = self._kept.intersection(block)
-        if 2 * len(kept) <= len(block) or block[0] not in kept:
-            return False
-        rivals = [*self._theirs.removed, *(self._lines[other] for other in kept)]
-        nearest = min(_measure_distance(rival, successor) for rival in rivals)
-        return _measure_distance(text, successor) < nearest and is_like(
-            _list_words(text), _list_words(successor)
-        )
-
-    def _walk_block(self, start: int) -> Iterator[int]:
-        for step in (-1, 1):
-            line = start
-            while line in self.written:
-                yield line
-                line += step
-
-
-def _mask(line: bytes) -> bytes:
+def mask_values(line: bytes) -> bytes:
+    """Return a line with 0 in place of each number and digest."""
     return _VALUE.sub(b"0", line.strip())
 
 

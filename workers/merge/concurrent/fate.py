@@ -11,6 +11,12 @@ from codeconvoy.workers.merge.concurrent import whole_files
 from codeconvoy.workers.merge.concurrent.balance import Balance, strip_lines
 from codeconvoy.workers.merge.concurrent.evidence import LineEvidence
 from codeconvoy.workers.merge.concurrent.places import Places
+from codeconvoy.workers.merge.concurrent.remains import (
+    has_only_new_values,
+    is_addition_lost,
+    is_only_edited,
+    is_removal_undone,
+)
 from codeconvoy.workers.merge.concurrent.renames import (
     Renames,
     choose_renames,
@@ -18,7 +24,6 @@ from codeconvoy.workers.merge.concurrent.renames import (
     rename,
     rename_change,
 )
-from codeconvoy.workers.merge.concurrent.words import is_gone, shares_only_headings
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, TextChange
 from codeconvoy.workers.merge.file_history import (
     FileVersion,
@@ -36,12 +41,14 @@ class Fate(Enum):
 
     KEPT = auto()
     """Its lines are untouched."""
-    MOVED = auto()
-    """Its lines are at another place, or in another file."""
     ADAPTED = auto()
-    """Its lines are rewritten, and still hold its work: renamed, extended, reformatted or generated again."""
+    """The agent has evidently built on it: its lines are moved, renamed, extended or generated again."""
+    DOUBTFUL = auto()
+    """Much of it remains, but the agent may have written from memory."""
+    REPLACED = auto()
+    """Only its numbers or its binary content differ. `trace_changes` turns this into doubtful or gone."""
     GONE = auto()
-    """Something that it wrote is missing, or something that it removed is back."""
+    """Most of its lines are nowhere in the tree, or what it has removed is back."""
 
 
 class Trace(NamedTuple):
@@ -51,13 +58,11 @@ class Trace(NamedTuple):
     position: int
     """The index of the change's version in the history."""
     edited: FileVersion
-    """The agent's version of the file, or its copy of the file's code."""
+    """The agent's version of the file."""
     fate: Fate
-    is_deliberate: bool
-    """The agent has had a notice of the change, or has evidently edited its lines."""
+    is_known: bool
     targets: tuple[str, ...] = ()
     """The files to which the agent has moved code from this one."""
-    is_copy: bool = False
 
     @property
     def version(self) -> FileVersion:
@@ -65,46 +70,53 @@ class Trace(NamedTuple):
 
     @property
     def path(self) -> str:
-        return self.edited.path if self.is_copy else self.history[-1].path
+        return self.history[-1].path
 
     @property
     def is_altered(self) -> bool:
-        return self.fate is Fate.GONE and self.is_deliberate
+        return self.fate is Fate.GONE and self.is_known
 
     @property
     def is_overwritten(self) -> bool:
-        return self.fate is Fate.GONE and not self.is_deliberate
+        return self.fate in (Fate.DOUBTFUL, Fate.GONE) and not self.is_known
 
 
 def trace_changes(work: ConcurrentWork) -> list[Trace]:
-    """Return the fate of the others' changes in each edited file, and in each outdated copy."""
+    """Return the fate of the others' changes in each edited file."""
     if not work.histories:
         return []
     tracer = _Tracer(work)
     traces = [trace for history, edited in work.pair_files() for trace in tracer.trace_file(history, edited)]
-    copies = [copy for history in work.list_histories() for copy in tracer.trace_copies(history, traces)]
-    return [trace for trace in (*traces, *copies) if trace.version.change not in work.exempt]
+    return _settle_replaced(work, [trace for trace in traces if trace.version.change not in work.exempt])
 
 
-class _Verdict(NamedTuple):
-    fate: Fate
-    is_evident: bool = False
-    """The agent's text shows that it knew the change."""
+def _settle_replaced(work: ConcurrentWork, traces: Sequence[Trace]) -> list[Trace]:
+    """Count a replaced file as gone only with the rest of its change, from which it may be generated."""
+    lost = defaultdict(set)
+    for trace in traces:
+        if trace.fate in (Fate.REPLACED, Fate.GONE):
+            lost[trace.version.change].update(version.path for version in trace.history)
+
+    def settle(trace: Trace) -> Trace:
+        number = trace.version.change
+        is_all_lost = lost[number].issuperset(work.paths.get(number, ()))
+        return trace._replace(fate=Fate.GONE if is_all_lost else Fate.DOUBTFUL)
+
+    return [settle(trace) if trace.fate is Fate.REPLACED else trace for trace in traces]
 
 
-def _weigh(evidence: LineEvidence, *, has_notice: bool) -> _Verdict:
+def _weigh(evidence: LineEvidence, everywhere: Balance) -> Fate:
     """Decide on a change whose lines the agent has touched."""
+    if is_removal_undone(evidence, everywhere):
+        return Fate.GONE
     is_credible = evidence.is_conclusive and not evidence.brings_back
     if is_credible and not evidence.unexplained:
-        return _Verdict(Fate.ADAPTED if evidence.missing else Fate.MOVED)
-    if evidence.targets and evidence.brings_back:
-        return _Verdict(Fate.GONE)
-    is_evident = is_credible and evidence.is_edited_in_place()
-    # Equal words prove little, unless the agent knew the change.
-    if has_notice or is_evident or (is_credible and evidence.keeps_most):
-        gone = is_gone(evidence.change, evidence.edited, evidence.unexplained, evidence.targets)
-        return _Verdict(Fate.GONE if gone else Fate.ADAPTED, is_evident)
-    return _Verdict(Fate.GONE)
+        return Fate.ADAPTED
+    if is_credible and evidence.keeps_most:
+        return Fate.ADAPTED if is_only_edited(evidence) else Fate.DOUBTFUL
+    if is_addition_lost(evidence, everywhere):
+        return Fate.REPLACED if has_only_new_values(evidence) else Fate.GONE
+    return Fate.DOUBTFUL
 
 
 class _Tracer:
@@ -118,44 +130,45 @@ class _Tracer:
         self._renames = find_renamed_names(edits, self._older, is_own=True)
         self._places = Places(work, self._renames)
         self._carried: dict[int, set[bytes]] = {}
+        self._balances: dict[frozenset[tuple[bytes, bytes]], Balance] = {}
 
     def trace_file(self, history: History, edited: FileVersion) -> Iterator[Trace]:
         work = self._work
         if whole_files.reuses_free_name(work, history, edited):
             return
-        verdicts: dict[int, _Verdict] = {}
+        fates: dict[int, Fate] = {}
         targets: Sequence[TextChange] = ()
         if whole_files.has_lines(work, history, edited):
             own = TextChange(edited.path, work.read(history[-1].entry), work.read(edited.entry))
             targets = self._places.find_targets(own, work.read(history[0].entry))
-            verdicts = dict(self._trace_lines(history, own, targets))
-        undone = set[int]()
+            fates = dict(self._trace_lines(history, own, targets))
         if edited.entry is not None or not targets:  # a split may leave nothing of the file
-            undone |= whole_files.find_undone_versions(work, history, edited)
+            for index in whole_files.find_undone_versions(work, history, edited):
+                if fates.get(index) is not Fate.GONE:
+                    fates[index] = self._weigh_whole_file(history, index, edited)
         if not targets:
-            undone |= whole_files.find_overwritten_rename(work, history, edited)
-        verdicts |= dict.fromkeys(undone, _Verdict(Fate.GONE))
+            fates |= dict.fromkeys(whole_files.find_overwritten_rename(work, history, edited), Fate.GONE)
         paths = tuple(target.path for target in targets)
         for index in range(1, len(history)):
-            fate, is_evident = verdicts.get(index, _Verdict(Fate.KEPT))
-            yield Trace(history, index, edited, fate, is_evident or work.has_notice(history[index]), paths)
+            yield Trace(
+                history, index, edited, fates.get(index, Fate.KEPT), work.has_notice(history[index]), paths
+            )
 
-    def trace_copies(self, history: History, traces: Sequence[Trace]) -> Iterator[Trace]:
-        own = [trace for trace in traces if trace.history == history]
-        targets = {path for trace in own for path in trace.targets}
-        # In a file that lacks other work, an older copy is part of what was written from memory.
-        traced = targets | {trace.edited.path for trace in own if trace.fate is not Fate.KEPT}
-        for index, change in self._read_changes(history):
-            for path in self._places.find_outdated_copies(change, traced):
-                copy = FileVersion(path, self._work.edits[path].after)
-                yield Trace(
-                    history, index, copy, Fate.GONE, self._work.has_notice(history[index]), is_copy=True
-                )
+    def _weigh_whole_file(self, history: History, index: int, edited: FileVersion) -> Fate:
+        work = self._work
+        if whole_files.is_taken_back(work, history, index, edited):
+            return Fate.GONE
+        entry = history[index].entry
+        if entry is None or whole_files.has_lines(work, history, edited):
+            return Fate.DOUBTFUL
+        if any(edit.after and edit.after.blob == entry.blob for edit in work.edits.values()):
+            return Fate.DOUBTFUL
+        return Fate.REPLACED if edited.entry else Fate.GONE
 
     def _trace_lines(
         self, history: History, own: TextChange, targets: Sequence[TextChange]
-    ) -> Iterator[tuple[int, _Verdict]]:
-        """Yield the verdict on each version whose lines are not simply kept, with its index."""
+    ) -> Iterator[tuple[int, Fate]]:
+        """Yield the fate of each version whose lines are not simply kept, with its index."""
         indices = whole_files.list_contents(history)
         texts = [self._work.read(history[index].entry) for index in indices]
         rewritten = find_lacking(texts, own.after)
@@ -175,10 +188,17 @@ class _Tracer:
             evidence = LineEvidence(change, own, targets, mine, written, touched, carried)
             # Blame does not show that a deleted line is back in moved code.
             has_returned = (targets or evidence.is_disturbed) and evidence.brings_back
-            if (step in lacking or has_returned) and not shares_only_headings(change, own):
-                yield index, _weigh(evidence, has_notice=self._work.has_notice(history[index]))
+            if (step in lacking or has_returned) and not evidence.shares_only_headings:
+                yield index, _weigh(evidence, self._count_all_edits(renames))
             elif step in rewritten:
-                yield index, _Verdict(Fate.ADAPTED)
+                yield index, Fate.ADAPTED
+
+    def _count_all_edits(self, renames: Renames) -> Balance:
+        key = frozenset(renames.items())
+        if key not in self._balances:
+            edits = self._work.read_edited_texts()
+            self._balances[key] = Balance(rename_change(edit, renames) for edit in edits)
+        return self._balances[key]
 
     @cached_property
     def _their_renames(self) -> Renames:

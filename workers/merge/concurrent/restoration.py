@@ -1,7 +1,7 @@
 """Puts back the work of others that an agent has overwritten.
 
 The changes that a file lacks are applied to it again, as by `git cherry-pick`: the result is that of a
-worktree and a merge. If that fails, or if the agent has evidently seen the change, the agent has to decide.
+worktree and a merge. If that is not clean for some file, no file is changed, and the agent has to decide.
 """
 
 from collections import ChainMap, defaultdict
@@ -15,8 +15,7 @@ from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.merge.concurrent import whole_files
-from codeconvoy.workers.merge.concurrent.across_files import follow_overwritten, locate_change
-from codeconvoy.workers.merge.concurrent.balance import find_distinctive_lines
+from codeconvoy.workers.merge.concurrent.balance import Balance, find_distinctive_lines
 from codeconvoy.workers.merge.concurrent.fate import Fate, Trace, trace_changes
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork
 from codeconvoy.workers.merge.file_history import (
@@ -26,18 +25,11 @@ from codeconvoy.workers.merge.file_history import (
     find_renames,
     only_repeats,
 )
-from codeconvoy.workers.merge.markers import OTHERS, YOURS, aside_of, has_conflict
-from codeconvoy.workers.merge.moved_code.blocks import MIN_LINES
 from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.merge.standalone import mark_conflicts, merge_files
+from codeconvoy.workers.merge.standalone import merge_files
 from codeconvoy.workers.merge.text_merge import merge_union
 
-SEEN = "you have removed a part of this work, and it was put back"
-MARKED = "both sides changed the same lines, which are now between conflict markers"
-DELETED = "you have deleted the file, and it was put back"
-FOLLOWED = "both edits are now at the new place of the code, and no check verifies that merge"
-OUTDATED = "your version still lacks this change"
-"""The only question that leaves the agent's file as it is, since a copy may differ on purpose."""
+Files = Mapping[str, Entry | None]
 
 
 class Undoing(NamedTuple):
@@ -46,8 +38,10 @@ class Undoing(NamedTuple):
     path: str
     changes: Sequence[tuple[FileVersion, FileVersion]]
     """The file before and after each change that it lacks."""
-    question: str = ""
-    """Why the agent has to decide; empty if the work was merged in."""
+    needs_agent: bool = False
+    """The work can't be merged back, so the agent is asked for it."""
+    targets: Sequence[str] = ()
+    """The files to which the agent has moved code from this one."""
 
 
 @dataclass(slots=True)
@@ -60,9 +54,9 @@ class Restoration:
     undoings: list[Undoing] = field(default_factory=list)
 
 
-def restore(work: ConcurrentWork, traces: Sequence[Trace], *, is_checked: bool = False) -> Restoration:
-    """Put back the overwritten ones among the traced changes. `is_checked`: the project's check follows."""
-    return _Restorer(work, traces, is_checked=is_checked).restore()
+def restore(work: ConcurrentWork, traces: Sequence[Trace]) -> Restoration:
+    """Put back the overwritten ones among the traced changes."""
+    return _Restorer(work, traces).restore()
 
 
 def list_undoings(traces: Iterable[Trace]) -> list[Undoing]:
@@ -73,116 +67,63 @@ def list_undoings(traces: Iterable[Trace]) -> list[Undoing]:
 def _group_by_file(traces: Iterable[Trace]) -> Iterable[Sequence[Trace]]:
     files = defaultdict(list)
     for trace in traces:
-        files[trace.edited.path, trace.is_copy].append(trace)
+        files[trace.edited.path].append(trace)
     return files.values()
 
 
-def _describe(file: Sequence[Trace], question: str = "") -> Undoing:
-    return Undoing(file[0].path, [(one.history[one.position - 1], one.version) for one in file], question)
+def _describe(file: Sequence[Trace], *, needs_agent: bool = False) -> Undoing:
+    changes = [(trace.history[trace.position - 1], trace.version) for trace in file]
+    return Undoing(file[0].path, changes, needs_agent, file[0].targets)
+
+
+def _is_missed(trace: Trace) -> bool:
+    """Return whether a change that is traced after a clean merge may be out of that merge's reach."""
+    return trace.fate is Fate.GONE or bool(trace.targets)
 
 
 class _Restorer:
-    def __init__(self, work: ConcurrentWork, traces: Sequence[Trace], *, is_checked: bool) -> None:
+    def __init__(self, work: ConcurrentWork, traces: Sequence[Trace]) -> None:
         self._result = Restoration()
         self._work = replace(work, contents=ChainMap(self._result.contents, dict(work.contents)))
         self._read = self._work.read
         self._is_text = self._work.is_text
         self._edits = work.edits
-        self._is_checked = is_checked
         self._overwritten = [trace for trace in traces if trace.is_overwritten]
-        self._altered = {trace.version for trace in traces if trace.is_altered}
         rewritten = {trace.version for trace in traces if trace.fate is not Fate.KEPT}
         self._settled = rewritten - {trace.version for trace in self._overwritten}
         """The changes that the agent has built on. To apply them again would only conflict."""
 
     def restore(self) -> Restoration:
-        moved = []
+        merged = []
+        asked = []
         for file in _group_by_file(self._overwritten):
-            if file[0].is_copy:
-                self._result.undoings.append(_describe(file, OUTDATED))
-            elif sides := self._follow(file):
-                moved.append((file, sides))
+            files = self._put_back(file[0].history, file[0].edited, {trace.position for trace in file})
+            if files == {} and not any(map(_is_missed, file)):
+                continue
+            if not files or self._seems_deliberate(file) or self._is_blocked(files):
+                asked.append(file)
             else:
-                self._restore_in_place(file)
-        # These come last, since they also write to other files.
-        for file, sides in moved:
-            self._restore_moved(file, sides)
-        self._report_leftovers()
-        self._make_room()
+                merged.append(file)
+                self._result.files.update(files)
+        asked += self._find_unmended(merged)
+        if asked:  # the clean merges are made after its answer
+            return Restoration(undoings=[_describe(file, needs_agent=True) for file in asked])
+        self._result.undoings = [_describe(file) for file in merged]
         return self._result
 
-    def _follow(self, file: Sequence[Trace]) -> Mapping[str, Sides]:
-        """Return the sides for a merge across files, unless one within the file is enough."""
-        first = file[0]
-        sides = follow_overwritten(self._work, first)
-        if sides and not first.targets and first.edited.entry and first.history[-1].entry:
-            lacking = {trace.position for trace in file}
-            if self._merge(first.history, first.edited.entry, lacking, first.path):
-                return {}
-        return sides
-
-    def _restore_in_place(self, file: Sequence[Trace]) -> None:
-        first = file[0]
-        question = self._put_back(first.history, first.edited, {trace.position for trace in file})
-        if question is not None:
-            self._result.undoings.append(_describe(file, question))
-
-    def _restore_moved(self, file: Sequence[Trace], followed: Mapping[str, Sides]) -> None:
-        first = file[0]
-        question = self._doubt(first.history, {trace.position for trace in file})
-        if self._altered.intersection(first.history):  # the merge brings that work back, too
-            question = SEEN
-        if not (question or self._is_checked):
-            question = FOLLOWED
-        for path, sides in followed.items():
-            current = self._result.files.get(path, self._find_own_entry(path))
-            content = self._merge_or_mark(sides, path)
-            # The merge lacks what the agent, or the restoration of another file, has made of a further file.
-            is_own = path in (first.edited.path, *first.targets)
-            merged_from = self._edits[path].after if is_own else self._find_newest_entry(path)
-            if current and merged_from and content is not None and current != merged_from:
-                joined = Sides(self._read(merged_from), content, self._read(current))
-                content = self._merge_or_mark(joined, path)
-            entry = None if content is None else self._keep(content, current.mode if current else Mode.FILE)
-            if entry != current:
-                self._result.files[path] = entry
-                own_question = MARKED if has_conflict(content or b"") else question
-                self._result.undoings.append(_describe(file, own_question)._replace(path=path))
-
-    def _report_leftovers(self) -> None:
-        """Trace the restored files, since a merge misses the moved code that it can't follow."""
-        undoings = self._result.undoings
-        asked = {after for _, changes, question in undoings if question for _, after in changes}
-        merged = {trace.version for trace in self._overwritten if self._may_have_moved(trace)} - asked
+    def _find_unmended(self, merged: Sequence[Sequence[Trace]]) -> Sequence[Sequence[Trace]]:
+        """Trace the merged files again, since a clean merge misses the code that has moved."""
         if not merged:
-            return
+            return []
         edits = dict(self._edits)
         for path, entry in self._result.files.items():
             edits[path] = Changed(path, self._find_newest_entry(path), entry)
         edits = {path: edit for path, edit in edits.items() if edit.before != edit.after}
-        restored = replace(self._work, edits=edits)
-        traces = trace_changes(restored)
-        for file in _group_by_file(one for one in traces if one.is_overwritten and one.version in merged):
-            path = locate_change(restored, file[0])
-            undoings[:] = [undoing for undoing in undoings if undoing.question or undoing.path != path]
-            undoings.append(_describe(file, OUTDATED)._replace(path=path))
-
-    def _may_have_moved(self, trace: Trace) -> bool:
-        """Return whether the agent has moved code out of a file, or the change has removed a block."""
-        before = trace.history[trace.position - 1].entry
-        removed = self._find_new_lines(trace.version.entry, before)
-        added = self._find_new_lines(before, trace.version.entry)
-        return bool(trace.targets) or len(removed) - len(added) >= MIN_LINES
-
-    def _merge_or_mark(self, sides: Sides, path: str) -> bytes | None:
-        base, others, mine = sides
-        if others is None or mine is None:
-            return mine if others == base else others
-        merged = self._merge_sides(sides, path, is_text=True)
-        return mark_conflicts(base, mine, others, (YOURS, OTHERS)) if merged is None else merged
-
-    def _find_own_entry(self, path: str) -> Entry | None:
-        return self._edits[path].after if path in self._edits else self._find_newest_entry(path)
+        if not edits:  # all of its work was to undo that of others, which may be its task
+            return merged
+        traces = trace_changes(replace(self._work, edits=edits))
+        lacking = {trace.version for trace in traces if trace.is_overwritten and _is_missed(trace)}
+        return [file for file in merged if any(trace.version in lacking for trace in file)]
 
     def _find_newest_entry(self, path: str) -> Entry | None:
         if path not in self._work.histories:
@@ -201,43 +142,26 @@ class _Restorer:
         steps = find_lacking(texts, self._read(edited.entry), ignores_blank=True)
         return lacking.isdisjoint(indices[step] for step in steps)
 
-    def _put_back(self, history: History, edited: FileVersion, lacking: set[int]) -> str | None:
-        """Restore one file. Return the question for the agent, if any, or None if nothing was lacking."""
+    def _put_back(self, history: History, edited: FileVersion, lacking: set[int]) -> Files | None:
+        """Return the files that restore one; empty if a merge changes nothing, and None if it fails."""
         now = history[-1]
-        before = history[min(lacking) - 1]
-        files = self._result.files
         if edited.entry is None:
-            files[now.path] = now.entry
-            return DELETED if before.entry is not None else self._doubt(history, lacking)
+            is_new = history[min(lacking) - 1].entry is None
+            return {now.path: now.entry} if is_new else None
         if now.entry is None:
-            if all(edited.entry != version.entry for version in history):
-                return self._set_aside(edited, now, "others have deleted the file")
-            files[edited.path] = None
-            return self._doubt(history, lacking)
-        if lacking & whole_files.find_overwritten_rename(self._work, history, edited):
-            return self._set_aside(edited, now, "others have given this name to another file")
+            is_unedited = any(edited.entry == version.entry for version in history)
+            return {edited.path: None} if is_unedited else None
         path = self._path_for(history, edited, lacking)
-        if path is None:
-            return self._set_aside(edited, now, "others have created or renamed the file")
+        if path is None or lacking & whole_files.find_overwritten_rename(self._work, history, edited):
+            return None
         merged = self._merge(history, edited.entry, lacking, path)
-        if merged is None and self._lacks_only_blank_lines(history, edited, lacking):
-            return None
-        if (path, merged) == (edited.path, edited.entry):  # equal lines have misled the diff
-            return None
-        question = self._doubt(history, lacking)
         if merged is None:
-            if not all(map(self._is_text, (before.entry, now.entry, edited.entry))):
-                return self._set_aside(edited, now, "the file is binary, or a link")
-            base, mine, others = map(self._read, (before.entry, edited.entry, now.entry))
-            marked = mark_conflicts(base, mine, others, (YOURS, OTHERS))
-            merged = self._keep(marked, self._mode_for(history, edited.entry, lacking))
-            question = MARKED
-        if path != edited.path and path in self._edits and not self._work.is_deleted(now.path):
-            merged = self._join(now.entry, merged, files.get(path, self._edits[path].after), path)
-            if merged is None:
-                return self._set_aside(edited, now, "others have renamed the file")
-        files.update({edited.path: None} | {path: merged})
-        return question
+            return {} if self._lacks_only_blank_lines(history, edited, lacking) else None
+        if (path, merged) == (edited.path, edited.entry):  # equal lines have misled the diff
+            return {}
+        if path != edited.path and path in self._edits and not self._work.is_deleted(path):
+            return None  # it has written the file under both of its names
+        return {edited.path: None} | {path: merged}
 
     def _path_for(self, history: History, edited: FileVersion, lacking: set[int]) -> str | None:
         """Return the path of the restored file; None if the agent has to choose it."""
@@ -311,63 +235,36 @@ class _Restorer:
             return None
         return merged.content
 
-    def _join(self, base: Entry, left: Entry, right: Entry | None, path: str) -> Entry | None:
-        """Merge what the agent has written under two names of one file."""
-        sides = Sides(*map(self._read, (base, left, right)))
-        content = self._merge_sides(sides, path, is_text=all(map(self._is_text, (base, left, right))))
-        if content is None:
-            return None
-        return self._keep(content, left.mode)
-
-    def _doubt(self, history: History, lacking: set[int]) -> str:
-        """Return a question if the agent seems to have acted on purpose, so that a merge would thwart it."""
-        for index in lacking:
-            before = history[index - 1]
+    def _seems_deliberate(self, file: Sequence[Trace]) -> bool:
+        """Return whether a merge could thwart the agent, or double code that it has adapted."""
+        history = file[0].history
+        # Nobody writes from memory the lines of a change that they have never seen.
+        held = self._added | self._read_lines(file[0].edited.entry)
+        for index in (trace.position for trace in file):
             version = history[index]
             earlier = history[whole_files.list_contents(history[:index])[-1]]
-            added = self._find_new_lines(earlier.entry, version.entry)
-            # Nobody writes from memory the lines of a change that they have never seen.
-            if added and 2 * len(added & self._written) >= len(added):
-                return SEEN
+            if (self._read_lines(version.entry) - self._read_lines(earlier.entry)) & held:
+                return True
             # The change has reverted the agent's own work, which it may have been asked to do again.
-            if (
-                index > 1
-                and not self._work.is_protected(before)
-                and version.entry == history[index - 2].entry
-            ):
-                return SEEN
-        return ""
+            is_revert = index > 1 and version.entry == history[index - 2].entry
+            if is_revert and not self._work.is_protected(history[index - 1]):
+                return True
+        return False
 
     @cached_property
-    def _written(self) -> set[bytes]:
-        return {line for edit in self._edits.values() for line in self._find_new_lines(None, edit.after)}
+    def _added(self) -> set[bytes]:
+        return {line for edit in self._work.read_edited_texts() for line in Balance([edit]).added}
 
-    def _find_new_lines(self, before: Entry | None, after: Entry | None) -> set[bytes]:
-        old, new = (self._read(entry) if self._is_text(entry) else b"" for entry in (before, after))
-        return find_distinctive_lines(new) - find_distinctive_lines(old)
+    def _read_lines(self, entry: Entry | None) -> set[bytes]:
+        return find_distinctive_lines(self._read(entry)) if self._is_text(entry) else set()
 
-    def _set_aside(self, edited: FileVersion, now: FileVersion, reason: str) -> str:
-        """Restore the others' version of a file, with the agent's beside it. Return the question."""
-        files = self._result.files
-        aside = aside_of(edited.path)
-        files.update({edited.path: None, aside: edited.entry})
-        if edited.path == now.path or self._work.is_deleted(now.path):
-            files[now.path] = now.entry
-        return f"{reason}, so your version is now {aside}"
-
-    def _make_room(self) -> None:
-        """Set aside the agent's files that are in the way of a restored file, or of its folder."""
-        files = self._result.files
-        for index, undoing in enumerate(self._result.undoings):
-            restored = undoing.path
-            for path, _, after in self._edits.values() if files.get(restored) else ():
-                is_below = path.startswith(f"{restored}/")
-                entry = files.get(path, after)
-                if entry is not None and (is_below or restored.startswith(f"{path}/")):
-                    aside = aside_of(path, restored if is_below else "")
-                    files.update({path: None, aside: entry})
-                    question = f"one side made a directory of a file, so your version is now {aside}"
-                    self._result.undoings[index] = undoing._replace(question=question)
+    def _is_blocked(self, files: Files) -> bool:
+        """Return whether a file of the agent is in the way of a restored file, or of its folder."""
+        own = [path for path, _, after in self._edits.values() if files.get(path, after)]
+        pairs = ((restored, path) for restored, entry in files.items() if entry for path in own)
+        return any(
+            path.startswith(f"{restored}/") or restored.startswith(f"{path}/") for restored, path in pairs
+        )
 
     def _keep(self, content: bytes, mode: Mode) -> Entry:
         blob = blob_id(content)

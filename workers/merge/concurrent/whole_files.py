@@ -27,6 +27,19 @@ def find_undone_versions(work: ConcurrentWork, history: History, edited: FileVer
     return indices
 
 
+def is_taken_back(work: ConcurrentWork, history: History, index: int, edited: FileVersion) -> bool:
+    """Return whether the agent's file has a name, mode or content that a version has removed."""
+    old = history[index - 1]
+    new = history[index]
+    if old.entry is None or edited.entry is None:
+        return old.entry == edited.entry and not work.read(new.entry)  # lines decide on other new files
+    if new.entry is None or edited.path == old.path != new.path:
+        had = _read_lines(work, old.entry)
+        return not had or 2 * len(had & _read_lines(work, edited.entry)) > len(had)
+    has_old_mode = edited.entry.mode is old.entry.mode is not new.entry.mode
+    return has_old_mode or edited.entry.blob == old.entry.blob != new.entry.blob
+
+
 def has_lines(work: ConcurrentWork, history: History, edited: FileVersion) -> bool:
     return history[-1].entry is not None and all(work.is_text(one.entry) for one in (*history, edited))
 

@@ -1,7 +1,7 @@
 """The input of a comparison: an agent's edits, and the histories of the files that others have changed."""
 
 from collections.abc import Iterator, Mapping, Sequence, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from codeconvoy.schemas.events import Entry, Mode
@@ -39,6 +39,8 @@ class ConcurrentWork:
     notices: Set[Notice] = frozenset()
     known: Set[int] = frozenset()
     """The numbers of the changes that the agent has asked for, or was sent back with."""
+    paths: Mapping[int, Set[str]] = field(default_factory=dict)
+    """All files of each change, by its number. Those without a history are not edited."""
 
     def has_notice(self, version: FileVersion) -> bool:
         return version.change in self.known or make_notice(version) in self.notices

@@ -25,7 +25,7 @@ from codeconvoy.workers.runtime.projection.task_records import task_ids
 
 BRANCH_TITLE = "The branch has changed since the work began"
 MAX_SOURCES = 500
-"""The most changed files that are searched for code which an agent has copied, besides the edited ones."""
+"""The most changed files that are searched for code which others have moved into an edited one."""
 
 
 def steps_of(changes: Iterable[Change]) -> list[HistoryStep]:
@@ -39,7 +39,7 @@ async def read_concurrent_work(
     edits: Sequence[Changed],
     contents: Mapping[str, bytes],
 ) -> ConcurrentWork:
-    """Read the histories of the files that the steps change, and that the edits change or may copy.
+    """Read the histories of the files that the steps change, and that the edits change or may have code from.
 
     `steps` are the changes since the agent began, and `edits` are on top of the last one. `contents` holds
     the blobs that the workspace may lack.
@@ -48,6 +48,7 @@ async def read_concurrent_work(
     suffixes = {splitext(path)[1] for path in by_path}
     sources = [file.path for step in steps for file in step.files if splitext(file.path)[1] in suffixes]
     paths = _related_paths(steps, set(by_path)).union(sources[:MAX_SOURCES])
+    all_paths = {number: {file.path for file in changed} for number, changed in steps}
     steps = [
         HistoryStep(number, [file for file in changed if file.path in paths]) for number, changed in steps
     ]
@@ -59,7 +60,8 @@ async def read_concurrent_work(
     rules = (await files.snapshot(workspace, names_above(histories))).files.values()
     with Attributes({file.path: file.content for file in rules if file.content is not None}) as attributes:
         unions = frozenset(filter(attributes.is_union, histories))
-    return await asyncio.to_thread(follow_authors, ConcurrentWork(by_path, histories, contents, unions))
+    work = ConcurrentWork(by_path, histories, contents, unions, paths=all_paths)
+    return await asyncio.to_thread(follow_authors, work)
 
 
 def _related_paths(steps: Sequence[HistoryStep], paths: set[str]) -> set[str]:
@@ -106,10 +108,13 @@ def overlaps_of(undoings: Iterable[Undoing], changes: Sequence[Change], *, is_un
     titles = {change.number: (change.summary or change.role)[:MAX_CAUSE_CHARS] for change in changes}
     return [
         Overlap(
-            path=path, change=after.change, title=titles.get(after.change, BRANCH_TITLE), is_undone=is_undone
+            path=undoing.path,
+            change=after.change,
+            title=titles.get(after.change, BRANCH_TITLE),
+            is_undone=is_undone,
         )
-        for path, lacking, _ in undoings
-        for _, after in lacking
+        for undoing in undoings
+        for _, after in undoing.changes
     ]
 
 

@@ -88,7 +88,7 @@ def show(report: Report) -> None:
         ("projection", f"{report.fields} fields"),
         ("dead letters", str(report.dead_letters)),
         *((check.value, str(report.found[check])) for check in (Check.LOST, Check.DOUBLED, Check.ORDER)),
-        # A job's summary lists as `altered` the work that was rewritten knowingly, which is allowed.
+        # A job's summary lists as `altered` the work that an agent knew and removed, which is allowed.
         ("overwritten without a notice", str(report.found[Check.UNDONE])),
     ):
         table.add_row(name, value)

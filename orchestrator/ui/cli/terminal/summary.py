@@ -177,7 +177,7 @@ def _commands(job: JobState) -> Iterator[tuple[str, str]]:
 
 def _overlaps(view: JobView) -> Iterator[tuple[str, str]]:
     for name, is_undone, what in (
-        ("altered", True, "knowingly removed or rewrote the work of others in"),
+        ("altered", True, "removed or undid the work of others in"),
         ("restored", False, "had written over the work of others, which was merged back into"),
     ):
         overlaps = [(state, overlap) for state, overlap in view.overlaps if overlap.is_undone is is_undone]

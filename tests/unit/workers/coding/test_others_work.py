@@ -1,6 +1,7 @@
 """An edit that undoes what others have landed during its turn is merged, or put to its agent."""
 
 import asyncio
+from shutil import rmtree
 from types import SimpleNamespace
 
 import pytest
@@ -20,6 +21,7 @@ from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checks.hooks.runner import HookResult
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.rounds.drafts import _carried_draft
+from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.snapshots.update import FileChange
 from tests.support.agents.agent_rounds import Agent, follow
 from tests.support.extended import sampled
@@ -119,11 +121,6 @@ MERGED = {
     "a repeated line": ([{"d/a": REPEATED}], FROM_MEMORY, {"d/a": mine(REPEATED)}),
     "a file that came back": ([{"d/a": None}, {"d/a": THEIRS}], FROM_MEMORY, {"d/a": mine(THEIRS)}),
     "a rename": ([{"d/a": None, "e": THEIRS}], FROM_MEMORY, {"d/a": None, "e": mine(THEIRS)}),
-    "a rename, and edits under both names": (
-        [{"d/a": None, "e": TEXT}],
-        f"echo more >> e; {FROM_MEMORY}",
-        {"d/a": None, "e": mine(TEXT) + b"more\n"},
-    ),
     "a file that the agent renames": (
         [{"d/a": THEIRS}],
         f"{FROM_MEMORY}; mv d/a e",
@@ -200,6 +197,7 @@ ASKED = {
         {"d/a": b"their first\n" + TEXT + b"their last\n"},
         "sed -i '/their last/d' d/a; echo 1 > mine",
     ),
+    "edits under both names": ({"d/a": None, "e": TEXT}, f"echo more >> e; {FROM_MEMORY}"),
     "deleting what they edited": ({"d/a": THEIRS}, "rm d/a"),
     "editing what they deleted": ({"d/a": None}, FROM_MEMORY),
     "another file under the old name": ({"d/a": None, "e": TEXT}, "echo see e > d/a"),
@@ -211,19 +209,47 @@ ASKED = {
 }
 
 
+PARTLY_KEPT = ("a line that they deleted", "a search and replace", "a part of their change")
+
+
 @pytest.mark.extended
 @pytest.mark.parametrize("case", sampled(ASKED, 4))
-def test_an_agent_that_does_it_again_after_the_notice_means_it(tmp_path, case):
+def test_an_agent_is_asked_once_with_its_files_as_it_left_them(tmp_path, case):
     change, script = ASKED[case]
     (tmp_path / "once").mkdir()
     once = Race(tmp_path / "once", change)
     as_agent(once.work.checkout, script)
     race = Race(tmp_path, change)
-    race.finish(script, script)
+    race.finish(script, ":")
     assert "Their purpose" in race.told[1]
     assert {edit.path: edit.content for edit in race.proposed.edits} == edits(once.work.checkout)
-    is_kept = case == "a line that they deleted"
+    is_kept = case in (*PARTLY_KEPT, "another file under the old name")
     assert [number for _, number in race.undone] == ([] if is_kept else [1])
+
+
+def test_a_clean_merge_follows_the_answer_to_a_question(tmp_path):
+    race = Race(tmp_path, {"d/a": THEIRS}, {"new": b"their file\n"})
+    files = race.finish(f"{FROM_MEMORY}; echo mine > new", "echo their file >> new")
+    assert "their words" not in race.told[1]
+    assert (files["d/a"], files["new"], race.undone) == (mine(THEIRS), b"mine\ntheir file\n", [])
+
+
+@pytest.mark.parametrize("is_unjudged", [False, True])
+def test_a_stored_draft_keeps_its_question(tmp_path, is_unjudged):
+    race = Race(tmp_path, {"new": b"their words\n"})
+    as_agent(race.work.checkout, "echo mine > new")
+    race.work.tools.writer = race.world.access.writer
+    race.work.tools.redact = PATTERN_REDACTOR
+    race.work._is_unjudged = is_unjudged
+    agent = race.agent
+    agent.former = asyncio.run(race.work.collect_draft())
+    assert [overlap.is_undone for overlap in agent.former.proposal.payload.result.overlaps] == [True]
+    agent.task = replace(agent.task, round=0)
+    rmtree(race.work.checkout.path)
+    found = []
+    agent.do_round(lambda root: found.append((root / "new").read_text()))
+    assert found == ["mine\n"]
+    assert "+their words" in agent.told
 
 
 def test_to_extend_work_that_the_agent_has_seen_costs_no_turn(tmp_path):
@@ -249,20 +275,9 @@ def test_a_line_that_is_joined_with_theirs_is_not_undone(tmp_path):
     assert (len(race.told), race.undone, len(race.proposed.notices)) == (2, [], 1)
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize("case", sampled(ASKED, 4))
-def test_an_agent_that_ignores_the_notice_undoes_nothing(tmp_path, case):
-    change, script = ASKED[case]
-    race = Race(tmp_path, change)
-    tidy = r"rm -rf *~yours d/*~yours; sed -i -e '/^<<<</,/^====/d' -e '/^>>>>/d' d/? new 2>&- || :"
-    files = race.finish(script, f"{tidy}; echo 1 > unrelated")
-    assert {path: files.get(path) for path in change} == change
-    assert not race.undone
-
-
 def test_the_notice_shows_their_lines(tmp_path):
     race = Race(tmp_path, {"new": b"their words\n"})
-    files = race.finish("echo mine > new", "sed -i '/^[<=>]/d' new")
+    files = race.finish("echo mine > new", "echo their words >> new")
     assert race.told[1].count("their words") == 1
     assert files["new"] == b"mine\ntheir words\n"
 
@@ -307,8 +322,10 @@ def test_a_return_to_an_outdated_branch_undoes_nothing(tmp_path):
     assert race.finish(":").keys() >= {"mine", "theirs", "later"}
 
 
-def test_a_copy_does_not_erase_the_file_that_others_have_moved_to_its_name(tmp_path):
-    files = Race(tmp_path, {"d/b": None}, {"d/a": None, "d/b": TEXT}).finish(RESTORE, "rm d/*~yours")
+def test_a_copy_does_not_erase_unseen_the_file_that_others_have_moved_to_its_name(tmp_path):
+    race = Race(tmp_path, {"d/b": None}, {"d/a": None, "d/b": TEXT})
+    files = race.finish(RESTORE, "mv d/a d/b")
+    assert "They renamed d/a to d/b." in race.told[1]
     assert (files.get("d/a"), files["d/b"]) == (None, TEXT)
 
 
@@ -327,7 +344,7 @@ def test_a_new_ignore_rule_of_others_drops_no_file_of_the_agent(tmp_path):
 
 def test_markers_that_stay_never_land(tmp_path):
     with pytest.raises(AgentError, match="conflict marker"):
-        Race(tmp_path, {"new": b"theirs\n"}).finish("echo mine > new", ":", ":")
+        Race(tmp_path, {"new": b"theirs\n"}).finish("echo '<<<<<<< yours' > mine", ":", ":")
 
 
 def test_no_parser_judges_an_agent_s_own_edit(tmp_path):
@@ -357,39 +374,27 @@ def test_the_audit_counts_a_change_that_undid_concurrent_work_without_a_notice(t
 
 
 STALE_MOVE = "head -6 ../copy/a > d/a; tail -6 ../copy/a > e"
-STALE_COPY = "tail -6 ../copy/a > e"
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("script", [STALE_MOVE, STALE_COPY])
 @pytest.mark.parametrize("theirs", [THEIRS, SHORTER], ids=["edited", "deleted"])
-def test_the_audit_finds_a_move_or_copy_from_memory(tmp_path, theirs, script):
+def test_the_audit_finds_a_move_from_memory(tmp_path, theirs):
     race = Race(tmp_path, {"d/a": theirs})
     race.work.others.began = 1
-    race.work.run.script = lambda root: as_agent(race.work.checkout, script)
+    race.work.run.script = lambda root: as_agent(race.work.checkout, STALE_MOVE)
     proposed = replace(asyncio.run(race.work.complete(None)), began=0)
     race.world.log.add(race.world.record(proposed, "careless"))
     assert audit(race.agent).found[Check.UNDONE] == 1
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize(("reply", "altered"), [("sed -i /9/d e", []), (":", [("e", 1)])])
-def test_an_outdated_copy_lands_only_after_a_notice(tmp_path, reply, altered):
+@pytest.mark.parametrize(("reply", "altered"), [("sed -i /9/d e", []), (":", [("d/a", 1)])])
+def test_a_move_from_memory_lands_only_after_a_question(tmp_path, reply, altered):
     race = Race(tmp_path, {"d/a": SHORTER})
-    race.finish(STALE_COPY, reply)
-    assert race.told[1].startswith("Apply the changes below to your code in e.")
+    race.finish(STALE_MOVE, reply)
+    assert "d/a: You moved code from this file to e." in race.told[1]
     assert "-line 9" in race.told[1]
-    assert "put back" not in race.told[1]
     assert race.undone == altered
-
-
-@pytest.mark.extended
-def test_a_conflict_in_moved_code_names_the_other_change(tmp_path):
-    race = Race(tmp_path, {"d/a": THEIRS})
-    race.finish(f"{STALE_MOVE}; sed -i s/9/99/ e", "sed -i -e '/^[<=>]/d' -e /99/d e")
-    assert ">>>>>>> Their purpose" in race.told[1]
-    assert "line 7" not in race.told[1]
-    assert not race.undone
 
 
 def with_hook(race, content):
@@ -501,7 +506,7 @@ def test_a_rename_reaches_the_new_callers_of_two_updates_without_a_notice(tmp_pa
 def test_the_next_update_repeats_no_notice_and_protects_newer_work(tmp_path):
     renamer = Renamer(tmp_path)
     renamer.update({"new.py": CALLER + TEXT})
-    assert renamer.take_turns(*["sed -i /_kwmark/d new.py"] * 2) == ["new.py"]
+    assert renamer.take_turns(*["sed -i /_kwmark/d new.py"] * 2) == []
     settled = renamer.agent.content("new.py")
     renamer.update({"new.py": CALLER + THEIRS})
     assert renamer.take_turns(f"printf '{settled.decode()}' > new.py") == []
@@ -512,5 +517,5 @@ def test_the_next_update_repeats_no_notice_and_protects_newer_work(tmp_path):
 def test_a_follow_up_edits_work_that_landed_before_its_round_without_a_notice(tmp_path):
     renamer = Renamer(tmp_path)
     renamer.agent.world.edit({"new.py": CALLER})
-    assert renamer.take_turns("sed -i s/0/1/ new.py") == ["new.py"]
+    assert renamer.take_turns("sed -i s/0/1/ new.py") == []
     assert renamer.agent.content("new.py") == CALLER.replace(b"0", b"1")

@@ -3,7 +3,6 @@
 import pytest
 
 from codeconvoy.workers.merge.concurrent.fate import Fate
-from codeconvoy.workers.merge.concurrent.restoration import FOLLOWED, MARKED, OUTDATED
 from tests.support.agents.refactorings import PROJECT, Goal
 from tests.support.samples.concurrent_work import Meeting
 
@@ -18,8 +17,6 @@ ADAPTED = {
     "a total and a digest": ("n 1|h 1a2b3c4d|a", "n 2|h 2b3c4d5e|a|b", "n 3|h 3c4d5e6f|a|b|c"),
     "a generated total": ("# DO NOT EDIT|n 1", "# DO NOT EDIT|n 2", "# DO NOT EDIT|n 3"),
     "a line in which they have only renamed": ("f(x)|g(x)|h(x)", "f(y)|g(y)|h(y)", "f(y)|h(y)"),
-}
-ALTERED = {
     "a value in their function": ("", f"{FEE}2", f"{FEE}3"),
     "a name in their function": ("", f"{FEE}rate", f"{FEE}tax"),
     "a value beside their new line": ("n = 1|a", "n = 2|a|use(n)", "n = 5|a|use(n)"),
@@ -28,6 +25,9 @@ OVERWRITTEN = {
     "a similar import": ("a", "a|from x.y import b", "a|from x.y import c"),
     "a longer name": ("a", "a|pytest", "a|pytest-cov"),
     "a similar entry": ("", "- Add a|- Add b|- Add c", "- Add a|- Add b|- Add d"),
+    "the same heading": ("", "## 1.2|### Bug fixes|- Mend colors", "## 1.2|### Bug fixes|- Mend sizes"),
+    "the same import": ("a", "a|import os|import re", "a|import os"),
+    "a similar second function": ("", f"import os||{FEE}2", f"import os||{FEE}2".replace("fee", "tax")),
     "a similar function": ("", f"{FEE}2", f"{FEE}2".replace("fee", "tax")),
     "another statement in their function": ("", f"{FEE}2", FEE.partition("return")[0] + "raise a.b * 2"),
     "a rename in the older line": ("f(old)", "f(old, 1)", "f(new)"),
@@ -45,14 +45,14 @@ OVERWRITTEN = {
     "a generator without their input": ("n 1|h 1a2b3c4d|a", "n 2|h 2b3c4d5e|a|b", "n 2|h 3c4d5e6f|a|c"),
     "a generated number": ("# DO NOT EDIT|200,", "# DO NOT EDIT|200,|404,", "# DO NOT EDIT|200,|500,"),
 }
-CASES = ADAPTED | ALTERED | OVERWRITTEN
+CASES = ADAPTED | OVERWRITTEN
 
 
 @pytest.mark.parametrize("case", CASES)
 def test_each_rewritten_line_needs_a_proof(case):
     base, theirs, mine = ({"a": f"{text}|".replace("|", "\n")} for text in CASES[case])
     (trace,) = Meeting(base | {"b": "def old():\n"}, theirs, mine | {"b": "def new():\n"}).traces
-    assert trace.fate is (Fate.ADAPTED if case in ADAPTED else Fate.GONE)
+    assert (trace.fate is Fate.ADAPTED) == (case in ADAPTED)
     assert trace.is_overwritten == (case in OVERWRITTEN)
 
 
@@ -85,79 +85,62 @@ CART = "cart_wrap.py"
 def test_a_move_takes_their_edit_along(kind):
     theirs = do(kind, PROJECT)
     moved = do("move", theirs)
-    assert fates(Meeting(PROJECT, theirs, moved)) == {Fate.KEPT if kind == "delete" else Fate.MOVED}
-    assert Fate.GONE not in fates(Meeting(PROJECT, theirs, do("rename", moved)))
-    assert Fate.GONE not in fates(Meeting(PROJECT, theirs, moved | {"old.py": theirs["shop.py"]}))
+    assert fates(Meeting(PROJECT, theirs, moved)) == {Fate.KEPT if kind == "delete" else Fate.ADAPTED}
+    assert not Meeting(PROJECT, theirs, do("rename", moved)).is_restored
+    assert not Meeting(PROJECT, theirs, moved | {"old.py": theirs["shop.py"]}).is_restored
 
 
 def test_a_split_may_leave_nothing_of_the_file():
     theirs = do("add", PROJECT)
     parts = {f"{number}.py": f"{text}\n" for number, text in enumerate(theirs["shop.py"].split("\n\n"))}
-    assert fates(Meeting(PROJECT, theirs, {"shop.py": None, **parts})) == {Fate.MOVED}
+    assert fates(Meeting(PROJECT, theirs, {"shop.py": None, **parts})) == {Fate.ADAPTED}
 
 
 @pytest.mark.parametrize("kind", EDITS)
-def test_work_from_memory_is_merged_at_the_new_place_whoever_has_moved_the_code(kind):
+def test_work_from_memory_is_asked_for_whoever_has_moved_the_code(kind):
     edited = do(kind, PROJECT)
     moved = do("move", PROJECT)
-    for meeting in (Meeting(PROJECT, edited, moved), Meeting(PROJECT, moved, edited)):
-        assert (meeting.files, meeting.questions) == (do("move", edited), {})
+    meeting = Meeting(PROJECT, edited, moved)
+    assert (meeting.files, meeting.questions) == (moved, ["shop.py"])
+    meeting = Meeting(PROJECT, moved, edited)
+    assert (meeting.files, meeting.questions) == (moved | edited, ["shop.py"])
 
 
-def test_that_merge_keeps_what_the_agent_has_done_at_the_new_place():
-    moved = do("move", PROJECT)
-    added = do("add", moved, "cart_bulk")
-    meeting = Meeting(PROJECT, moved, do("change", PROJECT) | {CART: added[CART]})
-    assert meeting.files == do("change", added)
+def test_a_move_of_other_code_from_memory_is_merged():
+    theirs = Goal("add", "Refund", "refund_wrap", "prices").apply(PROJECT)
+    meeting = Meeting(PROJECT, theirs, do("move", PROJECT))
+    assert (meeting.files, meeting.questions) == (do("move", PROJECT | theirs), [])
 
 
-def test_that_merge_keeps_an_edit_that_was_made_before_the_move():
-    added = do("add", PROJECT, "cart_bulk")
-    moved = do("move", added)
-    assert Meeting(PROJECT, added, moved, do("change", PROJECT)).files == do("change", moved)
+def test_no_file_is_changed_while_one_needs_the_agent():
+    base = {"a": "x = 1\n", "b": "one\ntwo\nthree\n"}
+    mine = {"a": "x = 3\n", "b": "ONE\ntwo\nthree\n"}
+    meeting = Meeting(base, {"a": "x = 2\n", "b": "one\ntwo\nTHREE\n"}, mine)
+    assert (meeting.files, meeting.questions) == (mine, ["a"])
 
 
-def test_a_copy_is_not_outdated_by_a_change_elsewhere():
-    theirs = Goal("add", "Order", "order_wrap", "prices").apply(PROJECT)
-    assert Meeting(PROJECT, theirs, {"copy.py": do("move", PROJECT)[CART]}).traces == []
+def test_a_function_that_the_agent_has_rewritten_elsewhere_is_not_doubled():
+    rest = "".join(f"step({number})\n" for number in range(6))
+    theirs = "def fee(cart):\n  rate = find(cart)\n  log(rate)\n  return rate * 2\n"
+    mine = {"a": f"{rest}def fee(cart):\n  return 7\n"}
+    meeting = Meeting({"a": rest}, {"a": theirs + rest}, mine)
+    assert (meeting.files, meeting.questions) == (mine, ["a"])
 
 
-def test_without_a_check_the_agent_has_to_read_that_merge():
-    meeting = Meeting(PROJECT, do("delete", PROJECT), do("move", PROJECT), is_checked=False)
-    assert meeting.questions == {CART: FOLLOWED}
-
-
-def test_two_edits_of_a_moved_line_conflict_at_the_new_place():
-    mine = do("move", {"shop.py": PROJECT["shop.py"].replace("cart_wrap_rate = 10", "cart_wrap_rate = 7")})
-    meeting = Meeting(PROJECT, do("change", PROJECT), mine)
-    assert meeting.questions == {CART: MARKED}
-    assert meeting.files["shop.py"] == mine["shop.py"]
+def test_a_copy_of_older_code_undoes_nothing():
+    assert Meeting(PROJECT, do("add", PROJECT), {"copy.py": do("move", PROJECT)[CART]}).traces == []
 
 
 @pytest.mark.parametrize("backup", ["old.py", "shop.py.bak"])
 @pytest.mark.parametrize("kind", ["move", "rename"])
 def test_a_backup_keeps_no_work(kind, backup):
     theirs = do("method", PROJECT)
-    assert fates(Meeting(PROJECT, theirs, do(kind, PROJECT) | {backup: theirs["shop.py"]})) == {Fate.GONE}
-
-
-@pytest.mark.parametrize("method", ["cart_wrap", "cart_bulk"])
-@pytest.mark.parametrize("kind", EDITS)
-def test_only_an_outdated_copy_is_put_to_the_agent(kind, method):
-    theirs = do(kind, PROJECT, method)
-    assert Meeting(PROJECT, theirs, {"copy.py": do("move", PROJECT)[CART]}).questions == {"copy.py": OUTDATED}
-    assert Meeting(PROJECT, theirs, {"copy.py": do("move", theirs)[CART]}).traces == []
-
-
-def test_an_outdated_copy_is_found_in_the_same_file():
-    theirs = do("add", PROJECT)
-    copy = do("move", PROJECT)[CART].replace("class Cart", "class Basket")
-    assert Meeting(PROJECT, theirs, {"shop.py": theirs["shop.py"] + copy}).questions == {"shop.py": OUTDATED}
+    assert Meeting(PROJECT, theirs, do(kind, PROJECT) | {backup: theirs["shop.py"]}).is_restored
 
 
 def test_a_deleted_line_does_not_return_with_a_move_inside_the_file():
     theirs = do("delete", PROJECT)
-    assert Meeting(PROJECT, theirs, do("reorder", PROJECT)).files == do("reorder", theirs)
+    assert Meeting(PROJECT, theirs, do("reorder", PROJECT)).questions == ["shop.py"]
 
 
 def test_code_that_both_sides_have_moved_is_not_doubled_without_a_notice():
@@ -166,19 +149,11 @@ def test_code_that_both_sides_have_moved_is_not_doubled_without_a_notice():
     assert meeting.questions or meeting.files == do("move", PROJECT)
 
 
-def test_equal_imports_are_no_copy():
-    imports = "import abc\nimport json\nimport os\nimport re\n"
-    assert (
-        Meeting({"a.py": imports}, {"a.py": imports.replace("import os\n", "")}, {"b.py": imports}).traces
-        == []
-    )
-
-
 @pytest.mark.parametrize("kind", ["change", "delete"])
 def test_moved_lines_are_not_the_work_of_the_mover(kind):
     renamed = do("rename", PROJECT)
     moved = do("move", renamed)
-    assert Fate.GONE not in fates(Meeting(PROJECT, renamed, moved, do(kind, moved)))
+    assert not Meeting(PROJECT, renamed, moved, do(kind, moved)).is_restored
     assert Meeting(PROJECT, renamed, moved, {CART: "from fees import surcharge\n"}).questions
 
 
@@ -187,7 +162,7 @@ def test_work_that_a_third_agent_has_moved_stays_its_author_s(kind):
     edited = do(kind, PROJECT)
     moved = do("move", edited)
     meeting = Meeting(PROJECT, edited, moved, {CART: do("move", PROJECT)[CART]})
-    assert meeting.files == moved
+    assert meeting.questions == [CART]
     assert [trace.version.change for trace in meeting.traces if trace.fate is Fate.GONE] == [1]
 
 
@@ -199,4 +174,4 @@ def test_the_imports_of_moved_code_may_change_with_it():
 
 def test_a_folder_from_a_copy_does_not_move_code_back():
     moved = do("move", PROJECT)
-    assert Meeting(PROJECT, moved, PROJECT | {CART: None}).files == moved
+    assert Meeting(PROJECT, moved, PROJECT | {CART: None}).questions

@@ -1,9 +1,7 @@
-"""Work is gone if its words are, and not if an agent has joined it with its own."""
+"""Work is gone if most of its lines are, and not if an agent has joined it with its own."""
 
 import pytest
 
-from codeconvoy.workers.merge.concurrent.words import shares_only_headings
-from codeconvoy.workers.merge.concurrent.work import TextChange
 from tests.support.samples.concurrent_work import Meeting
 
 AROUND = "import os\n\n\n\n{}\n\n\n\nprint(os.name)\n"
@@ -47,18 +45,24 @@ KEPT = {
         "import k\nfrom m import A, b",
     ),
     "a reformatted line is edited": ("f(a,b)", "f(a, b)", "f(a, b, c)"),
+    "another value of a new name": ("", "self.timeout = 10", "self.timeout = 20"),
+    "one of many lines": ("", "a(1)\nb(2)\nvalidate(x)\nc(3)", "a(1)\nb(2)\nlog(x)\nc(3)"),
+    "one of two equal calls": ("", "pay(x)\nwait()\npay(x)", "pay(x)\nwait()"),
+    "a helper that serves both": (
+        "",
+        "def page(rows, size):\n    end = size\n    return rows[:end]",
+        "def page(rows, size=None, start=0):\n    return rows[start : start + (size or len(rows))]",
+    ),
+    "one of several removed lines": ("a(1)\nb(2)\nc(3)\ngo()", "go()", "go()\na(1)"),
 }
 GONE = {
     "only the agent's side": ("x = list(ROWS)", "x = list(ROWS)[a : a + n]", "x = sorted(ROWS)"),
     "another value": ("LIMIT = 5", "LIMIT = 10", "LIMIT = 20"),
-    "another value of a new name": ("", "self.timeout = 10", "self.timeout = 20"),
     "an operator": ("ok = i < n", "ok = i <= n", "ok = i < n and j"),
-    "one of many lines": ("", "a(1)\nb(2)\nvalidate(x)\nc(3)", "a(1)\nb(2)\nlog(x)\nc(3)"),
-    "one of two equal calls": ("", "pay(x)\nwait()\npay(x)", "pay(x)\nwait()"),
     "commented out": ("go()", "check(x)\ngo()", "# check(x)\ngo(1)"),
     "a comment": ("go()", "# The server needs this first.\ngo()", "go(1)"),
     "both versions of a line": ("old(x)", "new(x)", "old(x)\nnew(x)"),
-    "a deleted line": ("a()\nlog(user, secret)\nb()", "a()\nb()", "a()\nlog(user, secret, now)\nb()"),
+    "a deleted line": ("a()\nlog(user, secret)\nb()", "a()\nb()", "a()\nlog(user, secret)\nb()\nc()"),
     "a removed argument": ("f(a, old)", "f(a)", "f(a, old, new)"),
     "removed words": ("# By name and color.", "# By name.", "# By name, color and size."),
     "a removed negation": ("x = not a", "x = a", "x = not a or b"),
@@ -87,11 +91,11 @@ def test_work_that_has_moved_to_another_file_is_not_gone():
     assert not gone(*texts, other_files={"b.py": f"{texts[1]}\n"})
 
 
-def test_a_repeated_heading_may_go_but_not_one_of_several_entries():
+def test_a_repeated_heading_may_go_but_not_the_entries():
     one = "## 2.0\n\n- Adds paging."
     two = "## 2.0\n\n- Adds sorting.\n- Mends the export of prices."
     assert not gone(one, f"{one}\n\n{two}", f"{one}\n- Adds sorting.\n- Mends the export of prices.", "a.md")
-    assert gone(one, f"{one}\n\n{two}", f"{one}\n- Mends the export of prices.", "a.md")
+    assert gone(one, f"{one}\n\n{two}", f"{one}\n- Reads faster.", "a.md")
 
 
 def test_a_document_may_be_reworded_but_a_value_in_it_not_replaced():
@@ -108,12 +112,56 @@ def test_a_document_may_be_reworded_but_a_value_in_it_not_replaced():
         ("a.rst", "New|~~~|- Color", "", "New|~~~|- Size", True),
         ("a.py", "# New|color", "", "# New|size", False),
         ("a.md", "# New|- Color", "", "# New|- Color|- Size", False),
-        ("a.md", "# New|- Color", "", "- Size", False),
         ("a.md", "# New|- Color", "# 2.0", "# New|- Size", False),
         ("a.md", "# New|- Color", "- Shade", "# New|- Size", False),
         ("a.md", "# New", "", "# New|- Size", False),
     ],
 )
 def test_only_the_heading_of_a_removed_section_may_return(path, before, after, mine, expected):
-    before, after, mine = (AROUND.format(text.replace("|", "\n")).encode() for text in (before, after, mine))
-    assert shares_only_headings(TextChange(path, before, after), TextChange(path, after, mine)) is expected
+    before, after, mine = ({path: AROUND.format(text.replace("|", "\n"))} for text in (before, after, mine))
+    assert Meeting(before, after, mine).is_restored is not expected
+
+
+def test_a_rename_among_twin_files_alters_nothing():
+    def write(folder, limit):
+        return f"package {folder};\nclass Rules {{\n  int limit = {limit};\n  void check() {{}}\n}}\n"
+
+    base = {f"{module}/old/A.java": write("old", 10) for module in "abc"}
+    mine = dict.fromkeys(base) | {
+        f"{name}/new/A.java": write("new", 77 if name == "c" else 10) for name in "cba"
+    }
+    assert not Meeting(base, {"c/old/A.java": write("old", 77)}, mine, has_notice=True).is_altered
+
+
+@pytest.mark.parametrize("form", ["\0 {}", '<rect width="{}"/>\n'], ids=["binary", "numbers"])
+def test_a_file_that_is_generated_again_is_gone_only_with_its_source_or_as_it_was(form):
+    def is_altered(theirs, mine):
+        base = {"chart.py": "width = 1\n", "shot": form.format(1)}
+        return Meeting(base, theirs | {"shot": form.format(2)}, mine, has_notice=True).is_altered
+
+    wider = {"chart.py": "width = 2\n"}
+    assert not is_altered(wider, {"shot": form.format(3)})
+    assert is_altered(wider, {"shot": form.format(1)})
+    assert is_altered(wider, {"shot": None})
+    assert is_altered({}, {"shot": form.format(3)})
+
+
+LINES = "".join(f"step({number})\n" for number in range(6))
+
+
+@pytest.mark.parametrize(
+    ("theirs", "mine", "expected"),
+    [
+        ({"a": None}, {"a": LINES}, True),
+        ({"a": None}, {"a": "another(file)\n"}, False),
+        ({"a": None, "b": LINES}, {"a": LINES, "b": None}, True),
+        ({"a": None, "b": LINES}, {"a": LINES}, True),
+        ({"a": None, "b": LINES}, {"a": "from b import step\n"}, False),
+        ({"a": None, "b": LINES}, {"c": LINES, "b": None}, False),
+        ({"b": "\0 1"}, {"c": "\0 1", "b": None}, False),
+        ({"b": ""}, {"b": None}, True),
+        ({"a": LINES.replace("step(2)\n", "")}, {"a": None}, False),
+    ],
+)
+def test_a_change_of_a_whole_file_is_gone_only_if_the_old_state_is_back(theirs, mine, expected):
+    assert Meeting({"a": LINES}, theirs, mine, has_notice=True).is_altered is expected

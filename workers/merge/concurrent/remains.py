@@ -1,0 +1,95 @@
+"""Decides whether a change is gone from a file: most of its lines are nowhere, or what it removed is back.
+
+To join two edits of a line is to rewrite it. So a line remains if half of the words that it has brought to
+the file are in the agent's new lines. An agent that has commented code out has kept none of its words.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Mapping
+
+from codeconvoy.workers.merge.concurrent.balance import Balance, has_word
+from codeconvoy.workers.merge.concurrent.evidence import LineEvidence, mask_values
+from codeconvoy.workers.merge.concurrent.work import TextChange
+from codeconvoy.workers.merge.losses import without_comments
+
+_WORD = re.compile(rb"[\w\x80-\xff]+|[-+*/%<>=!&|^~?@]+")
+_MIN_EDITED_SHARE = 2 / 3
+"""An edited line keeps more of its words than this. `- Add size` shares as many with `- Add color`."""
+
+
+def is_removal_undone(evidence: LineEvidence, everywhere: Balance) -> bool:
+    """Return whether most of what a change has removed is back. `everywhere` counts all edited files."""
+    if not evidence.brings_back:
+        return _has_dropped_words(evidence)
+    removed = set(filter(has_word, evidence.theirs.removed)) - evidence.carried
+    if not (removed or evidence.theirs.added):  # it has only changed the order or the indentation
+        return not evidence.builds_on_change
+    returned = removed & evidence.mine.added.keys() & everywhere.added.keys()
+    return 2 * len(returned) > len(removed)
+
+
+def is_addition_lost(evidence: LineEvidence, everywhere: Balance) -> bool:
+    """Return whether most lines that a change has written are in no file, not even in other words."""
+    written = [line for line in evidence.written if has_word(evidence.lines[line])]
+    missing = (evidence.theirs.added.keys() & everywhere.removed.keys()) - evidence.carried
+    shares = _measure_remains(evidence)
+    lost = [
+        line for line, share in shares.items() if share < 1 / 2 and evidence.lines[line].strip() in missing
+    ]
+    return 2 * len(lost) > len(written)
+
+
+def is_only_edited(evidence: LineEvidence) -> bool:
+    """Return whether each missing line remains in other words, and each paragraph's first with all of them.
+
+    Two agents may write nearly the same function, but they give it different names.
+    """
+    shares = _measure_remains(evidence).items()
+    return all(
+        share == 1 if evidence.is_opening(line) else share > _MIN_EDITED_SHARE for line, share in shares
+    )
+
+
+def has_only_new_values(evidence: LineEvidence) -> bool:
+    """Return whether the missing lines are there with other numbers or digests, as after a generator."""
+    added = set(map(mask_values, evidence.mine.added))
+    return all(mask_values(evidence.lines[line]) in added for line in evidence.unexplained)
+
+
+def _has_dropped_words(evidence: LineEvidence) -> bool:
+    """Return whether a change has only shortened lines, and the agent's edits of those have all old words."""
+    before = _count_words(evidence.theirs.removed.elements())
+    if not (evidence.unexplained and _count_words(evidence.theirs.added.elements()) < before):
+        return False
+    mine = [_count_words([text]) for text in evidence.mine.added]
+    older = (_count_words([text]) for text in evidence.theirs.removed)
+    return all(any(old <= new for new in mine) for old in older)
+
+
+def _measure_remains(evidence: LineEvidence) -> Mapping[int, float]:
+    """Return the share of each unexplained line's new words that the agent has, by the line's number."""
+    if not evidence.unexplained:
+        return {}
+    older = set(_WORD.findall(evidence.change.before))
+    gained = _count_words(evidence.theirs.added.elements()) - _count_words(evidence.theirs.removed.elements())
+    code = Balance([_drop_comments(evidence.change)]).added
+    in_code = _count_words(Balance(map(_drop_comments, (evidence.edited, *evidence.targets))).added)
+    in_text = _count_words(evidence.mine.added)
+    shares = {}
+    for line in evidence.unexplained:
+        text = evidence.lines[line].strip()
+        words = set(_WORD.findall(text))
+        brought = words - older or words & gained.keys() or words
+        found = in_code if text in code else in_text
+        shares[line] = len(brought & found.keys()) / len(brought)
+    return shares
+
+
+def _count_words(lines: Iterable[bytes]) -> Counter[bytes]:
+    return Counter(word for line in lines for word in _WORD.findall(line))
+
+
+def _drop_comments(change: TextChange) -> TextChange:
+    before, after = (without_comments(change.path, text.decode("latin-1")) for text in change[1:])
+    return TextChange(change.path, before.encode("latin-1"), after.encode("latin-1"))

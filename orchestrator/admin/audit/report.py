@@ -28,7 +28,7 @@ class Check(StrEnum):
     GATE = "gate"
     """Batches land as they were checked, and a branch that was green moves only to green snapshots."""
     UNDONE = "undone"
-    """No change removes or rewrites what others landed while its agent worked, unless it had a notice."""
+    """Nothing that others landed while an agent worked is gone after its change, unless it had a notice."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,7 @@
 """Careless agents on real checkouts, and the same agents in plain git worktrees as the oracle.
 
 An agent reads, searches, waits, writes from memory, creates, renames, deletes and restores while others land.
-Every line is unique, so that a branch shows whose work it has.
+Every line is unique, so that a branch shows whose work it has. The agents are of one of the `KINDS`.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.proposals import Terms, Unmerged
+from codeconvoy.schemas.proposals import AgentSession, Terms, Unmerged
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.checkouts.overlay import mount_snapshot
 from codeconvoy.workers.checkouts.sandboxed_git import SandboxedGit
@@ -39,6 +39,10 @@ from tests.support.agents import contexts
 from tests.support.samples.git_repos import git, tree_of
 from tests.support.worlds.checkout_world import CheckoutWorld, shell
 
+OWN_PROGRAM = "own program"
+FOLLOW_UP = "follow-up"
+"""An agent with a preset goes on after its work has landed, and remembers the files of its first task."""
+KINDS = (OWN_PROGRAM, "preset", FOLLOW_UP)
 AGENTS = 4
 LINES = 12
 MAX_ROUNDS = 12
@@ -49,6 +53,7 @@ ACTIONS = (
     *("read", "back_up", "wait", "wait", "search", "edit", "append", "from_memory", "from_memory"),
     *("create", "rename", "delete", "chmod", "restore", "restore", "hand_over"),
 )
+SESSION = AgentSession(session_id="s", path=".claude/projects/x/s.jsonl", content=b"")
 MARKERS = ("<" * 7, "=" * 7, ">" * 7)
 KEEP_BOTH = r"find . -name '*~yours' -delete; find . -name '*.txt' | xargs -r sed -i '/^[<=>]\{7\}/d'"
 INSIST = r"""for f in $(find . -name '*~yours'); do mv "$f" "${f%~yours}"; done
@@ -88,7 +93,8 @@ class Agent:
     turns: int = 0
     last_files: dict = field(default_factory=dict)
     """Its checkout at the end of its last turn."""
-    has_landed: bool = False
+    own_lines: set = field(default_factory=set)
+    """The lines of its own that it had in its checkout whenever its work landed."""
 
     def script(self, action, files, shared, memory, random):
         """Return an action as a shell script. `shared` are the files that both working trees have."""
@@ -142,7 +148,8 @@ class ScriptedRun(AgentRun):
 class Story:
     """One seeded interleaving of agents. Only one of them moves at a time."""
 
-    def __init__(self, root, seed, overlay_files, more_files=()):
+    def __init__(self, root, seed, overlay_files, more_files=(), kind=OWN_PROGRAM):
+        self.kind = kind
         self.place = CheckoutWorld(root, FILES | dict(more_files))
         self.random = Random(seed)
         self.overlay_files = overlay_files
@@ -152,6 +159,7 @@ class Story:
         self.log.on_conflict = lambda record, verdict: self.merges.append((record, verdict))
         self.agents = []
         self.landed = []
+        self.commits = []
         self.trace = []
         self.turns = {}
         self.waiting = asyncio.Event()
@@ -185,15 +193,27 @@ class Story:
         task = replace(
             contexts.edit().task, workspace="w", path="", task_id=agent.name, goal=goal, terms=terms
         )
-        for number in range(1, MAX_ROUNDS):
+        follow_ups = 1 if self.kind == FOLLOW_UP else 0
+        for number in range(1, MAX_ROUNDS * (1 + follow_ups)):
             task = replace(task, round=number, work=EditWork())
             with suppress(AgentError):
                 answer = await self._propose(task, await self._do_round(agent, task))
                 self.trace.append(f"{agent.name}: {answer.kind} {answer.change} {answer.reason}")
                 if answer.kind is AnswerKind.LANDED:
-                    self.landed.append(agent)
-                    break
+                    self._commit_worktree(agent)
+                    if not follow_ups:
+                        self.landed.append(agent)
+                        break
+                    follow_ups -= 1
+                    agent.steps = agent.random.randrange(2, 8)
+                    await self._let_others_move(agent)
         self.waiting.set()
+
+    def _commit_worktree(self, agent):
+        shell(agent.worktree, "git add -A; git commit -q --allow-empty -m work")
+        self.commits.append(git(agent.worktree, "rev-parse", "HEAD").strip())
+        lines = lines_of(agent.last_files.values())
+        agent.own_lines |= {line for line in lines if line.startswith(agent.name)}
 
     async def _do_round(self, agent, task):
         checkouts = self.place.checkouts
@@ -210,7 +230,8 @@ class Story:
                 checkout = await checkouts.open("w", sandbox.checkout, newest, overlay, reader)
             else:
                 checkout, conflicts = await checkouts.reopen(sandbox.checkout, draft, newest, overlay, reader)
-            program = SimpleNamespace(preset=presets()["claude-code"], starts_over=False, can_resume=True)
+            preset = replace(presets()["claude-code"], calls_model=self.kind != OWN_PROGRAM)
+            program = SimpleNamespace(preset=preset, starts_over=False, can_resume=True)
             calls = SimpleNamespace(spent=None)
             run = ScriptedRun(
                 program=program,
@@ -221,6 +242,8 @@ class Story:
                 activities=AsyncMock(),
                 conflicts=conflicts,
             )
+            if self.kind == FOLLOW_UP:
+                run.conversation.restore(SESSION)
             run.shell = await sandbox.start(["sh"], has_input=True)
             run.statuses = run.shell.lines()
             run.play = lambda *turn: self._take_turn(agent, *turn)
@@ -291,9 +314,8 @@ class Story:
     def merge_worktrees(self):
         """Return the lines that git keeps or reports as a conflict, merging in the order of our landings."""
         git(self.repo, "switch", "-q", "-c", "oracle")
-        for agent in self.landed:
-            shell(agent.worktree, "git add -A; git commit -q --allow-empty -m work")
-            shell(self.repo, f"git merge -q --no-commit {agent.name} || :; git add -A")
+        for commit in self.commits:
+            shell(self.repo, f"git merge -q --no-commit {commit} || :; git add -A")
             git(self.repo, "commit", "-q", "--allow-empty", "-m", "merge")
         return lines_of(read_files(self.repo).values())
 
@@ -315,15 +337,15 @@ class Story:
         for index, author in enumerate(authors):
             before, after = states[index : index + 2]
             for line in before - after:
-                if " wrote " in line and line in in_git and line not in author.told:
+                is_of_others = " wrote " in line and not line.startswith(author.name)
+                if is_of_others and line in in_git and line not in author.told:
                     faults.append(f"{author.name} removed {line!r} unseen")
             for line in (after - before) & states[0] - in_git:
                 deleter = max(earlier for earlier in range(index) if line in states[earlier])
-                if titles[deleter] not in author.told:
+                if authors[deleter] is not author and titles[deleter] not in author.told:
                     faults.append(f"{author.name} brought back {line!r} unseen")
         for agent in self.landed:
-            own = {line for line in lines_of(agent.last_files.values()) if line.startswith(agent.name)}
-            faults += [f"{line!r} never landed" for line in own.difference(*states)]
+            faults += [f"{line!r} never landed" for line in agent.own_lines.difference(*states)]
         return faults
 
 

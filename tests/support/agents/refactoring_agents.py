@@ -19,10 +19,13 @@ class RefactoringStory(Story):
             await news(await run.checkout.collect())
         else:
             self.trace.append(f"{agent.name} is told: {message}")
-            await self._run(agent, run, "git reset -q --hard; git clean -qfd")
         files = PROJECT
         if agent.name in self.careful or agent.turns > 1:
             files = {path: run.checkout.content_of(path).decode() for path in run.checkout.tree.files}
+        if agent.turns > 1:  # it starts again, and this sandbox lacks the objects for `git reset`
+            await self._run(
+                agent, run, "; ".join(("rm -rf ./*", *(writing(*file) for file in files.items())))
+            )
         for path, text in self.goals[agent.name].apply(files).items():
             await self._run(agent, run, writing(path, text))
 

@@ -92,7 +92,7 @@ def trace_changes(work: ConcurrentWork) -> list[Trace]:
 
 def _settle_replaced(work: ConcurrentWork, traces: Sequence[Trace]) -> list[Trace]:
     """Count a replaced file as gone only with the rest of its change, from which it may be generated."""
-    lost = defaultdict(set)
+    lost: dict[int, set[str]] = defaultdict(set)
     for trace in traces:
         if trace.fate in (Fate.REPLACED, Fate.GONE):
             lost[trace.version.change].update(version.path for version in trace.history)

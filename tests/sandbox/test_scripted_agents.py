@@ -437,9 +437,8 @@ def test_an_agent_fails_if_the_check_keeps_failing_with_its_edits(place):
 
 def test_agents_that_write_one_new_file_both_keep_their_work(place):
     fleet = place.fleet
-    resolve = RESOLVE.replace("notes.txt", "both.txt")
     overwrite = f"{after('both.txt')}; echo second > both.txt"
-    script = f"if grep -sq '^<<<<<<< ' both.txt; then {resolve}; else {overwrite}; fi"
+    script = f"if grep -sq second both.txt; then git show HEAD:both.txt >> both.txt; else {overwrite}; fi"
     job_id = fleet.submit(place.job(sed(script)))
     (state,) = authors(fleet.wait_job(job_id, lambda job: job.units, "it has a task"))
     until(lambda: activity(fleet, state.task.task_id).step, "it has begun without the file")

@@ -96,12 +96,14 @@ class Agent:
         work = self.begin(stop)
         with pytest.raises(AgentError, match="stopped"):
             asyncio.run(work.complete(self.former))
-        draft = asyncio.run(
-            work._proposer.propose(asyncio.run(work.others.reconcile(collect(work.checkout))))
-        )
+        reconciled = asyncio.run(work.others.reconcile(collect(work.checkout)))
+        draft = asyncio.run(work._proposer.propose(reconciled))
         record = replace(self.world.record(draft, self.task.task_id), round=self.task.round)
         self.former = StoredResult(
-            proposal=record, is_draft=True, session=work.run.conversation.read(work.others.known)
+            proposal=record,
+            is_draft=True,
+            session=work.run.conversation.read(work.others.known),
+            objection=reconciled.notice.stored if reconciled.questions else "",
         )
         self.task = replace(self.task, round=self.task.round - 1)
         rmtree(work.checkout.path)

@@ -239,7 +239,7 @@ def test_undone_work(author, message):
     follow(editing)
     (editing.checkout.path / PATH).write_bytes(termui("strip"))
     message("sent_back/undone_work", author.objection(editing))
-    assert ">>>>>>> Add a timeout to prompt()\n" in (editing.checkout.path / PATH).read_text()
+    assert (editing.checkout.path / PATH).read_bytes() == termui("strip")
 
 
 def test_a_file_that_was_merged_while_it_runs(author, message):
@@ -252,17 +252,14 @@ def test_a_file_that_was_merged_while_it_runs(author, message):
 
 
 @pytest.mark.extended
-def test_a_draft_stores_only_what_its_files_do_not_show(author):
+def test_a_draft_stores_a_question_without_its_attachment(author):
     editing = author.agent.begin(author.edit)
     author.land("timeout")
     follow(editing)
     author.edit(editing.checkout.path)
-    assert "Resolve the merge conflicts" in author.objection(editing)
-    assert "docs/prompts.md" in editing._state.objection
-    assert PATH not in editing._state.objection
-    assert "/library/" not in editing._state.objection
-    assert "leave no conflict marker" in author.objection(editing)
-    assert not editing._state.objection
+    asked, _, attachment = author.objection(editing).rpartition("\n\n")
+    assert editing._state.objection == asked
+    assert "/library/" in attachment
 
 
 @pytest.mark.extended
@@ -287,8 +284,8 @@ def test_a_round_after_three_failed_turns_repeats_nothing(author):
     )
     agent.former = asyncio.run(editing.collect_draft())
     text, _ = author.resume(feedback=(failed.value.reason,))
-    assert text.startswith("Resolve the merge conflicts in b.py.")
-    assert (text.count("Resolve"), text.count("theirs")) == (1, 1)
+    assert text.startswith("Others have made the changes below")
+    assert (text.count("- Change b.py"), text.count("theirs")) == (1, 1)
     assert "a.py" not in text
 
 

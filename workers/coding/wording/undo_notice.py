@@ -12,7 +12,7 @@ from codeconvoy.workers.merge.file_history import FileVersion
 _QUESTION = (
     "Others have made the changes below, and your edits would undo them. Your files are as you left them. "
     "Add each change to your files, and keep your own work. If your task requires undoing a change, leave it "
-    "out. You are asked only once."
+    "out. You are asked only once. Git's history has their version of each file."
 )
 _RESTORED = (
     "Others have made the changes below, and your edits had undone them. They are now back in your files. "
@@ -75,4 +75,4 @@ def _describe_file(before: FileVersion, after: FileVersion, diff: QuotedDiff) ->
     if before.entry.mode is not after.entry.mode:
         yield f"They changed its mode from {before.entry.mode} to {after.entry.mode}."
     if before.entry.blob != after.entry.blob and not diff.whole:
-        yield "They changed its content, which can't be quoted. Git's HEAD has their version."
+        yield "They changed its content, which can't be quoted."

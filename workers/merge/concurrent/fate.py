@@ -91,16 +91,16 @@ def trace_changes(work: ConcurrentWork) -> list[Trace]:
 
 
 def _settle_replaced(work: ConcurrentWork, traces: Sequence[Trace]) -> list[Trace]:
-    """Count a replaced file as gone only with the rest of its change, from which it may be generated."""
+    """Count a replaced file as gone, unless both sides have edited a file from which it may be generated."""
     lost: dict[int, set[str]] = defaultdict(set)
     for trace in traces:
         if trace.fate in (Fate.REPLACED, Fate.GONE):
             lost[trace.version.change].update(version.path for version in trace.history)
 
     def settle(trace: Trace) -> Trace:
-        number = trace.version.change
-        is_all_lost = lost[number].issuperset(work.paths.get(number, ()))
-        return trace._replace(fate=Fate.GONE if is_all_lost else Fate.DOUBTFUL)
+        paths = lost[trace.version.change]
+        has_sources = work.edits.keys() - paths and work.paths[trace.version.change] - paths
+        return trace._replace(fate=Fate.DOUBTFUL if has_sources else Fate.GONE)
 
     return [settle(trace) if trace.fate is Fate.REPLACED else trace for trace in traces]
 

@@ -197,14 +197,14 @@ def test_conflicts_without_markers_undo_nothing_until_the_agent_decides(tmp_path
     ]
 
 
-def test_an_interrupted_round_is_told_of_markers_that_it_has_not_seen(tmp_path: Path) -> None:
+def test_an_interrupted_round_is_asked_the_question_that_it_has_not_seen(tmp_path: Path) -> None:
     agent = Agent(tmp_path)
     agent.task = replace(agent.task, terms=Terms(consistency=Consistency.EVENTUAL))
     assert agent.do_round(write("two.py", two(1, 5))) is AnswerKind.LANDED
     agent.world.edit({"two.py": two(1, 6)})
     agent.interrupt_round(write("two.py", two(1, 7)))
     assert agent.do_round(write("two.py", two(1, 8))) is AnswerKind.LANDED
-    assert "Resolve the merge conflicts in two.py. " in agent.told
+    assert "+last = 6" in agent.told
 
 
 def unavailable_once(agent: Agent, call: str, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -134,16 +134,18 @@ def test_a_rename_among_twin_files_alters_nothing():
 
 
 @pytest.mark.parametrize("form", ["\0 {}", '<rect width="{}"/>\n'], ids=["binary", "numbers"])
-def test_a_file_that_is_generated_again_is_gone_only_with_its_source_or_as_it_was(form):
+def test_a_file_that_is_generated_again_needs_a_source_on_each_side(form):
     def is_altered(theirs, mine):
         base = {"chart.py": "width = 1\n", "shot": form.format(1)}
         return Meeting(base, theirs | {"shot": form.format(2)}, mine, has_notice=True).is_altered
 
     wider = {"chart.py": "width = 2\n"}
-    assert not is_altered(wider, {"shot": form.format(3)})
-    assert is_altered(wider, {"shot": form.format(1)})
-    assert is_altered(wider, {"shot": None})
-    assert is_altered({}, {"shot": form.format(3)})
+    red = {"colors.py": "shade = 9\n"}
+    assert not is_altered(wider, red | {"shot": form.format(3)})
+    assert is_altered(wider, red | {"shot": form.format(1)})
+    assert is_altered(wider, red | {"shot": None})
+    assert is_altered(wider, {"shot": form.format(3)})
+    assert is_altered({}, red | {"shot": form.format(3)})
 
 
 LINES = "".join(f"step({number})\n" for number in range(6))

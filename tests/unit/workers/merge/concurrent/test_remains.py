@@ -156,6 +156,8 @@ LINES = "".join(f"step({number})\n" for number in range(6))
     [
         ({"a": None}, {"a": LINES}, True),
         ({"a": None}, {"a": "another(file)\n"}, False),
+        ({"a": None}, {"a": LINES[: len(LINES) // 2]}, False),
+        ({"a": ""}, {"a": None}, False),
         ({"a": None, "b": LINES}, {"a": LINES, "b": None}, True),
         ({"a": None, "b": LINES}, {"a": LINES}, True),
         ({"a": None, "b": LINES}, {"a": "from b import step\n"}, False),

@@ -243,6 +243,7 @@ class EditRound:
 
     async def _run_agent(self, description: str, message: str) -> Reconciled | Asked:
         message = paragraphs(message, self._opening.ask_for_revision())
+        self.others.merged_after = None
         self.others.learn(self._opening.sent_back_with)
         if self.run.program.preset.calls_model:
             self.run.sync.install()
@@ -261,8 +262,8 @@ class EditRound:
                 self._state.objection = ""
             raise
         if isinstance(verdict, Objection):
-            if verdict.marked and self._needs_turn():
-                raise TurnNeeded(verdict.reason, verdict.marked)
+            if verdict.undone_paths and self._needs_turn():
+                raise TurnNeeded(verdict.reason, verdict.undone_paths)
             return replace(verdict, message=self._with_report_reminder(verdict.message))
         return verdict
 
@@ -295,6 +296,7 @@ class EditRound:
         proposed = draft.proposal.payload
         if isinstance(proposed, Proposed) and isinstance(proposed.result, Worked):
             self.run.summary = proposed.result.reply  # the reviewers have yet to read it
+            self.others.merged_after = proposed.snapshot
         verdict = await self._judge_draft()
         if isinstance(verdict, Reconciled):
             return verdict

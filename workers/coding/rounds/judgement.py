@@ -151,7 +151,7 @@ def undoes_others(undoings: Sequence[Undoing]) -> Objection:
     named = _brief(messages.listed([undoing.path for undoing in undoings]), len(undoings))
     reason = f"it would undo the work of others in {named}"
     paths = tuple(dict.fromkeys(undoing.path for undoing in undoings))
-    return Objection(reason, "", undone_paths=paths, marked=paths)
+    return Objection(reason, "", undone_paths=paths)
 
 
 def _brief(named: str, count: int) -> str:

@@ -70,6 +70,8 @@ class OthersWork:
         """The oldest snapshot whose files the agent may still hold."""
         self.known: Mapping[str, bytes] = {}
         """Even older files that it may hold, from another workspace. Empty for a file that did not exist."""
+        self.merged_after: int | None = None
+        """Set while no agent has touched the merge of a draft with the changes after this snapshot."""
         self._notices: set[Notice] = set()
         self._known_changes: set[int] = set()
         self._listed = BRANCH_CHANGE - 1
@@ -192,9 +194,11 @@ class OthersWork:
         if steps:
             contents |= await asyncio.to_thread(self._read_unedited, edits)
         work = await read_concurrent_work(files, workspace, steps, _changed(edits), contents)
-        own = {change.number for change in changes if change.task_id in task_ids(self._task)}
+        exempt = {change.number for change in changes if change.task_id in task_ids(self._task)}
+        if self.merged_after is not None:
+            exempt |= {change.number for change in changes if change.number > self.merged_after}
         notices = self._notices | list_notices(work, self._listed)
-        return changes, replace(work, exempt=own, notices=notices, known=frozenset(self._known_changes))
+        return changes, replace(work, exempt=exempt, notices=notices, known=frozenset(self._known_changes))
 
     def _read_unedited(self, edits: Edits) -> Mapping[str, bytes]:
         return {

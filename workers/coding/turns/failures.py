@@ -37,8 +37,6 @@ class Objection:
     """The files show the fault, so a later round explains it anew, and no draft stores the message."""
     undone_paths: tuple[str, ...] = ()
     """The files in which the edits would undo the work of others."""
-    marked: Sequence[str] = ()
-    """Those of them that have got conflict markers."""
 
     @property
     def turn_cause(self) -> TurnCause:

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from textwrap import indent
 
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.gate_records import OVERDUE_ADVICE
@@ -196,25 +195,6 @@ def conflict_message(marked: Sequence[str], aside: Mapping[str, str], back: Sequ
             "is back. Keep their change where it belongs now, and delete what is no longer needed."
         )
     return "\n".join(parts)
-
-
-def markers_note(conflicts: Mapping[str, Mapping[int, str]]) -> str:
-    """Quote conflicts, given by path and first line. Those without room are only named."""
-    parts = []
-    unquoted = []
-    room = MAX_CONFLICT_CHARS
-    for path, by_line in conflicts.items():
-        for line, text in by_line.items():
-            # Indented like a diff, so that no line of a file passes for one of the message.
-            quote = f"{path}:{line}\n{indent(text.rstrip(), '    ')}"
-            if len(quote) <= room:
-                parts.append(quote)
-                room -= len(quote)
-            else:
-                unquoted.append(f"{path}:{line}")
-    if unquoted:
-        parts.append(f"Conflicts that are not shown here begin at {listed(unquoted)}.")
-    return "\n\n".join(parts)
 
 
 def refusal_message(refusals: Mapping[str, str]) -> str:

@@ -24,8 +24,8 @@ _CAVEATS = (
     "something that you could not verify; the most important first"
 )
 ONLY_CHANGES = (
-    "Your report and commit message are kept. So end with only a sentence on what you changed now, without "
-    "headings. Repeat a heading only if its text has become untrue, and then write that section whole."
+    "Your report is kept, so end with only a sentence on what you changed now. If a section or a caveat has "
+    "become untrue, write that whole section, or the line of JSON, again."
 )
 WHOLE_REPORT = "Your final message replaces your earlier report, so cover all of your work in it."
 

@@ -29,14 +29,6 @@ Anchors = list[tuple[int, int]]
 """The old and the new number of each anchor, in the old order."""
 
 
-def find_blocks(source: bytes, before: bytes, after: bytes) -> list[LineSpans]:
-    """Return the runs of `source` that an edit has put into a file, also if they are still in `source`."""
-    old = split_lines(source)
-    new = split_lines(after)
-    anchors = find_anchors(index_lines(old, range(len(old))), index_added_lines(split_lines(before), new))
-    return grow_blocks(old, new, anchors)
-
-
 def index_lines(lines: Lines, numbers: Iterable[int]) -> dict[bytes, int]:
     """Return the numbers of the lines that occur once among the given ones, by their stripped text."""
     texts = {number: lines[number].strip() for number in numbers}

@@ -138,7 +138,6 @@ def test_a_repair_turn_keeps_the_report_and_the_commit_message(tmp_path):
     assert proposed.message == "Add it"
     assert ONLY_CHANGES in told[1]
     assert ONLY_CHANGES not in told[0]
-    assert told[1].endswith("(1) No migration\n(2) Slow")
 
 
 MARKED = "<<<<<<< a\n1\n=======\n2\n>>>>>>> b\n"

@@ -63,6 +63,8 @@ class Unavailable(ConvoyError):
         self.remedy = remedy
         self.retry_within = retry_within
         """Seconds within which a retry may succeed; None if unknown."""
+        self.retry_after: float | None = None
+        """Seconds that the service has asked to wait; None if it gave no time."""
 
 
 class Forbidden(Unavailable):

@@ -73,6 +73,10 @@ class Work:
                 raise Unavailable("a model", "it is away", "Wait")
             case "busy" if self.begun.count(value) < 3:
                 raise Unavailable("a budget", "others hold it", "Wait", retry_within=0.05)
+            case "limited" if self.begun.count(value) < 2:
+                limited = Unavailable("a model", "it is over its rate", "Wait")
+                limited.retry_after = 1_000
+                raise limited
             case kind if kind in ERRORS:
                 raise ERRORS[kind]
 

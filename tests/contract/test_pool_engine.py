@@ -98,6 +98,19 @@ def test_who_knows_when_to_look_again_is_believed(world: BusWorld) -> None:
     run(go(), on=world)
 
 
+def test_a_task_is_not_retried_before_the_time_that_its_service_has_asked_for(world: BusWorld) -> None:
+    async def go() -> None:
+        async with place_in(world) as place:
+            await place.send("a/limited-1")
+            async with place.engine() as (_, work, _):
+                await until_true(lambda: "limited-1" in work.ended)
+                await place.send("b/away-2")
+                await place.until_landed("away-2")
+                assert work.begun.count("limited-1") == 1
+
+    run(go(), on=world)
+
+
 def test_the_result_of_an_earlier_assignment_is_dropped(world: BusWorld) -> None:
     """The broker would take it: it checks membership, not ownership."""
 

@@ -117,8 +117,10 @@ def verdict(failed: Sequence[Failed]) -> AgentError | ModelUnavailable:
     usage = spent(failed)
     if waiting and not _has_answer(failed) and usage is None:
         # A usage limit pauses the job only if no other provider can be back sooner.
-        def pause_seconds(error: Exception) -> float:
-            return error.seconds if isinstance(error, Paused) else 0.0
+        def pause_seconds(error: ModelUnavailable) -> float:
+            if isinstance(error, Paused):
+                return error.seconds
+            return error.retry_after or 0.0
 
         return min(waiting, key=pause_seconds)
     may_pass = bool(waiting) or any(isinstance(e, AgentError) and e.retryable for _, e in failed)

@@ -48,7 +48,7 @@ def refusal_of(api: str, error: AgentError | Unavailable, redact: Redact) -> Err
         status = 402 if api == "anthropic" else 400
         kind = "billing_error" if api == "anthropic" else "insufficient_quota"
         return _refusal(api, status, kind, redact(error.reason))
-    pause = error.retry_after if isinstance(error, CallFailed) else None
+    pause = error.retry_after if isinstance(error, CallFailed | Unavailable) else None
     if isinstance(error, CallFailed) and error.status and error.body is not None:
         # Agents know the errors of their API: after some they shorten the conversation.
         body = redact(json.dumps(error.body)).encode()
@@ -59,7 +59,7 @@ def refusal_of(api: str, error: AgentError | Unavailable, redact: Redact) -> Err
     status = 503
     kind = "api_error" if api == "anthropic" else "server_error"
     if isinstance(error, Unavailable):
-        pause = error.retry_within
+        pause = pause or error.retry_within
     return _refusal(api, status, kind, redact(str(error)), _wait(pause))
 
 

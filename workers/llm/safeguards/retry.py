@@ -14,7 +14,7 @@ from tenacity import (
     RetryCallState,
     retry_if_exception,
     stop_after_attempt,
-    stop_after_delay,
+    stop_before_delay,
     wait_random_exponential,
 )
 from typing_extensions import override
@@ -49,7 +49,7 @@ def retrying(
 ) -> AsyncRetrying:
     """Return the retry loop of one call. Only transient failures are passed to `should_retry`.
 
-    The loop ends after `attempts` if that is set, and otherwise after `seconds`.
+    The loop ends after `attempts` if that is set, and otherwise if its next pause would outlast `seconds`.
     """
 
     def is_retried(error: BaseException) -> bool:
@@ -59,14 +59,14 @@ def retrying(
 
     def pause(state: RetryCallState) -> float:
         error = state.outcome.exception() if state.outcome else None
-        asked = error.retry_after if isinstance(error, CallFailed) else None
+        asked = error.retry_after if isinstance(error, CallFailed | Unavailable) else None
         if asked is not None and (asked or attempts):  # unlimited attempts without a pause would spin
-            return min(asked, max(0.0, seconds - (state.seconds_since_start or 0.0)))
+            return asked
         is_budget = isinstance(error, Unavailable) and error.service == "budget"
         pause_range = _BUDGET_PAUSES if is_budget else pauses
         return wait_random_exponential(*pause_range)(state)
 
-    stop = stop_after_attempt(attempts) if attempts else stop_after_delay(seconds)
+    stop = stop_after_attempt(attempts) if attempts else stop_before_delay(seconds)
     return AsyncRetrying(asyncio.sleep, stop, pause, retry_if_exception(is_retried), reraise=True)
 
 
@@ -99,7 +99,9 @@ class RetryingProvider(ProviderWrapper):
                 failed.append(f", {times} times")
             if failed.failure is Failure.RATE_LIMITED and failed.retryable:
                 remedy = "Wait, or lower the role's rate"
-                raise ModelUnavailable(failed.server, failed.cause, remedy) from failed
+                limited = ModelUnavailable(failed.server, failed.cause, remedy)
+                limited.retry_after = failed.retry_after
+                raise limited from failed
             raise
 
     async def _tried(self, request: Call, failures: list[CallFailed]) -> Reply:

@@ -208,6 +208,8 @@ class PoolTasks:
         delay = pause_after(delivery.retries + 1, (limits.retry_seconds, limits.retry_limit_seconds))
         if isinstance(why, Unavailable) and why.retry_within is not None:
             delay = min(delay, why.retry_within)
+        if isinstance(why, Unavailable) and why.retry_after is not None:
+            delay = max(delay, why.retry_after)
         delivery.retries += 1
         is_put_off = isinstance(why, Paused | GateQueueFull)
         self._lanes.again(lane, asyncio.get_running_loop().time() + delay, is_put_off=is_put_off)

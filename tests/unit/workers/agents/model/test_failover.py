@@ -14,7 +14,7 @@ from codeconvoy.schemas.errors import AgentError, OverBudget, Relocated, Unavail
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.agents.contract import Answer, Context, Edits
 from codeconvoy.workers.agents.model.agent import ModelAgent
-from codeconvoy.workers.agents.model.failover import Choice, FailoverAgent
+from codeconvoy.workers.agents.model.failover import Choice, FailoverAgent, verdict
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, ModelUnavailable, Reply, Stop, reply_of
 from codeconvoy.workers.llm.safeguards.breaker import (
@@ -386,3 +386,10 @@ def test_a_breaker_that_one_worker_has_opened_keeps_no_task_from_the_next_worker
         assert len(model.asked) == 1
 
     virtually(go)
+
+
+def test_a_task_waits_for_the_provider_that_has_asked_for_the_shortest_pause() -> None:
+    late, soon = (ModelUnavailable(name, "over its rate", "Wait") for name in ("late", "soon"))
+    late.retry_after = 50
+    soon.retry_after = 5
+    assert verdict([(None, late), (None, soon)]) is soon

@@ -67,6 +67,7 @@ class OwnPrice:
             + self.cached * tokens.cached
             + written * (tokens.written - more.written_1h)
             + written / _WRITE * _WRITE_1H * more.written_1h
+            + (written * tokens.written if more.is_cached_12h else 0)
             + self.out * tokens.out
         ) / _MILLION
         return math.ceil((usd * more.percent / 100 + _SEARCH_USD * more.searches) * NANO)
@@ -92,6 +93,9 @@ class ListPrice:
             cache_write_1h_tokens=more.written_1h,
             output_tokens=tokens.out,
         )
+        if more.is_cached_12h and tokens.written:  # the price of a token depends on the whole input
+            all_written = self._usd(input_tokens=tokens.into, cache_write_tokens=tokens.into)
+            usd += all_written * tokens.written / tokens.into
         usd = usd * more.percent / 100 + (self._usd(web_searches=more.searches) if more.searches else 0)
         usd = usd * self.percent / 100
         margin_percent = MARGIN_PERCENT if self.assumption else 0

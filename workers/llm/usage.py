@@ -17,6 +17,8 @@ class Surcharges:
     searches: int = 0
     percent: int = 100
     """The price as a percentage of the ordinary one."""
+    is_cached_12h: bool = False
+    """Cache writes cost twice their ordinary price, as OpenAI's do if they last twelve hours."""
 
 
 NO_SURCHARGES = Surcharges()

@@ -80,6 +80,9 @@ class MeteredProvider(ProviderWrapper):
         def cost(billed: Tokens | None, later: float = 0.0) -> Amounts:
             seconds = self._clock() - began + later
             tokens = billed or estimated_tokens(request, partial, seconds, self._recent)
+            # The request selects the cache's lifetime. If it mixes two, all writes are priced as the longer.
+            if request.forwarded is not None and request.forwarded.surcharges.is_cached_12h:
+                tokens = replace(tokens, surcharges=replace(tokens.surcharges, is_cached_12h=True))
             return msgspec.structs.replace(cost_of(tokens, price), ms=math.ceil(1000 * seconds))
 
         if meter is not None:

@@ -108,6 +108,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """If not 0, the job waits for `JobAdmitted`, and this time is its place in its owner's queue."""
     takes_turns: bool = False
     """See `Switches.takes_turns`. False in records from before those rules."""
+    pauses_late: bool = False
+    """See `Switches.pauses_late`. False in records from before those rules."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):

@@ -81,6 +81,7 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int, 
         stops_any_role=True,
         names_sections=True,
         takes_turns=True,
+        pauses_late=True,
     )
     return _fact(job_id, submitted, now)
 

@@ -13,7 +13,7 @@ import httpx2
 import pytest
 
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
-from codeconvoy.schemas.errors import OverBudget
+from codeconvoy.schemas.errors import AgentError, OverBudget
 from codeconvoy.schemas.job_facts import CallEnded
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.workers.llm.provider import Failure
@@ -102,6 +102,58 @@ def test_geminis_searches_are_booked(place):
     place.has_internet = True
     ask(place, "gemini", document(reply), tools=[{"googleSearch": {}}])
     assert booked(place) == (1_500 + 900 + 2 * 14_000, 0)
+
+
+@pytest.mark.parametrize(
+    "options", [{}, {"price_in": "10", "price_cached": "1", "price_out": "50"}], ids=["listed", "own"]
+)
+def test_a_cache_write_for_twelve_hours_costs_twice_as_much(place, options):
+    place.options = options
+    reply = {**whole("responses", Said("done")), "usage": {**PLAIN, "input_tokens_details": CACHE}}
+    ask(place, "responses", document(reply), prompt_cache_options={"ttl": "12h"})
+    assert booked(place) == (ASTRA + 600 * 12.5, 0)
+    begun = place.log.facts[0]
+    assert begun.worst.nano_usd / 1_000 > 1_000 * 25 + 100 * 50
+
+
+def test_a_paused_goal_gets_its_reply_in_flight_and_makes_no_further_call(place):
+    may_end = threading.Event()
+    place.server.model = lambda asked: may_end.wait(WAIT_SECONDS) and "done"
+
+    async def test():
+        async with place.client("messages") as client:
+            first = asyncio.create_task(client.ask("first", model=MODELS["messages"]))
+            await until_true(lambda: place.server.asked)
+            place.log.unpaid = {"t": 1}
+            second = asyncio.create_task(client.ask("second"))
+            await until_true(lambda: client.calls.in_flight == 2)
+            assert client.calls.failure is None
+            may_end.set()
+            assert [(await asked).status_code for asked in (first, second)] == [200, 402]
+            assert client.calls.failure.retryable
+
+    run(place, test)
+    assert len(place.server.asked) == 1
+    assert booked(place) == (STARTED + 7 * 20, 0)
+
+
+@pytest.mark.parametrize("unpaid", [{"t": 0}, {"other": 1}], ids=["an earlier round", "another goal"])
+def test_the_pause_of_another_round_stops_no_call(place, unpaid):
+    place.log.unpaid = unpaid
+    got, _ = ask(place, "messages")
+    assert got.status_code == 200
+
+
+def test_a_paused_goal_with_a_subscription_begins_no_further_turn(place):
+    async def test():
+        async with place.client("messages") as client:
+            await client.calls.check_budget(None)
+            place.log.unpaid = {"t": 1}
+            with pytest.raises(AgentError, match="paused") as raised:
+                await client.calls.check_budget(None)
+            assert raised.value.retryable
+
+    run(place, test)
 
 
 def test_a_roles_prices_hold_for_every_model_of_its_gateway(place):
@@ -352,7 +404,7 @@ def test_thinking_stays_below_a_lowered_limit(place):
 
 
 def test_a_reply_that_was_cut_off_gets_more_room_next_time(place):
-    place.budget = Budget(usd=1)
+    place.log.agents = 8
     place.server.model = lambda asked: Said("half", "truncated", (100, 0, limit_of(asked)))
 
     async def test():
@@ -362,8 +414,7 @@ def test_a_reply_that_was_cut_off_gets_more_room_next_time(place):
 
     run(place, test)
     first, second = map(limit_of, place.server.asked)
-    assert second > 1.9 * first
-    assert booked(place)[0] <= 1e6
+    assert (first, second) == (32_000, 128_000)
 
 
 def without_limit(place, api, times=1, stream=True, model=UNKNOWN_MAXIMUM):

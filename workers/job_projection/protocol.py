@@ -105,6 +105,10 @@ class Jobs(Protocol):
         """Return how many tasks of a job are dispatched to agents; 0 if the job does not count them."""
         ...
 
+    async def unpaid_rounds(self, job_id: str) -> Mapping[str, int]:
+        """Return the rounds that have to pause for lack of money, by the ids of their tasks."""
+        ...
+
     async def imported(self, job_id: str) -> Imported | None:
         """Return the import that was reported to the job, or None if its repository was not read yet."""
         ...

@@ -193,7 +193,12 @@ class StoredJobs(Jobs):
     @override
     async def working_agents(self, job_id: str) -> int:
         (header,) = await self._reading(job_id)([job_states.job_field(job_id)])
-        return job_states.working_agents_in(header)
+        return len(job_states.slots_in(header).working)
+
+    @override
+    async def unpaid_rounds(self, job_id: str) -> Mapping[str, int]:
+        (header,) = await self._reading(job_id)([job_states.job_field(job_id)])
+        return job_states.slots_in(header).unpaid_rounds
 
     @override
     async def imported(self, job_id: str) -> Imported | None:

@@ -5,7 +5,7 @@ A provider makes one call, without retries, cache or budget. Each of those is a 
 
 import hashlib
 from abc import abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Protocol
@@ -169,6 +169,19 @@ class Forwarded:
     """The output limit that an ample budget would set, if the program has set none."""
     longest_reply: int = 0
     """The model's own maximum of output tokens. If the budget holds that, it adds no limit; 0: it must."""
+    shared_prefix: str = ""
+    """A hash of the tools and instructions, if the request begins a conversation that the server caches."""
+    on_begin: tuple[Callable[[], Awaitable[None]], ...] = ()
+    """The safeguards' functions that run when the reply begins."""
+
+    def with_callback(self, on_begin: Callable[[], Awaitable[None]]) -> "Forwarded":
+        return replace(self, on_begin=(*self.on_begin, on_begin))
+
+    async def begin(self, status: int, headers: Mapping[str, str]) -> None:
+        """Report the beginning of the reply to the safeguards, and send its head to the program."""
+        for callback in self.on_begin:
+            await callback()
+        await self.receiver.begin(status, headers)
 
 
 @dataclass(frozen=True, slots=True)

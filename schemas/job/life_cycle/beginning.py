@@ -57,6 +57,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
             stops_any_role=fact.stops_any_role,
             names_sections=fact.names_sections,
             takes_turns=fact.takes_turns,
+            pauses_late=fact.pauses_late,
         ),
         gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),
     )

@@ -1,12 +1,13 @@
 """Decides how many goals may run at once, so that a budget pays for finished goals instead of drafts.
 
-A further goal starts only if the remaining budget covers it with a margin, or covers all of a few goals. If
-the budget is too low for the running goals, the least advanced ones pause. Amounts are billionths of a
-dollar.
+A further goal starts only if the remaining budget covers it with a margin, or covers all of a few goals:
+see `affordable_goals`. A goal that has begun needs no margin, since a pause costs time and the vendor's
+cache. The least advanced goals pause only if the rest is unlikely to finish all: see `goals_to_run`.
+Amounts are billionths of a dollar.
 """
 
 from collections.abc import Sequence
-from itertools import accumulate
+from itertools import accumulate, takewhile
 
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.job.state_parts.features import GoalCosts
@@ -24,6 +25,10 @@ FEW_GOALS = 10
 
 A larger number of goals needs half of `MARGIN` to keep running.
 """
+SHARE_TO_FINISH = 1 / 3
+"""A goal needs this share of its cost so far to go on, so all run until 3/4 of the budget is spent."""
+FIRST_RESULT = GROWTH * FIRST_GUESS
+"""The money that is kept to finish one goal if none has ended. A small budget keeps half of itself."""
 
 
 def expected_cost(costs: GoalCosts) -> float:
@@ -52,3 +57,31 @@ def affordable_goals(rest: int, costs: GoalCosts, working: Sequence[int], waitin
     if can_go_on:
         return max(with_margin, len(working))
     return with_margin
+
+
+def goals_to_run(rest: int, costs: GoalCosts, working: Sequence[int], waiting: Sequence[int]) -> int:
+    """Return how many goals go on or start. The arguments are those of `affordable_goals`."""
+    goals = (*working, *waiting)
+    usual = costs.ended_nano_usd / costs.ended if costs.ended else FIRST_GUESS
+    needs = accumulate(max(usual - spent, SHARE_TO_FINISH * spent) for spent in goals)
+    covered = sum(1 for need in needs if need <= rest)
+    if goals and rest < _kept_for_leader(costs, goals[0]):
+        covered = min(covered, 1)
+    with_margin = affordable_goals(rest, costs, working, waiting)
+    # A large job that may never reach the end of its queue gains nothing from width, so it keeps the margin.
+    has_queue = len(goals) > FEW_GOALS and 0 in waiting
+    if has_queue and (not costs.ended or covered < len(goals)):
+        return min(covered, with_margin)
+    begun = len(working) + len(list(takewhile(bool, waiting)))
+    return min(covered, max(begun, with_margin))
+
+
+def _kept_for_leader(costs: GoalCosts, spent: int) -> float:
+    """Return the money that only the most advanced goal may use, so that it finishes even if it is dear."""
+    to_grow = (GROWTH - 1) * spent
+    if not costs.ended:
+        drafts = sum(costs.open.values())
+        return max(to_grow, LEAST_REMAINING * drafts, min(FIRST_RESULT, drafts))
+    if spent > costs.ended_nano_usd / costs.ended:
+        return to_grow
+    return 0

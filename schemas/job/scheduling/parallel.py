@@ -4,8 +4,10 @@ A round over the limit is not dispatched: its task waits, without a deadline of 
 is done. A task that waits for a merge or for a person occupies no agent. Nor does one in the gate's queue,
 unless the limit is one: then each agent builds on the work of the one before it.
 
-A budget in dollars limits the goals as well: see `pacing`. To pause a goal, its round is voided. The next
-one does not count against `max_rounds`, and continues the draft and the conversation.
+A budget in dollars limits the goals as well: see `pacing`. To pause a goal, the job lists its round as
+unpaid. Its worker lets the reply in flight end, and voids the round in place of the next model call. The next
+round does not count against `max_rounds`, and continues the draft and the conversation. In old logs, the job
+voids the round itself.
 """
 
 from bisect import insort
@@ -14,7 +16,12 @@ from functools import partial
 
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.budget import Amounts, cap_of
-from codeconvoy.schemas.job.scheduling.pacing import FEW_GOALS, LEAST_REMAINING, affordable_goals
+from codeconvoy.schemas.job.scheduling.pacing import (
+    FEW_GOALS,
+    LEAST_REMAINING,
+    affordable_goals,
+    goals_to_run,
+)
 from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.features import GoalCosts
 from codeconvoy.schemas.job.step import Step
@@ -22,7 +29,7 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.tasks import MergeWork, Task
 
 _AT_WORK = (TaskStatus.DISPATCHED, TaskStatus.LAST_CALL, TaskStatus.VOIDED)
-_PAUSED = "paused, so that the budget finishes the goals that are further along"
+PAUSED = "paused, so that the budget finishes the goals that are further along"
 
 
 def limit_agents(step: Step) -> None:
@@ -106,30 +113,40 @@ def _pace(step: Step, working: Sequence[str], queue: Sequence[str]) -> frozenset
     """Pause the running goals that the budget is unlikely to cover. Return the unaffordable queued goals."""
     slots = step.job.slots
     tasks = step.tasks
-    pausing = [task_id for task_id in slots.pausing if tasks[task_id].status is TaskStatus.VOIDED]
-    active = [task_id for task_id in working if tasks[task_id].status is TaskStatus.DISPATCHED]
+    running = [task_id for task_id in working if tasks[task_id].status is TaskStatus.DISPATCHED]
     rank = partial(_rank, step)
-    active = sorted(_goals(step, active), key=rank)
+    running = sorted(_goals(step, running), key=rank)
+    # The reply that an unpaid round still gets must not make it overtake, or no goal would ever pause.
+    behind = [task_id for task_id in running if task_id in slots.unpaid_rounds]
+    active = [task_id for task_id in running if task_id not in behind]
     waiting = _goals(step, queue)
     costs = _without_ended(step, slots.costs)
     # A goal that was sent back competes with those that work. A paused one does not, or two would take turns.
     ahead = [goal for goal in waiting if active and tasks[goal].reason and rank(goal) < rank(active[-1])]
-    leading = sorted((*active, *ahead), key=rank)
+    leading = [*sorted((*active, *ahead), key=rank), *behind]
     waiting = [goal for goal in waiting if goal not in ahead]
     in_line = sum(_spent(step, task_id) for task_id in step.job.claims.tasks if tasks[task_id].waits_for_turn)
-    count = affordable_goals(
+    count_goals = goals_to_run if step.job.switches.pauses_late else affordable_goals
+    count = count_goals(
         cap_of(step.spec.budget).nano_usd - step.job.ledger.spent.nano_usd - int(LEAST_REMAINING * in_line),
         costs,
         [_spent(step, task_id) for task_id in leading],
         [_spent(step, task_id) for task_id in waiting],
     )
     has_holder = any(tasks[task_id].holds_turn for task_id in waiting)
-    if not count and (active or has_holder or not any(_is_landing(step, unit_id) for unit_id in costs.open)):
+    if not count and (running or has_holder or not any(_is_landing(step, unit_id) for unit_id in costs.open)):
         count = 1
     unpaid = frozenset((*leading, *waiting)[count:])
-    paused = [task_id for task_id in active if task_id in unpaid]
+    paused = [task_id for task_id in running if task_id in unpaid]
+    if step.job.switches.pauses_late:
+        # A worker may already have read a request that is withdrawn now.
+        asked = tuple(task_id for task_id in running if task_id in unpaid or task_id in slots.pausing)
+        rounds = {task_id: tasks[task_id].task.round for task_id in paused}
+        step.change(slots=slots.updated(costs=costs, pausing=asked, unpaid_rounds=rounds))
+        return unpaid.difference(paused)
+    pausing = [task_id for task_id in slots.pausing if tasks[task_id].status is TaskStatus.VOIDED]
     for task_id in paused:
-        voided = step.move(tasks[task_id], TaskEvent.GIVEN_UP, reason=_PAUSED)
+        voided = step.move(tasks[task_id], TaskEvent.GIVEN_UP, reason=PAUSED)
         assert voided is not None, "a dispatched round can be given up"
         step.void(voided)
     step.change(slots=slots.updated(costs=costs, pausing=(*pausing, *paused)))

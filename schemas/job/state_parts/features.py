@@ -69,6 +69,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """Agents are asked for a section of their last message, and not for the marker `REASON:`."""
     takes_turns: bool = False
     """Reworks of the same files take turns and cost no round, and landings extend the default deadline."""
+    pauses_late: bool = False
+    """Only a shortfall of money pauses goals, and their workers do that between two model calls."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):
@@ -102,7 +104,9 @@ class AgentSlots(Part, frozen=True, kw_only=True):
     lacks_money: bool = False
     """The goals in the queue wait for money, not for an agent."""
     pausing: tuple[str, ...] = ()
-    """The ids of the tasks whose rounds are being voided for lack of money."""
+    """The ids of the tasks whose open rounds were asked to pause. A void answer confirms that."""
+    unpaid_rounds: Mapping[str, int] = {}
+    """The rounds that have to pause before their next model call, by task. Their workers read this."""
 
 
 class JobClaims(Part, frozen=True, kw_only=True):

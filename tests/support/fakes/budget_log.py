@@ -18,6 +18,7 @@ class Log:
     away: Callable[[], Exception | None] = lambda: None
     facts: list[CallBegun | CallEnded] = field(default_factory=list)
     agents: int = 0
+    unpaid: dict[str, int] = field(default_factory=dict)
 
     async def write(self, job_id: str, fact: CallBegun | CallEnded) -> None:
         await asyncio.sleep(0.001)
@@ -37,6 +38,9 @@ class Log:
         if (error := self.away()) is not None:
             raise error
         return self.ledgers.get(job_id, Ledger())
+
+    async def unpaid_rounds(self, job_id):
+        return self.unpaid
 
     async def working_agents(self, job_id, group):
         return self.agents

@@ -257,6 +257,11 @@ class JobWorld:
                 if task.round == command.round:
                     self.void(task, command.payload.reason, is_retryable=command.payload.is_retryable)
 
+    def pause_unpaid(self) -> None:
+        """The agents of unpaid rounds come to their next model call."""
+        for task_id in self.state.slots.unpaid_rounds:
+            self.void(self.state.tasks[task_id].task, "paused", is_retryable=True)
+
     def imports(self, *paths: str, absent: Sequence[str] = ()) -> None:
         """Answer the import: these files are at the ref, those are not."""
         task, _ = self.one(ImportWork)

@@ -29,6 +29,7 @@ from codeconvoy.schemas.errors import (
 )
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
+from codeconvoy.schemas.job.scheduling.parallel import PAUSED
 from codeconvoy.workers.llm.clouds.cloud import Platform
 from codeconvoy.workers.llm.clouds.routes import from_cloud
 from codeconvoy.workers.llm.provider import Call, CallFailed, Forwarded, Origin, Reply, server_of
@@ -37,6 +38,7 @@ from codeconvoy.workers.llm.providers.dialect import exceeds_whole_rate, is_limi
 from codeconvoy.workers.llm.providers.usage_limits import reported_limit_seconds
 from codeconvoy.workers.llm.proxy.call_retries import WAIT_SECONDS, Report, Waits
 from codeconvoy.workers.llm.proxy.conversation import (
+    CACHE_SECONDS,
     Conversation,
     CountedRequest,
     RequestPart,
@@ -54,6 +56,7 @@ from codeconvoy.workers.llm.proxy.refusals import invalid, is_final, not_found, 
 from codeconvoy.workers.llm.proxy.request_body import thinking_budget
 from codeconvoy.workers.llm.proxy.request_identity import Identities
 from codeconvoy.workers.llm.proxy.server_tools import may_grow, web_tools, without_search
+from codeconvoy.workers.llm.proxy.shared_prefix import prefix_of
 from codeconvoy.workers.llm.safeguards.worst_case import LEAST_OUTPUT_TOKENS
 from codeconvoy.workers.llm.usage import Surcharges, percent_of, total
 from codeconvoy.workers.runtime.store.scripts import PATIENCE_SECONDS
@@ -77,8 +80,6 @@ A request also waits until its budget covers this multiple of the previous reply
 """
 MAX_SEARCHES = 20
 """The number of searches whose fees are reserved for a request with a web tool."""
-CACHE_SECONDS = 300.0
-"""The shortest time for which vendors keep a request in their cache."""
 CLOSE_SECONDS = 2.0
 """Grace period before requests whose reply has not ended are cancelled."""
 BOOKING_SECONDS = 2 * PATIENCE_SECONDS
@@ -88,6 +89,7 @@ FLUSH_SECONDS = 0.5
 RECENT_REQUESTS = 4
 """The number of request bodies that are kept. The latest may be a side request, such as for a title."""
 _CACHED_FOR_AN_HOUR = re.compile(rb'"ttl": ?"1h"')
+_CACHED_FOR_12_HOURS = re.compile(rb'"ttl": ?"12h"')
 _COMPACTS = re.compile(rb'"type": ?"compact_\d')
 
 
@@ -132,6 +134,8 @@ class AgentCalls:
         self._delivered: Counter[str] = Counter()
         """The number of replies delivered for each request. A repeated request needs a new reply."""
         self._running: dict[asyncio.Task[web.StreamResponse], HttpReceiver] = {}
+        self._unpaid: set[HttpReceiver] = set()
+        """The requests that came after the job had paused this goal."""
         self.spent: Usage | None = None
         """The total cost of all calls; None before the first one. It is final once the proxy is closed: an
         agent may end before its last call is settled."""
@@ -175,6 +179,8 @@ class AgentCalls:
     async def check_budget(self, reported: Usage | None) -> None:
         """Raise `AgentError` if nothing is left for an agent that calls its vendor directly."""
         self._check_task_limit(reported)
+        if await self._models.budgets.has_to_pause(self._origin):
+            raise AgentError(PAUSED, retryable=True)
         await self._models.budgets.check(self._origin)
 
     def _check_task_limit(self, spent: Usage | None) -> None:
@@ -225,6 +231,7 @@ class AgentCalls:
                 self._held_at.append(time.monotonic())
                 await self._closing.wait()
                 raise Unavailable("worker", "it is stopping", "Another worker continues the task")
+            await self._check_pause(receiver)
             self._origin = await self._models.budgets.with_ceilings(self._origin)
             asked = self._read(http, body)
             self.recent_requests.append(asked.document)
@@ -254,6 +261,14 @@ class AgentCalls:
                     await self._report(self.waiting)
             return receiver.refuse(refusal_of(api, error, self._models.redact))
         return await receiver.complete(reply)
+
+    async def _check_pause(self, receiver: HttpReceiver) -> None:
+        """Raise `AgentError` if the job has paused this goal, but only after its other replies have ended."""
+        if await self._models.budgets.has_to_pause(self._origin):
+            self._unpaid.add(receiver)
+            if replying := [task for task, other in self._running.items() if other not in self._unpaid]:
+                await asyncio.wait(replying)
+            raise AgentError(PAUSED, retryable=True)
 
     def _read(self, http: "web.Request", body: bytes) -> ProxyRequest:
         target = http.path_qs
@@ -348,6 +363,7 @@ class AgentCalls:
             hides_usage=asked.lacks_usage,
             receiver=receiver,
             input_size=self._conversation.size_of(parts, asked_at),
+            shared_prefix="" if asked.is_free else prefix_of(self._models.role.provider, asked.body, parts),
         )
         max_output_tokens = 0 if asked.is_free else limit
         call = Call(
@@ -416,4 +432,5 @@ def _most_surcharges(asked: ProxyRequest, tokens_in: int) -> Surcharges:
         written_1h=written_1h,
         searches=searches,
         percent=percent_of(asked.document),
+        is_cached_12h=bool(_CACHED_FOR_12_HOURS.search(asked.body)),
     )

@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 
 from codeconvoy.schemas.errors import Outage, Paused, Unavailable
 from codeconvoy.workers.llm.provider import Call, CallFailed, ModelUnavailable, Provider, Reply
@@ -17,6 +18,10 @@ SILENT_SECONDS = 30.0
 """Time after which a silent server is reported as the cause of a wait."""
 RECONNECT_SECONDS = 10.0
 """Time for which an agent that has had a connection tries to connect again, before its task moves."""
+AMPLE_OUTPUT_TOKENS = 32_000
+"""The output limit for which a request waits a while. A large file that is cut off is paid for twice."""
+AMPLE_WAIT_SECONDS = 15.0
+"""The time for which it waits for that. Most replies end within it, and release their reservations."""
 _PAUSES = (0.2, 5.0)
 
 Report = Callable[[str], Awaitable[None]]
@@ -66,9 +71,18 @@ class Waits:
                 self._last = error
             return not (receiver.has_begun or receiver.is_gone())
 
+        clock = asyncio.get_running_loop().time
+        accepts_less_at = clock() + AMPLE_WAIT_SECONDS
+
+        async def attempt() -> Reply:
+            if call.forwarded is None or clock() >= accepts_less_at:
+                return await provider.call(call)
+            needed = max(call.forwarded.needed_output, AMPLE_OUTPUT_TOKENS)
+            return await provider.call(replace(call, forwarded=replace(call.forwarded, needed_output=needed)))
+
         self._receivers.add(receiver)
         try:
-            reply: Reply = await retrying(should_retry, _PAUSES, self._seconds)(provider.call, call)
+            reply: Reply = await retrying(should_retry, _PAUSES, self._seconds)(attempt)
         finally:
             self._receivers.discard(receiver)
         self._last = None

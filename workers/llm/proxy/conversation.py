@@ -22,6 +22,8 @@ from codeconvoy.workers.llm.usage import InputSize
 
 REMEMBERED = 16
 """The number of earlier requests kept for comparison, from the main conversation and from subagents."""
+CACHE_SECONDS = 300.0
+"""The shortest time for which vendors keep a request in their cache."""
 COUNTS = "counted"
 """The name of the shared map of `CountedRequest`s."""
 PICTURE_TOKENS = 16_000

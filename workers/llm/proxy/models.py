@@ -9,6 +9,7 @@ from codeconvoy.workers.llm.prices import price_of
 from codeconvoy.workers.llm.provider import Origin, Provider, server_of
 from codeconvoy.workers.llm.providers.servers import ServerAccess
 from codeconvoy.workers.llm.proxy.conversation import COUNTS, CountedRequest
+from codeconvoy.workers.llm.proxy.shared_prefix import FirstCall, PrefixSharingProvider
 from codeconvoy.workers.llm.proxy.upstream import IDLE_SECONDS, ForwardingProvider
 from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.llm.safeguards.cost_log import CallCost
@@ -54,8 +55,11 @@ class Models:
             if len(self._providers) >= MAX_MODELS:
                 known = ", ".join(self._providers)
                 raise BadInput("model", f"{model!r} is one model too many", f"Use one of {known}")
+            role = self._role_for(model)
             # An agent tries again itself, so a budget need not hold more than one request.
-            self._providers[model] = self._chain.around(self._role_for(model), self._forwarding, attempts=1)
+            guarded = self._chain.around(role, self._forwarding, attempts=1)
+            first_calls = self._chain.states("prefix", FirstCall)
+            self._providers[model] = PrefixSharingProvider(guarded, server_of(role), first_calls)
         return self._providers[model]
 
     async def book(self, origin: Origin, spent: Amounts, assumption: str) -> None:

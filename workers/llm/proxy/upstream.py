@@ -209,7 +209,7 @@ class ForwardingProvider(Provider):
             if received.is_withheld:
                 return
             if not received.body:
-                await sent.receiver.begin(response.status_code, headers)
+                await sent.begin(response.status_code, headers)
             if sent.hides_usage:
                 content = _USAGE.sub(b"", content)
             received.body.append(content)

@@ -9,7 +9,6 @@ One worker's broken network can open the breaker, so a task that has moved gets 
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import partial
@@ -25,7 +24,6 @@ from codeconvoy.workers.llm.provider import (
     ModelUnavailable,
     Provider,
     ProviderWrapper,
-    Receiver,
     Reply,
 )
 from codeconvoy.workers.llm.safeguards.recent_requests import RecentRequests
@@ -151,31 +149,6 @@ def _is_late(state: BreakerState, began: float) -> bool:
     return state.opened_at is not None and began <= state.opened_at
 
 
-@dataclass(frozen=True, slots=True)
-class _ProbeReceiver(Receiver):
-    """Closes the breaker when a reply begins. The whole fleet would otherwise wait for its end."""
-
-    agent: Receiver
-    close_breaker: Callable[[], Awaitable[None]]
-
-    @override
-    def is_gone(self) -> bool:
-        return self.agent.is_gone()
-
-    @override
-    async def begin(self, status: int, headers: Mapping[str, str]) -> None:
-        await self.close_breaker()
-        await self.agent.begin(status, headers)
-
-    @override
-    async def send(self, content: bytes) -> None:
-        await self.agent.send(content)
-
-    @override
-    async def end(self) -> None:
-        await self.agent.end()
-
-
 class BreakingProvider(ProviderWrapper):
     """A provider behind a breaker."""
 
@@ -208,8 +181,9 @@ class BreakingProvider(ProviderWrapper):
         if wait > 0 and not may_probe:
             raise CircuitOpen(self._key, wait, state)
         if state.opened_at is not None and request.forwarded is not None:
-            receiver = _ProbeReceiver(request.forwarded.receiver, partial(self._note, began, None))
-            request = replace(request, forwarded=replace(request.forwarded, receiver=receiver))
+            # The whole fleet would otherwise wait for the end of the probe's reply.
+            probe = request.forwarded.with_callback(partial(self._note, began, None))
+            request = replace(request, forwarded=probe)
         try:
             reply = await self._provider.call(request)
         except CallFailed as failed:

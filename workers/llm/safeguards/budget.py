@@ -107,6 +107,10 @@ class BudgetLog(Protocol):
         """Return the budget that a group has now; 0: none."""
         raise _unknown()
 
+    async def unpaid_rounds(self, job_id: str) -> Mapping[str, int]:
+        """Return the rounds of a job that have to pause for lack of money, by the ids of their tasks."""
+        return {}
+
     async def working_agents(self, job_id: str, group: tuple[str, str] | None) -> int:
         """Return about how many agents work for a job, or for its whole group; 0 if that is unknown."""
         return 0
@@ -212,6 +216,13 @@ class Budgets:
                 origin = replace(origin, group_usd=usd or origin.group_usd)
         return replace(origin, ceilings=await self._source.ceilings(are_needed=origin.needs_ceilings))
 
+    async def has_to_pause(self, origin: Origin) -> bool:
+        """Return whether a job keeps the rest of its budget for other goals than this one."""
+        if origin.budget.usd > 0:
+            with suppress(Unavailable):  # the cap holds without any pause
+                return (await self._log.unpaid_rounds(origin.job_id)).get(origin.task_id) == origin.round
+        return False
+
     async def hold(
         self, origin: Origin, worst: Amounts, need: Need | None = None, *, may_pause: bool = False
     ) -> Held:
@@ -257,7 +268,7 @@ class Budgets:
     async def _hold_in(self, scope: Scope, held: Held, need: Need | None, may_pause: bool) -> BudgetState:
         """Return the state of a scope once it holds the call."""
         agents = 0
-        if need is not None and need.with_limit is not None and scope.day is None:
+        if need is not None and need.usual != held.worst and scope.day is None:
             with suppress(Unavailable):  # the cap holds with any number
                 agents = await self._log.working_agents(held.origin.job_id, scope.group)
 

@@ -1,6 +1,6 @@
 """The costs of model calls on the log of their job."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import cached_property
 
 from typing_extensions import override
@@ -74,6 +74,10 @@ class JobBudgetLog(BudgetLog):
         if group := await self._jobs.group(owner, name):
             return group.spec.usd
         return 0.0
+
+    @override
+    async def unpaid_rounds(self, job_id: str) -> Mapping[str, int]:
+        return await self._jobs.unpaid_rounds(job_id)
 
     @override
     async def working_agents(self, job_id: str, group: tuple[str, str] | None) -> int:

@@ -2,7 +2,7 @@
 
     spent + my least > cap                    refused
     spent + held by others + my need > cap    I wait until those are settled; if alone, I get the rest
-    else                                      my need is held and a share of the rest, up to my worst case
+    else                                      my need is held or my share of the rest, up to my worst case
 
 A call that can do without an output limit holds its whole worst case, if the rest pays for a call with a
 limit by each other agent. Otherwise it shares the free budget equally with them. If their number is unknown,

@@ -1,8 +1,8 @@
 """The most that a model call can cost, and how a call is made smaller to fit into a budget.
 
 The worst case prices all input as a cache write, and assumes the longest reply that the request allows. A
-model role waits until all its attempts are covered. A coding agent waits only for a usual reply, and its
-output limit is lowered to what is held for it. If the model's longest reply is held, no limit is added.
+model role waits until all its attempts are covered. A coding agent waits only for its `needed_output`, and
+its output limit is lowered to what is held for it. If the model's longest reply is held, no limit is added.
 """
 
 import math

@@ -10,7 +10,7 @@ So what a fact writes does not grow with the size of its job.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 import msgspec
 
@@ -19,6 +19,7 @@ from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.errors import TornState
 from codeconvoy.schemas.job.state import JobState, TaskState, Unit, restored
 from codeconvoy.schemas.job.state_parts.campaign_progress import Campaign
+from codeconvoy.schemas.job.state_parts.features import AgentSlots
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage
@@ -90,11 +91,11 @@ def has_carried(header: bytes | None) -> bool:
     return bool(decoded.following.wave)
 
 
-def working_agents_in(header: bytes | None) -> int:
+def slots_in(header: bytes | None) -> AgentSlots:
     if header is None:
-        return 0
+        return AgentSlots()
     decoded: Any = _HEADERS.decode(header)
-    return len(decoded.slots.working)
+    return cast(AgentSlots, decoded.slots)
 
 
 def ledger_field(job_id: str) -> str:

@@ -68,10 +68,10 @@ def simulate(costs, usd, parallel, rng):
         left[goal] -= cost
         if not left[goal]:
             finish(world, task)
-        for paused in goals_with(world, TaskStatus.VOIDED):
-            number = int(paused.task.goal)
-            left[number] += 0.05 + 0.1 * (costs[number] - left[number])  # a cut call, and a cold cache
-            world.void(paused.task, is_retryable=True)
+        for task_id in world.state.slots.unpaid_rounds:
+            number = int(world.state.tasks[task_id].task.goal)
+            left[number] += 0.1 * (costs[number] - left[number])  # a cold cache
+        world.pause_unpaid()
     return len(goals_with(world, TaskStatus.DONE)), has_waited
 
 
@@ -90,9 +90,70 @@ def test_thirty_goals_at_once_finish_four_fifths_of_what_they_finish_one_by_one(
     assert at_once >= 0.8 * one_by_one > 0
 
 
-@pytest.mark.parametrize(("goals", "cost", "usd"), [(5, 1.7, 20), (10, 0.5, 20), (30, 1.7, 200)])
+@pytest.mark.parametrize(
+    ("goals", "cost", "usd"),
+    [(5, 1.7, 20), (10, 0.5, 20), (30, 1.7, 200), (4, 3.6, 20), (10, 1.4, 20), (4, 1.7, 10), (20, 4, 125)],
+)
 def test_a_job_with_ample_money_never_waits(goals, cost, usd):
     assert simulate([cost] * goals, usd, 30, Random(0)) == (goals, False)
+
+
+@pytest.mark.parametrize(("goals", "cost", "usd"), [(4, 3.5, 6), (4, 3.5, 10), (4, 7, 20), (10, 4, 20)])
+def test_a_budget_that_is_too_small_finishes_a_goal(goals, cost, usd):
+    assert simulate([cost] * goals, usd, 30, Random(0))[0] >= 1
+
+
+def spend_evenly(world, usd):
+    for _ in range(round(10 * usd)):
+        for task in working(world):
+            spend(world, task, 0.1)
+
+
+def test_a_small_shortfall_pauses_one_goal_and_only_after_its_reply():
+    world = started(4, 20)
+    spend_evenly(world, 3.7)
+    assert not world.state.slots.unpaid_rounds
+    *ahead, behind = working(world)
+    for task in ahead:
+        spend(world, task, 0.1)
+    assert world.state.slots.unpaid_rounds == {behind.task_id: 1}
+    assert (working(world), world.proposed) == ([*ahead, behind], [])
+    world.pause_unpaid()
+    assert working(world) == ahead
+
+
+def test_an_old_log_pauses_early_and_voids_the_rounds():
+    world = started(4, 20, submit=old_log(without="pauses_late"))
+    spend_evenly(world, 2.6)
+    assert len(goals_with(world, TaskStatus.VOIDED)) == 3
+    assert not world.state.slots.unpaid_rounds
+
+
+@pytest.mark.parametrize("has_read_it", [False, True])
+def test_a_pause_is_withdrawn_if_the_money_suffices_after_all(has_read_it):
+    world = started(2, 10, max_rounds=1)
+    ahead, behind = working(world)
+    spend(world, behind, 1)
+    spend(world, ahead, 5)
+    assert world.state.slots.unpaid_rounds == {behind.task_id: 1}
+    finish(world, ahead)
+    assert not world.state.slots.unpaid_rounds
+    if has_read_it:
+        world.void(behind, "paused", is_retryable=True)
+    assert [task.round for task in working(world)] == [2 if has_read_it else 1]
+
+
+def test_a_failure_of_a_goal_that_was_not_paused_costs_its_round():
+    world = started(2, 10, max_rounds=1)
+    world.void(working(world)[0], "crashed", is_retryable=True)
+    assert len(goals_with(world, TaskStatus.FAILED)) == 1
+
+
+def test_a_goal_that_is_sent_back_needs_no_margin():
+    world = started(4, 20, max_rounds=2)
+    spend_evenly(world, 3)
+    world.answer(working(world)[-1], AnswerKind.SENT_BACK, check_output="fails")
+    assert len(working(world)) == 4
 
 
 @pytest.mark.parametrize("parallel", [0, 30])
@@ -118,9 +179,9 @@ def test_an_old_log_starts_all_goals():
 def test_the_goal_that_is_furthest_along_goes_on_and_a_paused_one_loses_no_round():
     world = started(3, 10, max_rounds=1)
     behind, middle, ahead = working(world)
-    for task, usd in ((behind, 0.2), (middle, 0.5), (ahead, 4)):
+    for task, usd in ((behind, 0.2), (middle, 0.5), (ahead, 5)):
         spend(world, task, usd)
-    world.answer_voids()
+    world.pause_unpaid()
     assert working(world) == [ahead]
     finish(world, ahead)
     for expected in (middle, behind):
@@ -162,17 +223,17 @@ def test_a_goal_that_waits_for_a_person_holds_none_back_and_goes_first_when_it_r
     assert second.goal == "1"
     spend(world, second, 0.1)
     decide(world, approved=False)
-    world.answer_voids()
+    world.pause_unpaid()
     assert [task.task_id for task in working(world)] == [first.task_id]
 
 
-def test_the_cut_call_of_a_paused_goal_does_not_make_it_overtake():
+def test_the_last_reply_of_a_paused_goal_does_not_make_it_overtake():
     world = started(2, 4)
     ahead, behind = working(world)
     spend(world, behind, 1.0)
     spend(world, ahead, 1.1)
-    world.answer_voids()
     spend(world, behind, 0.2)
+    world.pause_unpaid()
     assert working(world) == [ahead]
 
 

@@ -4,11 +4,17 @@ import pytest
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import NANO
-from codeconvoy.schemas.job.scheduling.pacing import FIRST_GUESS, affordable_goals, expected_cost
+from codeconvoy.schemas.job.scheduling.pacing import (
+    FIRST_GUESS,
+    affordable_goals,
+    expected_cost,
+    goals_to_run,
+)
 from codeconvoy.schemas.job.scheduling.parallel import waits_for_money
 from codeconvoy.schemas.job.state_parts.features import AgentSlots, GoalCosts
 from codeconvoy.schemas.job_spec import AcceptSpec, Budget
 from codeconvoy.schemas.tasks import ReviewWork
+from tests.support.samples.submitted import old_log
 from tests.support.worlds.steered_job import SteeredJob, goal
 
 
@@ -44,6 +50,29 @@ def test_the_money_that_goals_need(working, waiting, needed, with_it, with_less)
     ]
 
 
+@pytest.mark.parametrize(
+    ("ended", "working", "waiting", "needed", "with_it", "with_less"),
+    [
+        pytest.param([], [3] * 6, [], 6, 6, 5, id="a goal needs a third of its cost so far"),
+        pytest.param([], [3] * 6, [], 4.5, 4, 1, id="the leader gets the last fifth of the budget"),
+        pytest.param([], [6, 3], [], 6, 2, 1, id="or as much as it has cost"),
+        pytest.param([], [2, 2], [], 3, 2, 1, id="or three dollars"),
+        pytest.param([], [1, 1], [], 2, 2, 1, id="or half of a small budget"),
+        pytest.param([4, 4], [3, 2], [], 3, 2, 1, id="a goal needs the rest of the usual cost"),
+        pytest.param([3], [3], [3], 2, 2, 1, id="a paused one goes on without a margin"),
+        pytest.param([2], [3, 3], [], 3, 2, 1, id="a leader that is dearer than usual may double"),
+        pytest.param([], [3] * 4, [0] * 7, 12, 4, 0, id="a large job with a queue keeps its margin"),
+        pytest.param([], [3] * 4, [0] * 6, 4, 4, 3, id="a small one needs none"),
+    ],
+)
+def test_the_money_that_begun_goals_need(ended, working, waiting, needed, with_it, with_less):
+    ended, working, waiting = ([usd * NANO for usd in goals] for goals in (ended, working, waiting))
+    begun = {str(number): spent for number, spent in enumerate([*working, *waiting])}
+    costs = GoalCosts(open=begun, ended=len(ended), ended_nano_usd=sum(ended))
+    counts = [goals_to_run(rest, costs, working, waiting) for rest in (needed * NANO, needed * NANO - 1)]
+    assert counts == [with_it, with_less]
+
+
 def test_calls_count_for_their_goal_until_it_ends():
     job = SteeredJob(*map(goal, "abc"), goal("file", path="f"), budget=Budget(usd=100))
     for name in ("a", "a", "b", "file"):
@@ -68,8 +97,9 @@ def test_a_goal_at_the_gate_keeps_the_only_agent_or_the_last_money(limit):
     assert [waits_for_money(job.state, job[name]) for name in "ab"] == [False, "budget" in limit]
 
 
-def test_no_goal_starts_while_another_is_pausing():
-    job = SteeredJob(*map(goal, "abc"), parallel=2, budget=Budget(usd=6))
+def test_in_an_old_log_no_goal_starts_while_another_is_pausing():
+    submit = old_log(without="pauses_late")
+    job = SteeredJob(*map(goal, "abc"), submit=submit, parallel=2, budget=Budget(usd=6))
     job.spend(job["b"].task, 0.5)
     job.spend(job["a"].task, 3)
     job.land("a")
@@ -92,20 +122,21 @@ def test_a_reviewer_is_not_paused_for_lack_of_money():
     assert not job.proposed
 
 
-@pytest.mark.parametrize(("usd", "statuses"), [(1, "waiting dispatched"), (1.1, "dispatched voided")])
+@pytest.mark.parametrize(("usd", "statuses"), [(1, "waiting dispatched"), (1.1, "dispatched waiting")])
 def test_a_goal_that_is_sent_back_displaces_only_one_that_has_cost_less(usd, statuses):
     job = SteeredJob(goal("a"), goal("b"), budget=Budget(usd=3.5), max_rounds=2)
     job.queues(job["a"].task)
     job.spend(job["a"].task, usd)
     job.spend(job["b"].task, 1)
     job.answer(job["a"].task, AnswerKind.SENT_BACK, check_output="fails")
+    job.pause_unpaid()
     assert job.statuses == statuses
 
 
 def test_a_goal_that_lands_before_its_pause_is_done():
     job = SteeredJob(goal("a"), goal("b"), budget=Budget(usd=6))
-    job.spend(job["a"].task, 3)
-    assert job["b"].status == "voided"
+    job.spend(job["a"].task, 4)
+    assert job["b"].task.task_id in job.state.slots.unpaid_rounds
     job.land("b")
     assert job["b"].status == "done"
 

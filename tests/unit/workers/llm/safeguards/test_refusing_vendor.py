@@ -6,8 +6,9 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from codeconvoy.workers.llm.provider import CallFailed, Failure, Forwarded, Reply, Stop
+from codeconvoy.workers.llm.provider import CallFailed, Failure, Forwarded, ModelUnavailable, Reply, Stop
 from codeconvoy.workers.llm.proxy.call_retries import WAIT_SECONDS, Waits
+from codeconvoy.workers.llm.proxy.refusals import refusal_of
 from codeconvoy.workers.llm.safeguards.breaker import OPEN_SECONDS, BreakerLimits, BreakingProvider
 from codeconvoy.workers.llm.safeguards.concurrency import ConcurrentProvider
 from codeconvoy.workers.llm.safeguards.rate_limit import LimitedProvider, Rates, adapt_rate, take_place
@@ -58,7 +59,7 @@ class Vendor:
             failure, pause = REFUSALS[self.refusal]
             raise CallFailed(failure, "vendor: refused", retry_after=pause)
         await asyncio.sleep(draws.uniform(0.5, 3))
-        await call.forwarded.receiver.begin(200, {})
+        await call.forwarded.begin(200, {})
         await asyncio.sleep(draws.uniform(*self.reply_seconds))
         self.replies.append(clock())
         return Reply("done", USAGE, Stop.FINISHED)
@@ -143,6 +144,24 @@ def test_the_fleet_goes_on_once_the_reply_to_a_probe_begins():
     vendor = Vendor("529", lambda now: now < 10, reply_seconds=(100, 100))
     work(in_a_fleet(vendor), 30, 60)
     assert sum(at > 10 for at in vendor.requests) == 30
+
+
+def test_a_refusal_among_successes_is_repeated_only_after_the_pause_that_it_asks_for():
+    vendor = Vendor("429 with a pause", lambda now: len(vendor.requests) == 6)
+    work(in_a_fleet(vendor), 1, 200)
+    assert vendor.requests[6] - vendor.requests[5] == pytest.approx(10.1)
+
+
+def test_an_agent_is_told_of_a_pause_that_is_longer_than_its_request_may_wait():
+    vendor = Vendor("429 with a pause", lambda now: 1)
+    call = replace(request(), forwarded=Forwarded("POST", "/", {}, b"", "", 100, True, Connection()))
+
+    async def ask():
+        with pytest.raises(ModelUnavailable) as raised:
+            await Waits("vendor", 5).call(RetryingProvider(vendor, 1), call, call.forwarded.receiver)
+        return refusal_of("anthropic", raised.value, str)
+
+    assert (virtually(ask).headers["retry-after"], len(vendor.requests)) == ("10", 1)
 
 
 def test_the_line_closes_and_slows_once_half_of_the_requests_get_a_429():

@@ -1,4 +1,4 @@
-"""A budget is not shared with tasks that only wait for a free agent."""
+"""A budget is not shared with tasks that only wait for a free agent, and a worker sees which goals pause."""
 
 import asyncio
 from types import SimpleNamespace
@@ -6,8 +6,12 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from codeconvoy.schemas.job_spec import Budget
+from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 from codeconvoy.workers.llm.safeguards.budget_log import JobBudgetLog
+from codeconvoy.workers.runtime.projection.job_layout import dump
 from tests.support.worlds.job_world import spec
+from tests.support.worlds.steered_job import SteeredJob, goal
 
 
 @pytest.mark.parametrize(
@@ -21,3 +25,16 @@ def test_the_number_is_unknown_if_the_fleet_may_lack_room_for_all(tasks, paralle
     jobs.group.return_value = SimpleNamespace(members=[SimpleNamespace(is_working=True)] * targets)
     log = JobBudgetLog(None, None, None, jobs, None, "test")
     assert asyncio.run(log.working_agents("job", ("ann", "group") if targets else None)) == agents
+
+
+def test_a_worker_reads_the_unpaid_rounds_from_the_projection():
+    job = SteeredJob(goal("a"), goal("b"), budget=Budget(usd=6))
+    job.spend(job["a"].task, 4)
+    stored = dump(None, job.state)
+
+    async def read(partition, names, key):
+        return [stored.get(name) for name in names]
+
+    log = JobBudgetLog(None, None, None, StoredJobs(SimpleNamespace(read=read), 1), None, "test")
+    assert asyncio.run(log.unpaid_rounds(job.state.job_id)) == {job["b"].task.task_id: 1}
+    assert asyncio.run(log.unpaid_rounds("unknown")) == {}

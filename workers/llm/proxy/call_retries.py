@@ -19,7 +19,7 @@ SILENT_SECONDS = 30.0
 RECONNECT_SECONDS = 10.0
 """Time for which an agent that has had a connection tries to connect again, before its task moves."""
 AMPLE_OUTPUT_TOKENS = 32_000
-"""The output limit for which a request waits a while. A large file that is cut off is paid for twice."""
+"""A request waits a while before its own output limit is lowered below this: a cut file is paid twice."""
 AMPLE_WAIT_SECONDS = 15.0
 """The time for which it waits for that. Most replies end within it, and release their reservations."""
 _PAUSES = (0.2, 5.0)
@@ -75,10 +75,11 @@ class Waits:
         accepts_less_at = clock() + AMPLE_WAIT_SECONDS
 
         async def attempt() -> Reply:
-            if call.forwarded is None or clock() >= accepts_less_at:
+            sent = call.forwarded
+            if sent is None or sent.own_limit is None or clock() >= accepts_less_at:
                 return await provider.call(call)
-            needed = max(call.forwarded.needed_output, AMPLE_OUTPUT_TOKENS)
-            return await provider.call(replace(call, forwarded=replace(call.forwarded, needed_output=needed)))
+            ample = replace(sent, needed_output=max(sent.needed_output, AMPLE_OUTPUT_TOKENS))
+            return await provider.call(replace(call, forwarded=ample))
 
         self._receivers.add(receiver)
         try:

@@ -13,12 +13,19 @@ from tests.support.models.scripted_provider import clock, request, virtually
 
 
 @pytest.mark.parametrize(
-    ("needed", "free_after", "seconds", "tokens"),
-    [(8_192, 4, 4, 32_000), (8_192, 100, AMPLE_WAIT_SECONDS, 8_192), (50_000, 100, 100, 50_000)],
+    ("own_limit", "needed", "free_after", "seconds", "tokens"),
+    [
+        (64_000, 8_192, 4, 4, 32_000),
+        (64_000, 8_192, 100, AMPLE_WAIT_SECONDS, 8_192),
+        (64_000, 50_000, 100, 100, 50_000),
+        (None, 8_192, 100, 0, 8_192),
+    ],
 )
-def test_a_short_wait_is_preferred_to_a_low_output_limit(needed, free_after, seconds, tokens):
+def test_a_short_wait_is_preferred_to_a_low_output_limit(own_limit, needed, free_after, seconds, tokens):
     receiver = Mock(has_begun=False, is_gone=lambda: False)
-    forwarded = Forwarded("POST", "/", {}, b"", "", 0, True, receiver, needed_output=needed)
+    forwarded = Forwarded(
+        "POST", "/", {}, b"", "", 0, True, receiver, own_limit=own_limit, needed_output=needed
+    )
 
     async def ask():
         began = clock()

@@ -250,7 +250,6 @@ def test_files_that_were_opened_one_by_one_are_told_from_searches(tmp_path: Path
             await one.run("cat many/7.py a.py > /dev/null; echo y > pkg/b.py")
             found = await one.checkout.collect()
             assert found.reads == {"many/7.py": 0, "a.py": 0}
-            assert found.searched == files.keys() - {"many/7.py", "a.py", "pkg/b.py", ".gitignore"}
 
     asyncio.run(check())
 

@@ -184,7 +184,7 @@ def test_each_agent_has_its_own_reads_and_edits(tmp_path, monkeypatch, watches):
             assert await other.edited() == set()
             await other.run("cat many/*/*")
             made = await other.checkout.collect()
-            assert (made.reads.keys(), len(made.searched)) == ({"b", "f/a"}, 30)
+            assert made.reads.keys() == {"b", "f/a"}
 
     asyncio.run(work())
     assert "opened-files" not in [thread.name for thread in threading.enumerate()]

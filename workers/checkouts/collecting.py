@@ -38,8 +38,6 @@ class Collected:
     reads: Mapping[str, int]
     """Files that were opened one by one and not edited, each with the snapshot that it was read in. If the
     file system doesn't record reads, these are all files."""
-    searched: frozenset[str]
-    """Files that were only read together with many others."""
     left_out: Mapping[str, str]
     """Files that can't be proposed, with the reason."""
     ignored: Collection[str] = ()
@@ -93,7 +91,6 @@ def _collect_files(work: CheckoutFiles, limit: int) -> Collected:
             for path, number in reads.items()
             if path not in edited and not work.tree.why_refused(path)
         },
-        searched=frozenset(work.known.reads.searched - reads.keys() - edited),
         left_out={**edits.left_out, **_moved_submodules(work)},
         has_secret=edits.has_secret,
         unread=edits.unread,

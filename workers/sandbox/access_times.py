@@ -69,7 +69,6 @@ class Reads:
     """Whether the file system records reads."""
     single: dict[str, int] = field(default_factory=dict)
     """Files that were opened one by one, with the snapshot that they were read in."""
-    searched: set[str] = field(default_factory=set)
     _known: dict[str, tuple[int, int]] = field(default_factory=dict)
     """Inode and access time of each file of the snapshot, when it was looked at last."""
 
@@ -102,12 +101,9 @@ class Reads:
             if status is not None and status.st_ino == inode and status.st_atime_ns != time:
                 new[path] = status.st_atime_ns
         self.watch({path: files[path] for path in new if path in files})
-        single, searched = split_reads(
-            {path: time for path, time in new.items() if not _is_read_by_git(path)}
-        )
+        single, _ = split_reads({path: time for path, time in new.items() if not _is_read_by_git(path)})
         # A search brings what the program has read before up to date.
         self.single |= dict.fromkeys((*single, *(self.single.keys() & new.keys())), snapshot)
-        self.searched |= searched
 
 
 def _is_read_by_git(path: str) -> bool:

@@ -101,9 +101,13 @@ class OthersWork:
         self._known_changes.update(change.number for change in changes)
 
     def select_unknown(self, changes: Iterable[Change]) -> list[Change]:
-        """Return the changes of others that the agent has neither asked for nor been sent back with."""
+        """Return the changes of others that the agent has neither asked for nor been shown."""
         own = task_ids(self._task)
-        return [one for one in changes if one.task_id not in own and one.number not in self._known_changes]
+        return [change for change in changes if change.task_id not in own and not self._knows(change)]
+
+    def _knows(self, change: Change) -> bool:
+        notices = {Notice(path=file.path, change=change.number) for file in change.files}
+        return change.number in self._known_changes or notices <= self._notices
 
     def notice_files(self, work: ConcurrentWork, paths: Iterable[str]) -> None:
         """Count all changes of some files as known, since the agent is shown those files."""

@@ -9,7 +9,6 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Set
 from itertools import pairwise
 
-from codeconvoy.workers.merge.file_history import split_lines
 from codeconvoy.workers.merge.line_diff import LineSpans
 from codeconvoy.workers.merge.moved_code.lines import (
     Lines,

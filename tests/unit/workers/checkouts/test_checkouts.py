@@ -267,7 +267,7 @@ def test_files_that_a_filter_would_store_are_left_out(tmp_path: Path) -> None:
 
 
 def test_an_agent_is_told_why_nothing_that_it_made_can_be_taken() -> None:
-    made = Collected(1, (), {}, frozenset(), {"a.png": "git stores it by the filter 'lfs'"})
+    made = Collected(1, (), {}, {"a.png": "git stores it by the filter 'lfs'"})
     objection = objection_to(contexts.edit().task, EditWork(), Ended(Progress(summary="A logo")), made, ())
     assert objection is not None
     assert "a.png (git stores it by the filter 'lfs')" in objection.reason
@@ -276,7 +276,7 @@ def test_an_agent_is_told_why_nothing_that_it_made_can_be_taken() -> None:
 
 @pytest.mark.parametrize(("why", "is_kept"), [(HOLDS_TOKEN, False), ("it is in a submodule", True)])
 def test_an_agent_is_promised_no_patch_of_a_file_with_a_secret(why: str, is_kept: bool) -> None:
-    made = Collected(1, (), {}, frozenset(), {"a.py": why}, has_secret=why == HOLDS_TOKEN)
+    made = Collected(1, (), {}, {"a.py": why}, has_secret=why == HOLDS_TOKEN)
     objection = objection_to(contexts.edit().task, EditWork(), Ended(Progress()), made, ())
     assert objection is not None
     assert ("as a patch" in objection.message, "are lost" in objection.message) == (is_kept, not is_kept)
@@ -284,7 +284,7 @@ def test_an_agent_is_promised_no_patch_of_a_file_with_a_secret(why: str, is_kept
 
 def test_many_left_out_paths_leave_room_for_the_remedy() -> None:
     paths = {f"lib/{number}": "it is in a submodule " * 4 for number in range(300)}
-    made = Collected(1, (), {}, frozenset(), paths)
+    made = Collected(1, (), {}, paths)
     objection = objection_to(contexts.edit().task, EditWork(), Ended(Progress()), made, ())
     assert objection is not None
     assert objection.reason[:1_500].endswith("(300 paths in all)")
@@ -295,7 +295,6 @@ def test_files_that_are_too_large_are_named() -> None:
         1,
         (FileChange("a.py", None, None, None),),
         {},
-        frozenset(),
         {"core.dump": TOO_LARGE},
         unread=["core.dump"],
     )
@@ -306,9 +305,7 @@ def test_files_that_are_too_large_are_named() -> None:
 
 def test_no_edit_is_proposed_if_another_one_is_left_out() -> None:
     there = Entry(blob="0" * 40)
-    made = Collected(
-        1, (FileChange("a.py", there, None, None),), {}, frozenset(), {"sub/b.py": "a submodule"}
-    )
+    made = Collected(1, (FileChange("a.py", there, None, None),), {}, {"sub/b.py": "a submodule"})
     task = replace(contexts.edit().task, path="")
     objection = objection_to(task, EditWork(), Ended(Progress()), made, ())
     assert objection is not None

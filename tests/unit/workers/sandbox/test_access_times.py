@@ -23,4 +23,3 @@ def test_a_search_makes_known_again_what_the_program_has_read_one_by_one() -> No
     assert reads.single == {names[0]: 1}
     reads.note({name: read_at(20, inode) for inode, name in enumerate(names)}, 2)
     assert reads.single == {names[0]: 2}
-    assert reads.searched == set(names)

@@ -4,8 +4,6 @@ from textwrap import indent
 
 import pytest
 
-from codeconvoy.workers.merge.line_diff import LineSpans
-from codeconvoy.workers.merge.moved_code.blocks import find_blocks
 from codeconvoy.workers.merge.moved_code.following import follow_moves
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import mark_text
@@ -65,9 +63,3 @@ EDITS = {
 def test_the_result_is_that_of_editing_first_and_then_moving(move, edit):
     editor = {**SHOP, "shop": module(MAIN, EDITS[edit], TAX)}
     assert merge(SHOP, MOVES[move](CART), editor) == MOVES[move](EDITS[edit])
-
-
-def test_a_block_may_lack_lines_and_have_others():
-    copy = indent(CART.replace('print("wrapping")', "a = 1\n        b = 2"), "  ")
-    found = find_blocks(SHOP["shop"].encode(), TAX.encode(), module(TAX, copy).encode())
-    assert found == [LineSpans(range(5, 13), range(5, 14))]

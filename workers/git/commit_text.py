@@ -11,7 +11,7 @@ from codeconvoy.schemas.tasks import Task
 MAX_TITLE_CHARS = 72
 MAX_EXCERPT_CHARS = 500
 """The most characters of a summary that a commit's body quotes."""
-MAX_PURPOSE_CHARS = 200
+MAX_PURPOSE_CHARS = 160
 _MIN_CLAUSE_CHARS = 20
 _MAX_WRAPPED_CHARS = 90
 _CODE_BLOCK = re.compile(r"^ *(```|~~~).*?(?:^ *\1 *$|\Z)", re.DOTALL | re.MULTILINE)
@@ -27,6 +27,7 @@ _INLINE = re.compile(
 )
 """Matches Markdown's inline code, links and emphasis. Underscores don't count, because of `__init__`."""
 _SENTENCE_END = re.compile(r"(?:(?<=\w\w\w[.?!])|(?<=[\d)'\"][.?!]))\s+(?=[A-Z])")
+_REQUEST = re.compile(r"(?i)\b(?:please|should|must)\b|^(?:add|let|make|move|remove|rename|replace) ")
 _CLAUSE_ENDS = (
     re.compile(r"[;:] | \(| [-–—] |,? (?:so|which|because|but|while|instead|such as) "),
     re.compile(r",? (?:and|that|when|if|with|by) |, "),
@@ -42,13 +43,11 @@ def title_of(text: str) -> str:
 def purpose_of(text: str) -> str:
     """Return one sentence of a goal or a commit message that adds to its title; empty if there is none.
 
-    The first one often only describes a problem, so one that names code is preferred.
+    The first one often only describes a problem. So the first request is preferred, if it is in English.
     """
     sentences = [part for paragraph in _paragraphs(text) for part in _SENTENCE_END.split(paragraph)]
     others = [sentence for sentence in sentences if _unpunctuated(sentence) != title_of(text)]
-    names = [match["code"] for match in _INLINE.finditer(text) if match["code"]]
-    naming = (sentence for sentence in others if any(name in sentence for name in names))
-    chosen = next(naming, "".join(others[:1]))
+    chosen = next(filter(_REQUEST.search, others), "".join(others[:1]))
     return textwrap.shorten(chosen.lstrip("-*+ "), MAX_PURPOSE_CHARS, placeholder=" …")
 
 

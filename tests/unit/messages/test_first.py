@@ -216,3 +216,9 @@ def test_the_advice_on_a_browser_needs_web_pages(path, has_pages):
     briefing = briefing_of(task, None, [], ProjectFiles({path}, bytes), Network.NONE)
     text = first_message(task, task.work, msgspec.structs.replace(briefing, chromium="chromium"))
     assert ("chromium" in text) == has_pages
+
+
+@pytest.mark.parametrize(("seconds", "is_explained"), [(1.0, False), (40.0, True)])
+def test_only_a_slow_check_needs_a_way_to_run_some_tests(seconds, is_explained):
+    task, briefing = briefed(preflight=Checked(passed=True, executed=True, exit_code=0, seconds=seconds))
+    assert ("only some tests" in first_message(task, task.work, briefing)) == is_explained

@@ -16,6 +16,8 @@ from codeconvoy.workers.git.trailers import one_line
 from codeconvoy.workers.sandbox.services.ready_made import variables_of
 from codeconvoy.workers.sandbox.toolchains.browsers import PLAYWRIGHT_FOLDER
 
+FEW_SECONDS = 5
+"""A quicker check is cheaper to run whole than to explain how to run a part."""
 MAX_OTHER_GOALS = 10
 MAX_OTHER_GOAL_CHARS = 4_000
 OTHER_GOALS = "Other agents have these tasks, so leave that work to them:"
@@ -23,7 +25,7 @@ OTHER_GOALS_FILE = "convoy-other-tasks.txt"
 
 RULES = (
     "Change nothing that the task doesn't need, and leave no stray files.",
-    "You need not commit. Files that git ignores are left out, unless you add them with `git add --force`.",
+    "Files that git ignores are left out, unless you `git add --force` them.",
     KEEP_TESTS,
 )
 _REVIEWED = "Your change is reviewed before it is merged. After a rejection you can revise it."
@@ -77,8 +79,8 @@ def _as_line(goal: str) -> str:
 def standing_rules(may_ask: bool, *, is_assessed: bool, calls_model: bool = True) -> str:
     """Return the rules for an agent that edits. They apply to the whole conversation."""
     introduction = (
-        "You work unattended, in your own copy of the project's repository. Your edits are merged with those "
-        "of other agents when you end, so there is nothing to pull or push."
+        "You work unattended in your own copy of the repository. When you end, your edits are committed, and "
+        "merged with those of other agents."
     )
     if not calls_model:
         introduction += " Their changes may appear in your files at any moment."
@@ -129,10 +131,11 @@ def first_message(task: Task, work: EditWork, briefing: Briefing, calls_model: b
 
 def project_notes(task: Task, briefing: Briefing, check_notice: str = "") -> str:
     """Describe how to run the project's tests, and what is installed. `check_notice` follows a check."""
+    some_tests = () if 0 < briefing.check_seconds < FEW_SECONDS else briefing.some_tests
     notes = [
         _directory_note(task.directory),
         _check_note(briefing),
-        *(f"To run only some tests: {_code(command)}" for command in briefing.some_tests),
+        *(f"To run only some tests: {_code(command)}" for command in some_tests),
         check_notice if briefing.checks else "",
         _CI_NOTE if briefing.has_ci else "",
         _installation_note(task.prepare),
@@ -192,7 +195,7 @@ def _check_note(briefing: Briefing) -> str:
 
 def _duration(seconds: float) -> str:
     """Format a duration, rounded coarsely: a recorded reply is found only for an identical message."""
-    if seconds < 5:
+    if seconds < FEW_SECONDS:
         return "a few seconds"
     if seconds >= 90:
         return f"about {round(seconds / 60)} minutes"

@@ -5,24 +5,18 @@ from collections.abc import Sequence
 from codeconvoy.schemas.reports import Section
 
 _AFTER_EDITS = {
-    Section.SUMMARY: "what you did, in a few sentences.",
-    Section.TESTED: "what you ran, and the result.",
+    Section.SUMMARY: "what you did, in up to three sentences.",
+    Section.TESTED: "what you ran and its result, in one line.",
     Section.CAVEATS: "a list of {caveats}, or 'None'.",
-    Section.COMMIT: "the commit message, in plain text: a title of at most 72 characters, an empty line, and "
-    "a sentence or two on why.",
+    Section.COMMIT: "the commit message, with a title of at most 72 characters and a sentence on why.",
 }
 _IF_NEEDED = {
-    Section.ANSWER: "your answer, if the task asks a question or for a text that goes into no file; or why "
-    "the task needs no change.",
-    Section.JUSTIFICATION: "why the task itself needs a test or the check to be weakened.",
-    Section.BLOCKED: "why you can't do the task, and what the user must provide. Nothing is merged then, so "
-    "leave this out if a useful part is finished.",
-    Section.QUESTION: "a decision that only the user can make, if you can't go on without it.",
+    Section.ANSWER: "your answer to a question, a text that goes into no file, or why no change is needed.",
+    Section.JUSTIFICATION: "why the task needs a test or the check to be weakened.",
+    Section.BLOCKED: "why you can't do the task, and what the user must provide. Then nothing is merged.",
+    Section.QUESTION: "a decision of the user that you can't go on without.",
 }
-_CAVEATS = (
-    "at most three short sentences, on what could make the user reject the change: a guess, a gap, or "
-    "something that you could not verify; the most important first"
-)
+_CAVEATS = "at most three short sentences on what could make the user reject the change, the worst first"
 ONLY_CHANGES = (
     "Your report is kept, so end with only a sentence on what you changed now. If a section or a caveat has "
     "become untrue, write that whole section, or the line of JSON, again."
@@ -41,8 +35,8 @@ def describe_form(may_ask: bool, *, is_assessed: bool) -> str:
         del required[Section.CAVEATS]
         introduction = _describe_assessment(may_ask)
     return (
-        f"Your final message is your report to the user. {introduction}\nIf you have changed files, write it "
-        f"under these Markdown headings:\n{_listed(required)}\nOnly if they apply:\n{_listed(optional)}"
+        f"Your final message is your report to the user. {introduction}\nIf you have changed files, use "
+        f"these headings:\n{_listed(required)}\nOnly if they apply:\n{_listed(optional)}"
     )
 
 
@@ -51,7 +45,7 @@ def _describe_assessment(may_ask: bool) -> str:
     return (
         'Begin it with one line of JSON: {"outcome": "done", "caveats": []}\n'
         f'* outcome: "done"; "incomplete" if a part of the task is missing; {waiting} as below.\n'
-        f"* caveats: {_CAVEATS}. Don't repeat them below."
+        f"* caveats: {_CAVEATS}. Don't repeat them."
     )
 
 

@@ -114,9 +114,11 @@ def play(root, turns, report=None):
     agent = Agent(root)
     agent.task = replace(agent.task, path="", work=replace(agent.task.work, report=report))
     work = agent.begin(lambda _: None)
+    work.run.conversation.session_id = ""
     told = []
 
     async def run_turn(description, message, news):
+        work.run.conversation.session_id = "s"
         content, text, *assessments = turns[len(told)]
         for assessment in assessments:
             work.run.write_to_home("convoy-outcome.json", json.dumps(assessment))

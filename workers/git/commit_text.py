@@ -27,7 +27,7 @@ _INLINE = re.compile(
 )
 """Matches Markdown's inline code, links and emphasis. Underscores don't count, because of `__init__`."""
 _SENTENCE_END = re.compile(r"(?:(?<=\w\w\w[.?!])|(?<=[\d)'\"][.?!]))\s+(?=[A-Z])")
-_REQUEST = re.compile(r"(?i)\b(?:please|should|must)\b|^(?:add|let|make|move|remove|rename|replace) ")
+_REQUEST = re.compile(r"(?i)(?:please )?(?:add(?! tests)|let|make|move|remove|rename|replace) .*[^:]")
 _CLAUSE_ENDS = (
     re.compile(r"[;:] | \(| [-–—] |,? (?:so|which|because|but|while|instead|such as) "),
     re.compile(r",? (?:and|that|when|if|with|by) |, "),
@@ -45,9 +45,13 @@ def purpose_of(text: str) -> str:
 
     The first one often only describes a problem. So the first request is preferred, if it is in English.
     """
-    sentences = [part for paragraph in _paragraphs(text) for part in _SENTENCE_END.split(paragraph)]
+    title, _, body = text.strip().partition("\n")
+    lines = [line for line in body.split("\n") if not is_trailer(line)]
+    unwrapped = re.sub(r"(?<=[\w,])\n(?=[A-Za-z])", " ", "\n".join(lines))
+    paragraphs = _paragraphs(f"{title}\n{unwrapped}")
+    sentences = (sentence for paragraph in paragraphs for sentence in _SENTENCE_END.split(paragraph))
     others = [sentence for sentence in sentences if _unpunctuated(sentence) != title_of(text)]
-    chosen = next(filter(_REQUEST.search, others), "".join(others[:1]))
+    chosen = next(filter(_REQUEST.fullmatch, others), "".join(others[:1]))
     return textwrap.shorten(chosen.lstrip("-*+ "), MAX_PURPOSE_CHARS, placeholder=" …")
 
 

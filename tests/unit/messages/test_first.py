@@ -124,6 +124,7 @@ def test_a_check_that_was_stopped_has_no_duration():
         ("# Pause jobs\n\nIt is awkward now. Add `Job.pause()`. Add tests.", "Pause jobs: Add Job.pause()."),
         ("Add paging\n\n- 20 orders a page\n- a link to the next", "Add paging: 20 orders a page"),
         ("Add paging", "Add paging"),
+        ("Add paging\n\nCo-Authored-By: Ann <ann@example.org>", "Add paging"),
     ],
 )
 def test_another_goal_gets_its_title_and_one_sentence(goal, shown):

@@ -310,9 +310,9 @@ def test_the_new_files_of_others_are_named_first(drafted, known):
 
 def test_a_change_is_listed_with_its_purpose_and_its_code_first(drafted):
     files = {"CHANGES.md": b"", "tests/test_a.py": b"", "z.py": b""}
-    drafted.agent.world.edit(files, summary="Add z", message="Add z\n\nScripts need this. It is small.")
+    drafted.agent.world.edit(files, summary="Add z", message="Add z\n\nScripts need\nZ now. It is small.")
     told, _ = drafted.resume(feedback=("It fails.",))
-    assert "- Add z: Scripts need this.\n  new: z.py, " in told
+    assert "- Add z: Scripts need Z now.\n  new: z.py, " in told
 
 
 def test_not_installed_at_the_gate(drafted, message):

@@ -1,5 +1,7 @@
 """The places that a message quotes, so that the agent need not look at its files."""
 
+import pytest
+
 from codeconvoy.workers.coding.wording.shared_places import (
     MAX_FUNCTION_LINES,
     MAX_PLACES_CHARS,
@@ -62,3 +64,12 @@ def test_a_conflict_without_room_is_named():
     text = quote_places([MergedText("a.txt", long, b"", b""), MergedText("b.txt", CONFLICT, b"", b"")])
     assert "b.txt:1-5\n    <<<<<<< yours" in text
     assert text.endswith("both have worked: a.txt:1-5.")
+
+
+@pytest.mark.parametrize(("call", "is_quoted"), [(b"Other()", True), (b"another()", False)])
+def test_a_function_of_others_is_quoted_if_a_conflict_calls_it(call, is_quoted):
+    filler = (b"step()",) * 10
+    conflict = CONFLICT.replace(b"theirs", call)
+    merged = go(b"HERE", *filler, other=b"2").replace(b"\tHERE\n", conflict)
+    file = MergedText("a.go", merged, go(b"mine", *filler), go(call, *filler, other=b"2"))
+    assert ("return 2" in quote_places([file])) == is_quoted

@@ -32,8 +32,8 @@ INTERRUPTED = (
     "repeat them."
 )
 _BOTH_SIDES = (
-    "Make the changes work together: a branch, a call or an overload that one side has added must also "
-    "handle what the other has added. You may edit their lines for that."
+    "Make the changes work together: a case, a call or a signature that one side has added must also handle "
+    "what the other has added. You may edit their lines for that."
 )
 OVERTAKEN = "Others have changed files that your work relies on. Adapt it to their changes, if it needs that."
 FOLLOW_UP = "Go on with the task, and follow the user's message below."

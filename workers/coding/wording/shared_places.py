@@ -1,9 +1,11 @@
 """Quotes the places of merged files where both an agent and others have worked. Pure.
 
-A place is a conflict, or a function that both sides have changed. It is quoted as it is now, and as a whole
-function if that is not too long, so that the agent can edit it without reading the file first.
+A place is a conflict, a function that both sides have changed, or one that others have changed and that a
+conflict calls. It is quoted as it is now, and as a whole function if that is not too long, so that the agent
+can edit it without reading the file first.
 """
 
+import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
@@ -21,7 +23,7 @@ MAX_PLACES_CHARS = 12_000
 MAX_FUNCTION_LINES = 150
 """Of a longer function, only the changed lines are quoted."""
 CONTEXT_LINES = 3
-_HEADING = "Both you and others have worked at these places. They now read as follows; + marks their lines."
+_HEADING = "Both you and others have worked at these places. Outside of conflicts, + marks their lines."
 
 
 class MergedText(NamedTuple):
@@ -76,6 +78,7 @@ def _find_places(file: MergedText) -> Iterator[_Place]:
     added, theirs = _find_changed(split_lines(file.yours), lines)
     _, mine = _find_changed(split_lines(file.others), lines)
     shown = _with_context(marked)
+    called = {name for text in conflicts.values() for name in re.findall(r"(\w+)\(", text)}
     code = b"" if is_secondary(file.path) else _without_conflicts(lines, conflicts)
     functions = list_functions(file.path, code)
     for function in functions:
@@ -84,7 +87,8 @@ def _find_places(file: MergedText) -> Iterator[_Place]:
         overloads = [other.lines for other in functions if function.name and other.name == function.name]
         whole = set(span).union(*overloads)
         is_shared = bool(mine & whole and theirs & whole and (mine | theirs).intersection(span))
-        if not (is_shared or marked.intersection(span)):
+        is_called = function.name in called and not theirs.isdisjoint(span)
+        if not (is_shared or is_called or marked.intersection(span)):
             continue
         if len(span) <= MAX_FUNCTION_LINES:
             shown.update(span)

@@ -2,7 +2,7 @@
 
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence, Set
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 
 from codeconvoy.workers.merge.line_diff import LineSpans
 from codeconvoy.workers.merge.moved_code.blocks import find_anchors
@@ -151,13 +151,14 @@ def find_cuts(edit: Alignment, blocks: Sequence[range], *, is_deleted: bool) -> 
 
 
 def find_new_definitions(
-    path: str, edit: Alignment, cuts: Sequence[range], *, is_deleted: bool
+    path: str, edit: Alignment, cuts: Mapping[range, Lines], *, is_deleted: bool
 ) -> Iterator[tuple[range, list[range]]]:
     """Yield each new definition that has to leave the file, and the cuts that it can join, the best first.
 
-    It joins its users, unless the staying code is one. If the file is deleted, it may also join a neighbour.
+    It joins its users, unless the staying code names it or defines what it needs: that import would be
+    circular. If the file is deleted, it may also join a neighbour. `cuts` has the new file of each cut.
     """
-    from codeconvoy.workers.merge.moved_code.imports import find_bound  # needs a parser
+    from codeconvoy.workers.merge.moved_code.imports import find_bound, find_defined, find_uses  # a parser
 
     new = edit.new
     staying = set(range(len(new))).difference(*cuts)
@@ -167,17 +168,18 @@ def find_new_definitions(
         if not all(at in free or is_blank(new, at) for at in span):
             continue
         is_code = any(has_word(new[at]) and not HEADER.match(new[at]) for at in span)
-        names = {name.encode() for name in find_bound(path, new[start : span.stop]) if is_code}
-        users = [cut for cut in cuts if names & _find_words(new, cut)]
+        names = find_bound(path, new[start : span.stop]) if is_code else set()
+        users = [cut for cut in cuts if names & _find_words(new, cut) and names & find_uses(path, new, cut)]
         if is_deleted:
-            above = [cut for cut in reversed(cuts) if cut.start <= start]
+            above = [cut for cut in reversed([*cuts]) if cut.start <= start]
             yield span, [*users, *above, *(cuts if is_code else ())]
-        elif names.isdisjoint(_find_words(new, staying.difference(span))):
-            yield span, users
+        elif users and names.isdisjoint(_find_words(new, rest := sorted(staying.difference(span)))):
+            needed = find_uses(path, new, span) & find_defined(path, [new[at] for at in rest])
+            yield span, [cut for cut in users if needed <= find_bound(path, cuts[cut])]
 
 
-def _find_words(lines: Lines, numbers: Iterable[int]) -> set[bytes]:
-    return {word for number in numbers for word in WORD.findall(lines[number])}
+def _find_words(lines: Lines, numbers: Iterable[int]) -> set[str]:
+    return {word.decode(errors="replace") for number in numbers for word in WORD.findall(lines[number])}
 
 
 def _extend_down(lines: Lines, stop: int, free: Set[int], moved: Set[int], *, is_deleted: bool) -> int:

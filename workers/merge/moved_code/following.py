@@ -126,12 +126,12 @@ def _plan_transfers(base: Files, mover: Files, editor: Files, flaws: dict[str, s
             continue
         edit = Alignment(old, new)
         cuts = list(find_cuts(edit, list(blocks), is_deleted=source not in mover))
+        spans = {cut.new: mover[blocks[cut.old].target] for cut in cuts}
         transfers = []
         for lines, cut in cuts:
             block = blocks[lines]
             if texts := restyle(_take(old, lines), _take(new, cut), _take(mover[block.target], block.new)):
                 transfers.append(_Transfer(blocks.pop(lines), cut, *texts))
-        spans = [cut.new for cut in cuts]
         definitions = find_new_definitions(source, edit, spans, is_deleted=source not in mover)
         yield from _add_definitions(transfers, definitions, new, mover)
         removed = {at for hunk in hunks for at in hunk.old if not is_blank(old, at)}

@@ -3,6 +3,7 @@
 import ast
 import re
 from collections.abc import Collection, Sequence, Set
+from contextlib import suppress
 
 from codeconvoy.workers.merge.code_names import read_uses
 from codeconvoy.workers.merge.concurrent.balance import strip_lines
@@ -18,6 +19,8 @@ from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
 
 _MODULE = re.compile(rb"(\bfrom \S+|\brequire\(.*)")
 """Matches the module of an import, which may be named after the renamed definition."""
+_TYPE = re.compile(r"Literal\[.*?\]|(?<![\w.])(\w+)")
+"""Captures the names in an annotation, which may be between quotes."""
 
 
 def follow_renames(
@@ -53,7 +56,7 @@ def follow_imports(
     source: str,
     targets: Collection[str],
     base: Files,
-    mover: Files,
+    mover: dict[str, Lines],
     editor: dict[str, Lines],
     uncut: tuple[Lines, Lines],
 ) -> dict[str, str]:
@@ -63,12 +66,11 @@ def follow_imports(
         source: the file that the code has left.
         targets: the other files, which have got it.
         base: the files with the moves.
-        mover: the files of the mover.
+        mover: the files of the mover. They get back the imports that only the edits need.
         editor: the files with the moves and the edits. They are updated.
         uncut: the base's and the editor's version of `source` before the moves.
     """
-    language = detect_language(source)
-    if not _has_imports(language) or not targets:
+    if not _has_imports(detect_language(source)) or not targets:
         return {}
     before, after = (read_imports(_decode(lines)).keys() for lines in uncut)
     followed = set[Import]()
@@ -76,7 +78,12 @@ def follow_imports(
     for path in (*sorted(targets), source):
         if path not in mover or not _has_imports(detect_language(path)):
             continue
-        used = _find_uses(detect_language(path), editor[path])
+        used = find_uses(path, editor[path])
+        pruned = find_bound(path, uncut[0] if path == source else base[path]) - find_bound(path, mover[path])
+        if pruned := pruned & used - find_uses(path, base[path]):
+            # In the editor's version, such an import is unchanged, so its removal would win.
+            restored = {one.relocate(source, path) for one in before & after if one.name in pruned}
+            mover[path] = _edit(mover[path], set(), restored)
         missing = find_missing(path, uncut[1], editor[path], mover[path], base[path])
         if path != source:
             held = read_imports(_decode(editor[path]))
@@ -90,7 +97,7 @@ def follow_imports(
             followed |= {one for one in after - before if one.name in used}
         if missing:
             flaws[path] = describe_missing(source, missing)
-    used = _find_uses(language, editor[source])
+    used = find_uses(source, editor[source])
     editor[source] = _edit(editor[source], {one for one in followed if one.name not in used})
     # If only blank lines and imports that the mover lacks as well differ now, they are not worth a conflict.
     dropped = before - after - read_imports(_decode(mover.get(source, ()))).keys()
@@ -101,11 +108,10 @@ def follow_imports(
 
 def find_missing(path: str, source: Lines, edited: Lines, moved: Lines = (), base: Lines = ()) -> set[str]:
     """Return the names of the editor's `source` that its edits use in a file, and that this file lacks."""
-    language = detect_language(path)
-    if not _has_imports(language) or edited == moved:
+    if not _has_imports(detect_language(path)) or edited == moved:
         return set()
     bound = find_bound(path, edited) | find_bound(path, moved)
-    used = _find_uses(language, edited) - _find_uses(language, moved) - _find_uses(language, base)
+    used = find_uses(path, edited) - find_uses(path, moved) - find_uses(path, base)
     return set() if "*" in bound else used & find_bound(path, source) - bound
 
 
@@ -142,14 +148,25 @@ def find_bound(path: str, lines: Lines) -> set[str]:
     return outermost_names(language, b"".join(lines)) | {one.name for one in read_imports(_decode(lines))}
 
 
-def _find_uses(language: str, lines: Lines) -> set[str]:
-    """Return the names that a file uses. In Python, tree-sitter would count attributes and variables, too."""
-    if language != "python":
-        return set(read_uses(language, b"".join(lines)))
-    try:
-        nodes = list(ast.walk(python_tree(b"".join(lines))))
-    except NOT_PYTHON:
-        return set(read_uses(language, b"".join(lines)))
+def find_defined(path: str, lines: Lines) -> set[str]:
+    return find_bound(path, lines) - {one.name for one in read_imports(_decode(lines))}
+
+
+def find_uses(path: str, lines: Lines, span: range | None = None) -> set[str]:
+    """Return the names that a file or a span uses. In Python, tree-sitter would count members, too."""
+    language = detect_language(path)
+    span = range(len(lines)) if span is None else span
+    if language == "python":
+        with suppress(*NOT_PYTHON):
+            nodes = ast.walk(python_tree(b"".join(lines)))
+            return _find_python_uses([node for node in nodes if getattr(node, "lineno", 0) - 1 in span])
+    return set(read_uses(language, b"".join(lines[span.start : span.stop])))
+
+
+def _find_python_uses(nodes: Sequence[ast.AST]) -> set[str]:
     names = [node for node in nodes if isinstance(node, ast.Name)]
     variables = {name.id for name in names if isinstance(name.ctx, ast.Store)}
-    return {name.id for name in names} - variables - {node.arg for node in nodes if isinstance(node, ast.arg)}
+    hints = (getattr(node, field, None) for node in nodes for field in ("annotation", "returns"))
+    quoted = {name for hint in hints if hint for name in _TYPE.findall(ast.unparse(hint)) if name}
+    used = quoted.union(name.id for name in names)
+    return used - variables - {node.arg for node in nodes if isinstance(node, ast.arg)}

@@ -58,10 +58,8 @@ def objections(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
     held = tuple(side for side in (sides.ours, sides.theirs) if side is not None)
     if merged in held:
         return ()
-    if lists_releases(path, sides.base or merged) and (slip := find_slipped_entry(merged, sides)):
-        return (slip,)
-    if doubled := doubled_names(path, merged, sides):
-        return tuple(f"both sides add {name}" for name in doubled)
+    if contradictions := _find_contradictions(path, merged, sides):
+        return contradictions
     language = detect_language(path)
     if language not in ("", "python") and not is_data(language):  # Python has ruff
         from codeconvoy.workers.merge.missing_names import missing_names
@@ -69,6 +67,18 @@ def objections(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
         if missing := missing_names(language, merged, sides):
             return tuple(f"one side removes {name}, and the other uses it" for name in missing)
     return unreadable(path, merged, held)
+
+
+def needs_markers(path: str, merged: bytes, sides: Sides) -> bool:
+    """Return whether a rejected file needs a choice between its sides, and not only a missing name."""
+    parse = _PARSERS.get(PurePosixPath(path).suffix.lower())
+    return bool(_find_contradictions(path, merged, sides) or (parse and _flaw(parse, merged)))
+
+
+def _find_contradictions(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
+    if lists_releases(path, sides.base or merged) and (slip := find_slipped_entry(merged, sides)):
+        return (slip,)
+    return tuple(f"both sides add {name}" for name in doubled_names(path, merged, sides))
 
 
 def unreadable(path: str, merged: bytes, held: Sequence[bytes]) -> tuple[str, ...]:

@@ -28,6 +28,7 @@ from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.standalone import mark_conflicts
 from codeconvoy.workers.merge.text_merge import conflict_reason, merge_text
 from codeconvoy.workers.merge.three_way import Clash, MergedTree
+from codeconvoy.workers.merge.validate import needs_markers
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 _UNCHECKED = "edits have followed code that was moved here, and no check has confirmed that they fit"
@@ -183,11 +184,14 @@ def _choose_contents(tree: MergedTree, move: Move, mine: Mapping[str, Entry]) ->
         if file.to_confirm:
             move.to_confirm[file.path] = file.to_confirm
     for clash in tree.clashes:
-        content = merge_text(clash.sides) if clash.sides and clash.path in tree.flaws else None
+        sides = clash.sides if clash.path in move.refusals else None
+        content = merge_text(sides) if sides and not _is_unresolved(sides) else None
+        if sides and content and clash.path not in tree.flaws and needs_markers(clash.path, content, sides):
+            content = None
         if content is None:
             _resolve(clash, move, wanted, mine)
             continue
-        # No lines conflict, so markers would hand every edit of the moved code back to the program.
+        # No lines conflict, so markers would hand every edit of both sides back to the program.
         wanted[clash.path] = _store(move, content, clash.mode)
         move.conflicts[clash.path] = clash.reason
         move.unmarked[clash.path] = clash.reason

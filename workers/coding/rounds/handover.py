@@ -49,6 +49,7 @@ class Handover:
 
     def __init__(self, tools: Tools, state: RoundState) -> None:
         self._checkouts = tools.checkouts
+        self._state = state
         self._others = state.others
         self._run = state.run
         self._checkout = state.run.checkout
@@ -100,11 +101,14 @@ class Handover:
         flawed = {path: reason for path, reason in moved.refusals.items() if path in unmarked}
         back = [path for path in unmarked if path not in flawed]
         refusals = {path: reason for path, reason in moved.refusals.items() if path in marked}
+        unfinished = messages.unfinished_merge_message(flawed)
+        # No marker shows these flaws in a draft, so it has to store them.
+        self._state.objection = paragraphs(self._state.objection, unfinished)
         return paragraphs(
             messages.conflict_message(sorted(marked, key=is_secondary), aside, back),
             stranded_message(moved.stranded),
             messages.refusal_message(refusals),
-            messages.unfinished_merge_message(flawed),
+            unfinished,
             messages.confirm_message(moved.to_confirm, has_conflicts=bool(marked)),
         )
 

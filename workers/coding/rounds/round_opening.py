@@ -100,7 +100,7 @@ class RoundOpening:
         confirm = messages.confirm_message(self._checkout.last_move.to_confirm)
         objection = stored.objection.removeprefix(confirm).strip()
         # The next draft holds the merged files. Unlike markers, they don't show that nobody has read them.
-        self._state.objection = paragraphs(confirm, objection)
+        self._state.objection = paragraphs(confirm, self._state.objection, objection)
         return paragraphs(request, resolve, objection, messages.lost_message(stored.left_out), self.news)
 
     async def _hand_over(self, stored: StoredResult, draft: Proposed, *, is_sent_back: bool) -> MergeMessage:

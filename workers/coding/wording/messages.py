@@ -204,7 +204,7 @@ def refusal_message(refusals: Mapping[str, str]) -> str:
 
 
 def unfinished_merge_message(flaws: Mapping[str, str]) -> str:
-    """Ask for what has not followed moved code, by path; empty if there is nothing."""
+    """Ask for what a merge without markers lacks, by path; empty if there is nothing."""
     if not flaws:
         return ""
     return f"Correct {listed(with_reasons(flaws))}. Apart from that, both sides are merged there."

@@ -331,6 +331,18 @@ def test_an_agent_learns_why_a_clean_merge_was_refused(tmp_path):
     assert "would break two.py (both sides add" in agent.told
 
 
+def test_a_draft_keeps_the_flaw_of_a_merge_without_markers(tmp_path):
+    body = b"x = 1\ny = 2\n"
+    agent = Agent(tmp_path, {"b.py": b"import math\n" + body})
+    agent.interrupt_round(write("b.py", b"import math\n" + body + b"z = math.pi\n"))
+    agent.world.edit({"b.py": body})
+    editing = agent.begin(print)
+    request = "Correct b.py (F821: Undefined name `math`)"
+    assert asyncio.run(editing._opening.resume(agent.former)).count(request) == 1
+    editing.tools.redact, editing.tools.writer = str, SimpleNamespace(record=lambda *_: agent.former.proposal)
+    assert asyncio.run(editing.collect_draft()).objection.count(request) == 1
+
+
 def test_a_merge_is_still_to_be_read_after_its_confirmation_was_stopped(tmp_path):
     source = b"def greet(name, title=None%s):\n    return name\n"
     agent = Agent(tmp_path, {"b.py": source % b""})

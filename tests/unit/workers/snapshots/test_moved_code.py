@@ -248,3 +248,60 @@ def test_twin_files_are_followed_within_their_module(roles):
     files, move = roles.merge(base, renamed, editor)
     assert files == both
     assert move.successors == {path: (path.replace("io/acme", "org/tidy"),) for path in base}
+
+
+@pytest.mark.parametrize("line", ["return self.refuse", '"""See refuse."""', "def refuse(self): ..."])
+def test_a_new_function_stays_if_the_moved_code_only_has_its_name(roles, line):
+    cart = CART.replace('print("wrapping")', line)
+    files, move = roles.merge(SHOP, SPLIT, {"shop.py": module(LIMIT, HELPER, MAIN, cart, TAX)})
+    assert (files, move.conflicts) == ({"shop.py": module(LIMIT, HELPER, MAIN, TAX), "cart.py": cart}, {})
+
+
+def test_a_new_class_follows_a_quoted_annotation(roles):
+    cart = CART.replace("wrap(self)", 'wrap(self, paper: "list[Paper]")')
+    paper = "class Paper:\n    pass\n"
+    files, move = roles.merge(SHOP, SPLIT, {"shop.py": module(LIMIT, paper, MAIN, cart, TAX)})
+    assert (files, move.conflicts) == ({**SPLIT, "cart.py": module(paper, cart)}, {})
+
+
+def test_a_helper_stays_with_the_names_that_it_needs_unless_the_new_file_has_them(roles):
+    helper = HELPER.replace("(amount)\n", "(MOST_ITEMS)\n")
+    cart = CART.replace("10", "refuse(10)")
+    editor = {"shop.py": module(LIMIT, helper, MAIN, cart, TAX)}
+    files, move = roles.merge(SHOP, SPLIT, editor)
+    assert files == {"shop.py": module(LIMIT, helper, MAIN, TAX), "cart.py": cart}
+    assert list(move.unmarked) == ["cart.py"]
+    own = "MOST_ITEMS = 7\n"
+    files, move = roles.merge(SHOP, {**SPLIT, "cart.py": module(own, CART)}, editor)
+    assert (files, move.conflicts) == ({**SPLIT, "cart.py": module(own, helper, cart)}, {})
+
+
+@pytest.mark.parametrize("line", ["rate = 10", "options = input()"], ids=["moved", "staying"])
+def test_an_import_that_the_mover_has_pruned_returns_for_an_edit(roles, line):
+    head = "import datetime\nimport logging\nfrom typing import Callable, List\n"
+    pruned = head.replace("Callable, ", "")
+    base = {"shop.py": module(head, MAIN, CART, TAX)}
+    mover = {"cart.py": module(pruned, CART, TAX), "shop.py": module("from typing import List\n", MAIN)}
+    change = (line, line.replace(" =", ": Callable ="))
+    files, move = roles.merge(base, mover, edited(edited(base, *change), "/ 5", "/ 4"))
+    [path] = (path for path, text in mover.items() if line in text)
+    restored = mover[path].replace("import List", "import Callable, List").replace(*change)
+    assert (files, move.conflicts) == (edited({**mover, path: restored}, "/ 5", "/ 4"), {})
+
+
+@pytest.mark.parametrize(
+    ("path", "head", "use"),
+    [("shop.py", "import math\n", "math.pi\n"), ("shop.js", 'import { pi } from "./math";\n', "pi();\n")],
+)
+def test_a_clean_merge_that_lacks_a_name_has_no_markers(roles, path, head, use):
+    body = "print(1)\nprint(2)\n"
+    files, move = roles.merge({path: head + body}, {path: body}, {path: head + body + use})
+    assert files == {path: body + use}
+    assert list(move.conflicts) == list(move.refusals) == list(move.unmarked) == [path]
+
+
+def test_a_clean_merge_that_does_not_parse_has_markers(roles):
+    body = "a = 1\nb = 2\n"
+    files, move = roles.merge(*({"a.toml": text} for text in (body, f"[c]\n{body}", f"{body}[c]\n")))
+    assert "<<<<<<< yours" in files["a.toml"]
+    assert (list(move.refusals), move.unmarked) == (["a.toml"], {})

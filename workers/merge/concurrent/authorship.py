@@ -14,7 +14,7 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.workers.merge.concurrent.balance import find_distinctive_lines
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork
 from codeconvoy.workers.merge.file_history import FileVersion, History
-from codeconvoy.workers.merge.moved_code.following import follow_moves
+from codeconvoy.workers.merge.moved_code.following import rewrite_sides
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
 
@@ -61,7 +61,7 @@ def _split_move(
     entry = move.entry
     for older, author in list(zip(earlier, source[1:], strict=False))[::-1][:MAX_CHANGES]:
         files = {source[-2].path: Sides(last, left, older), move.path: Sides(before, after, before)}
-        sides = follow_moves(files).get(move.path)
+        sides = rewrite_sides(files)[0].get(move.path)
         content = merge_text(sides, "theirs") if sides else after
         if content is not None and blob_id(content) != entry.blob:
             edits.insert(0, FileVersion(move.path, entry, author.change, moved_from=author.path))

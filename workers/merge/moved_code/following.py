@@ -34,13 +34,8 @@ class _Transfer(NamedTuple):
     """The editor's new definitions that go with the block."""
 
 
-def follow_moves(files: Mapping[str, Sides]) -> Mapping[str, Sides]:
-    """Return new sides for some text files, whose ordinary merge carries edits to the moved code."""
-    return rewrite_sides(files)[0]
-
-
 def rewrite_sides(files: Mapping[str, Sides]) -> tuple[dict[str, Sides], dict[str, str]]:
-    """Return the result of `follow_moves`, and what has not followed, such as an import, by path."""
+    """Return new sides whose ordinary merge carries edits to moved code, and what each file still lacks."""
     base, ours, theirs = (read_version(files, side) for side in range(3))
     flaws: dict[str, str] = {}
     blocks = [*_repeat_moves(base, ours, theirs, flaws), *_repeat_moves(base, theirs, ours, flaws)]

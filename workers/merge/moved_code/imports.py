@@ -3,7 +3,6 @@
 import ast
 import re
 from collections.abc import Collection, Sequence, Set
-from contextlib import suppress
 
 from codeconvoy.workers.merge.code_names import read_uses
 from codeconvoy.workers.merge.concurrent.balance import strip_lines
@@ -156,14 +155,13 @@ def find_uses(path: str, lines: Lines, span: range | None = None) -> set[str]:
     """Return the names that a file or a span uses. In Python, tree-sitter would count members, too."""
     language = detect_language(path)
     span = range(len(lines)) if span is None else span
-    if language == "python":
-        with suppress(*NOT_PYTHON):
-            nodes = ast.walk(python_tree(b"".join(lines)))
-            return _find_python_uses([node for node in nodes if getattr(node, "lineno", 0) - 1 in span])
-    return set(read_uses(language, b"".join(lines[span.start : span.stop])))
-
-
-def _find_python_uses(nodes: Sequence[ast.AST]) -> set[str]:
+    try:
+        tree = python_tree(b"".join(lines)) if language == "python" else None
+    except NOT_PYTHON:
+        tree = None
+    if tree is None:
+        return set(read_uses(language, b"".join(lines[span.start : span.stop])))
+    nodes = [node for node in ast.walk(tree) if getattr(node, "lineno", 0) - 1 in span]
     names = [node for node in nodes if isinstance(node, ast.Name)]
     variables = {name.id for name in names if isinstance(name.ctx, ast.Store)}
     hints = (getattr(node, field, None) for node in nodes for field in ("annotation", "returns"))

@@ -4,7 +4,7 @@ from textwrap import indent
 
 import pytest
 
-from codeconvoy.workers.merge.moved_code.following import follow_moves
+from codeconvoy.workers.merge.moved_code.following import rewrite_sides
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import mark_text
 from tests.support.samples.moved_code import CART, MAIN, TAX, module
@@ -19,7 +19,7 @@ def merge_once(*versions):
         for path in sorted(set().union(*versions))
     }
     merged = {}
-    for path, sides in {**files, **follow_moves(files)}.items():
+    for path, sides in {**files, **rewrite_sides(files)[0]}.items():
         if sides.base in sides[1:]:
             merged[path] = sides.ours if sides.base == sides.theirs else sides.theirs
         else:

@@ -34,13 +34,8 @@ class _Transfer(NamedTuple):
     """The editor's new definitions that go with the block."""
 
 
-def follow_moves(files: Mapping[str, Sides]) -> Mapping[str, Sides]:
-    """Return new sides for some text files, whose ordinary merge carries edits to the moved code."""
-    return rewrite_sides(files)[0]
-
-
 def rewrite_sides(files: Mapping[str, Sides]) -> tuple[dict[str, Sides], dict[str, str]]:
-    """Return the result of `follow_moves`, and what has not followed, such as an import, by path."""
+    """Return new sides whose ordinary merge carries edits to moved code, and what each file still lacks."""
     base, ours, theirs = (read_version(files, side) for side in range(3))
     flaws: dict[str, str] = {}
     blocks = [*_repeat_moves(base, ours, theirs, flaws), *_repeat_moves(base, theirs, ours, flaws)]
@@ -126,12 +121,12 @@ def _plan_transfers(base: Files, mover: Files, editor: Files, flaws: dict[str, s
             continue
         edit = Alignment(old, new)
         cuts = list(find_cuts(edit, list(blocks), is_deleted=source not in mover))
+        spans = {cut.new: mover[blocks[cut.old].target] for cut in cuts}
         transfers = []
         for lines, cut in cuts:
             block = blocks[lines]
             if texts := restyle(_take(old, lines), _take(new, cut), _take(mover[block.target], block.new)):
                 transfers.append(_Transfer(blocks.pop(lines), cut, *texts))
-        spans = [cut.new for cut in cuts]
         definitions = find_new_definitions(source, edit, spans, is_deleted=source not in mover)
         yield from _add_definitions(transfers, definitions, new, mover)
         removed = {at for hunk in hunks for at in hunk.old if not is_blank(old, at)}

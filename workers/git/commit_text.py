@@ -12,6 +12,8 @@ MAX_TITLE_CHARS = 72
 MAX_EXCERPT_CHARS = 500
 """The most characters of a summary that a commit's body quotes."""
 MAX_PURPOSE_CHARS = 160
+_OPENING_SENTENCES = 4
+"""A later request is a detail, which makes no sense alone."""
 _MIN_CLAUSE_CHARS = 20
 _MAX_WRAPPED_CHARS = 90
 _CODE_BLOCK = re.compile(r"^ *(```|~~~).*?(?:^ *\1 *$|\Z)", re.DOTALL | re.MULTILINE)
@@ -51,7 +53,7 @@ def purpose_of(text: str) -> str:
     paragraphs = _paragraphs(f"{title}\n{unwrapped}")
     sentences = (sentence for paragraph in paragraphs for sentence in _SENTENCE_END.split(paragraph))
     others = [sentence for sentence in sentences if _unpunctuated(sentence) != title_of(text)]
-    chosen = next(filter(_REQUEST.fullmatch, others), "".join(others[:1]))
+    chosen = next(filter(_REQUEST.fullmatch, others[:_OPENING_SENTENCES]), "".join(others[:1]))
     return textwrap.shorten(chosen.lstrip("-*+ "), MAX_PURPOSE_CHARS, placeholder=" …")
 
 

@@ -73,3 +73,10 @@ def test_a_function_of_others_is_quoted_if_a_conflict_calls_it(call, is_quoted):
     merged = go(b"HERE", *filler, other=b"2").replace(b"\tHERE\n", conflict)
     file = MergedText("a.go", merged, go(b"mine", *filler), go(call, *filler, other=b"2"))
     assert ("return 2" in quote_places([file])) == is_quoted
+
+
+def test_only_the_ends_of_the_agent_s_own_long_side_are_quoted():
+    mine = b"".join(b"mine %d\n" % number for number in range(100))
+    text = quote_places([MergedText("a.txt", CONFLICT.replace(b"mine\n", mine), mine, b"theirs\n")])
+    assert names(text) == ["a.txt:1-4", "a.txt:99-104"]
+    assert "mine 99\n    =======\n    theirs" in text

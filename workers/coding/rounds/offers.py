@@ -32,18 +32,17 @@ def choose_offer(old: SnapshotTree, new: SnapshotTree, collected: Collected, ter
         is_checked = may_follow_moves(terms)
         if conflicts := plan_move(old, new, edits, is_checked, is_checked).conflicts:
             return Offer(OfferReason.CONFLICT, sorted(conflicts, key=is_secondary))
-    code = (path for path in known if not is_secondary(path))
-    if moved := [path for path in code if _has_lost_code(path, old, new)]:
-        return Offer(OfferReason.MOVED, moved)
+    lost = {path: _find_lost_names(path, old, new) for path in known if not is_secondary(path)}
+    if moved := [path for path, names in lost.items() if names or path not in new.files]:
+        return Offer(OfferReason.MOVED, moved, [name for path in moved for name in lost[path]])
     if known and terms.consistency is Consistency.STRONG:
         return Offer(OfferReason.STALE, known)
     return None
 
 
-def _has_lost_code(path: str, old: SnapshotTree, new: SnapshotTree) -> bool:
-    if path not in new.files:
-        return True
-    return not set(_list_names(path, old)).issubset(_list_names(path, new))
+def _find_lost_names(path: str, old: SnapshotTree, new: SnapshotTree) -> list[str]:
+    kept = set(_list_names(path, new))
+    return [name for name in dict.fromkeys(_list_names(path, old)) if name and name not in kept]
 
 
 def _list_names(path: str, tree: SnapshotTree) -> Iterator[str]:

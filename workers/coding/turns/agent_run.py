@@ -296,7 +296,7 @@ class AgentRun:
             record=self._note_printed,
             check_loop=self._check_loop,
             is_awaited=self._is_awaited,
-            take_offer=self.sync.take_offer,
+            take_asides=self._take_asides,
         )
         return turn, start.stdin
 
@@ -358,10 +358,13 @@ class AgentRun:
         # After its end a program may still work on a last message, but gets no further one. An update of its
         # files would go unnoticed.
         may_update = not (progress.has_ended or find_full_disk(self.folders))
-        message = await news(collected) if news and may_update else ""
-        # A refusal is no reason to interrupt a program, or to start another turn.
-        refused = self.refusals.take() if self.program.preset.listens and not progress.has_ended else ""
-        return paragraphs(message, refused)
+        return await news(collected) if news and may_update else ""
+
+    def _take_asides(self) -> str:
+        """Return the messages that are no reason to interrupt a program, or to start another turn."""
+        if not self.program.preset.listens:
+            return ""
+        return paragraphs(self.sync.take_offer(), self.refusals.take())
 
     def _activity_of(self, progress: Progress, collected: Collected) -> Activity:
         cost_usd = progress.cost_usd

@@ -83,8 +83,9 @@ class AgentTurn:
     """Returns a notice if the agent repeats itself. Raises an error if it has to stop."""
     is_awaited: Callable[[], Awaitable[bool]] | None = None
     """Whether the agent or a user waits for the next look, as `convoy diff` does."""
-    take_offer: Callable[[], str] = str
-    """Returns a message that is not worth a call of its own, if there is one."""
+    take_asides: Callable[[], str] = str
+    """Returns the messages that are not worth a call of their own, if there are any."""
+    _is_in_tool: bool = False
     _was_warned: bool = False
     """The agent has had the notice about its commands in the background."""
     _is_ending: bool = False
@@ -115,13 +116,11 @@ class AgentTurn:
             before = self.progress
             self.progress = progress_after(before, line, self.preset.events)
             if self.progress is not before:
+                self._is_in_tool = False  # also after a result without output
                 for kind, text in self.progress.printed:
                     self.record(kind, text)
-                # A message goes along with the result of a running tool. At any other time, it could
-                # arrive during the final reply, and would start another.
-                starts_tool = any(kind is EntryKind.TOOL for kind, _ in self.progress.printed)
-                if starts_tool and not self._is_ending and (offer := self.take_offer()):
-                    await self._send(offer)
+                    self._is_in_tool = kind is EntryKind.TOOL
+                await self._send_asides()
             has_finished = self.progress.has_ended
             if self.preset.events and self.preset.events.woken:
                 has_finished = self.progress.is_asleep and not before.is_asleep
@@ -129,6 +128,12 @@ class AgentTurn:
                     self.progress = msgspec.structs.replace(self.progress, has_ended=False)
             if has_finished and not self.progress.background:
                 self._close_stdin()
+
+    async def _send_asides(self) -> None:
+        """Add them to the result of a running tool. During the final reply, they would start another turn."""
+        may_send = self._is_in_tool and not (self._is_ending or self.progress.has_ended)
+        if may_send and (asides := self.take_asides()):
+            await self._send(asides)
 
     def _close_stdin(self) -> None:
         self._is_ending = True
@@ -160,6 +165,7 @@ class AgentTurn:
             message = paragraphs(message, self.inbox.take())
         if message:
             await self._send(message)
+        await self._send_asides()
 
     async def _watch(self) -> None:
         """Inspect the agent at intervals: deliver its messages, and nudge or stop it if it is idle."""

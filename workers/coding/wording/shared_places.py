@@ -22,6 +22,8 @@ MAX_PLACES_CHARS = 12_000
 """The room for all quotes. Claude Code cuts the output of a command at 30,000 characters."""
 MAX_FUNCTION_LINES = 150
 """Of a longer function, only the changed lines are quoted."""
+MAX_OWN_LINES = 40
+"""A longer side of a conflict is usually a run of new definitions, which stay as they are."""
 CONTEXT_LINES = 3
 _HEADING = "Both you and others have worked at these places. Outside of conflicts, + marks their lines."
 
@@ -94,6 +96,10 @@ def _find_places(file: MergedText) -> Iterator[_Place]:
             shown.update(span)
         else:
             shown |= {span.start, *_with_context((mine | theirs).intersection(span))}
+    for first, text in conflicts.items():  # the agent has written its side, so both ends of it are enough
+        own_lines = take_own_side(text.encode()).count(b"\n")
+        if own_lines > MAX_OWN_LINES:
+            shown.difference_update(range(first + 1 + CONTEXT_LINES, first + 1 + own_lines - CONTEXT_LINES))
     for span in _list_runs(sorted(shown.intersection(range(len(lines))))):
         # Indented, so that no line of a file passes for one of the message.
         rows = (_quote_line(lines[at], is_new=at in added and at not in marked) for at in span)

@@ -16,7 +16,7 @@ class OfferReason(StrEnum):
     """Why the changes of others matter to an agent. The value completes the offer."""
 
     CONFLICT = "conflicts with your edits in"
-    MOVED = "moves, renames or removes code that you have read in"
+    MOVED = "moves, renames or removes code that you have read:"
     STALE = "changes what you have read in"
 
 
@@ -25,15 +25,20 @@ class Offer(NamedTuple):
 
     reason: OfferReason
     paths: Sequence[str]
+    names: Sequence[str] = ()
+    """The definitions that are no longer in those files."""
 
 
 def offer_message(offer: Offer, titles: Sequence[str], command: str) -> str:
     """Only the agent knows how much work it has left, so the choice is its own."""
     named = first_names([f"“{title}”" for title in titles], _NAMED)
+    subject = first_names(offer.paths, _NAMED)
+    if offer.names:
+        subject = f"{first_names([f'`{name}`' for name in offer.names], _NAMED)} in {subject}"
     return (
-        f"Work of others ({named}) {offer.reason} {first_names(offer.paths, _NAMED)}. If you still have much "
-        f"code to write, run `{command}` first: it merges that work into your files, and shows what is new. "
-        "Otherwise just finish, and it is merged when you end."
+        f"Work of others ({named}) {offer.reason} {subject}. If that affects much code that you have yet to "
+        f"write, run `{command}` first: it merges that work into your files, and shows what is new. "
+        "Otherwise go on; it is merged and checked when you end, so that is no caveat."
     )
 
 

@@ -31,7 +31,7 @@ _UNIT = re.compile(
     | \A---\r?\n (?s:.*?) \n---                             # nor is front matter
     | >>>[^\r\n]* (?:\r?\n[ \t]*\S[^\r\n]*)*                # or a doctest
     | (?P<hashes>\#{1,6})[ ][^\r\n]*
-    | (?<![^\n \t])[\w(\[`][^\r\n]{0,200}+\r?\n[ \t]* (?P<underline>[=~^-])(?P=underline){2,}(?![^\r\n])
+    | (?<![^\n \t])[\w(\[`][^\r\n]{0,200}+\r?\n[ \t]* (?P<underline>[=~^+*-])(?P=underline){2,}(?![^\r\n])
     | (?:[-*+|/\#]|\d+\.)[^\r\n]*                           # a bullet, a row or a comment
     | \S[^\r\n]*? (?:(?<=[a-z)`][.!?])(?=[ ]+[A-Z])|(?![^\r\n]))
     """,
@@ -138,7 +138,7 @@ def _split(text: bytes, line_break: bytes) -> ItemList:
         lines = (gap if items else line_break + gap).split(b"\n")
         rank = -len(lines[-1]) if len(lines) > 1 else _SAME_LINE
         if piece["underline"]:
-            rank = _TOP_HEADING - b"=-~^".index(piece["underline"])
+            rank = _TOP_HEADING - b"=-~^+*".index(piece["underline"])
         elif piece["hashes"] and not rank:
             rank = 7 - len(piece["hashes"])
         name = unit if rank > 0 or unit.endswith(b":") else b""

@@ -226,7 +226,7 @@ def test_an_offer_is_sent_only_along_with_the_result_of_a_tool(block, is_sent):
     async def run():
         session.killed.set()
         running = turn.AgentTurn(
-            presets()["claude-code"], session, None, lambda: True, 60, take_offer=lambda: "Take it"
+            presets()["claude-code"], session, None, lambda: True, 60, take_asides=lambda: "Take it"
         )
         await running.run(b"do it")
 

@@ -79,9 +79,9 @@ def test_a_program_without_a_preset_gets_the_new_files(agent):
     ("landed", "reason"),
     [
         ({"two.py": two(3, 1)}, "conflicts with your edits in two.py"),
-        ({"cart.py": None, "shop/cart.py": CART}, "that you have read in cart.py"),
-        ({"cart.py": CART.replace(b"total", b"sum")}, "that you have read in cart.py"),
-        ({"cart.py": CART.replace(b"Cart", b"Basket")}, "that you have read in cart.py"),
+        ({"cart.py": None, "shop/cart.py": CART}, "read: `Cart`, `total` in cart.py"),
+        ({"cart.py": CART.replace(b"total", b"sum")}, "read: `total` in cart.py"),
+        ({"cart.py": CART.replace(b"Cart", b"Basket")}, "read: `Cart` in cart.py"),
         ({"two.py": two(1, 3)}, ""),
         ({"cart.py": CART.replace(b"1", b"2") + b"\n\ndef pay():\n    pass\n"}, ""),
         ({"tests/test_cart.py": b"def test_b():\n    pass\n"}, ""),

@@ -3,6 +3,7 @@
 import pytest
 
 from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.merge.standalone import merge_files
 from codeconvoy.workers.merge.structural.files import merge_structure
 
 
@@ -41,3 +42,13 @@ def test_the_first_entries_of_a_release_are_spaced_like_older_ones(gap):
 
     merged = merge_structure("CHANGELOG.rst", Sides(text(""), text("- Fees\n\n"), text("- Taxes\n\n")))
     assert merged.content == text(f"- Fees{gap}- Taxes\n\n")
+
+
+@pytest.mark.parametrize("sign", "=-~^+*")
+def test_a_heading_that_both_add_has_one_underline(sign):
+    def history(*entries):
+        news = f"Unreleased\n{sign * 10}\n\n{''.join(entries)}\n" if entries else ""
+        return f"History\n#######\n\n{news}1.2 (2024-05-25)\n{sign * 16}\n\n- Fix it\n".encode()
+
+    merged = merge_files(history(), history("- Add a\n"), history("- Add b\n"), "HISTORY.rst")
+    assert merged.content == history("- Add a\n", "- Add b\n")

@@ -5,8 +5,8 @@
 set -eu
 message=$(cat)
 
-# Changes that have landed appear in the checkouts of running agents. Each goal waits for the previous one,
-# so that the tutorial takes the same course every time. Real agents don't wait for each other.
+# Changes that have landed appear in the checkout of a program without a preset. Each goal waits for the
+# previous one, so that the tutorial takes the same course every time. Real agents don't wait for each other.
 wait_for() {
     echo "waiting for the previous goal"
     for _ in $(seq 900); do
@@ -29,7 +29,7 @@ case $message in
     sleep 2 # lets you read "sent back" on the screen
     sed -i 's/:,}/:,.2f}/' shop/prices.py
     ;;
-*"merge conflicts in shop/cart.py"*)
+*"your edits would undo them"*)
     sleep 2
     cat > shop/cart.py <<END
 def total(prices, discount=0, shipping=0):

@@ -45,7 +45,7 @@ def _describe_assessment(may_ask: bool) -> str:
     return (
         'Begin it with one line of JSON: {"outcome": "done", "caveats": []}\n'
         f'* outcome: "done"; "incomplete" if a part of the task is missing; {waiting} as below.\n'
-        f"* caveats: {_CAVEATS}. State them only here."
+        f"* caveats: {_CAVEATS}. Keep them out of the summary."
     )
 
 

@@ -62,7 +62,7 @@ def test_changes_that_are_red_together(kafka, redis_url, prefix, tmp_path):
         (polite,), (stubborn,) = (files.keys() & pair for pair in (NAMES[:2], NAMES[2:4]))
         assert "innocent" in files
         assert "500000\nCLASH of polite" in files["message.txt"]
-        assert f"- Create {polite} (new: {polite})" in files["message.txt"]
+        assert f"- Create {polite}\n  new: {polite}" in files["message.txt"]
 
         (failed,) = tasks(TaskStatus.FAILED)
         refused = fleet.convoy("task", "rescue", failed.task_id)

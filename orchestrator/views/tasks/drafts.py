@@ -205,8 +205,12 @@ def protected_edits(task: Task, draft: Proposed) -> Sequence[str]:
 
 
 def conflicted_paths(draft: Proposed) -> list[str]:
-    return [
+    """Return the files that hold conflicts, or undo the work of others, which a rescue would not report."""
+    overlaps = draft.result.overlaps if isinstance(draft.result, Worked) else ()
+    undone = {overlap.path for overlap in overlaps if overlap.is_undone}
+    marked = {
         edit.path
         for edit in draft.edits
         if has_conflict(edit.content or b"") or (edit.base is None and original_of(edit.path))
-    ]
+    }
+    return sorted(marked | undone)

@@ -24,6 +24,7 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.job_updates import JobUpdate
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.submissions import SubmissionAnswer
+from codeconvoy.workers.agents.assessment import Assessment
 from codeconvoy.workers.agents.command_agent import ProgramAnswer
 from codeconvoy.workers.coding.programs.program import OWN_OPTIONS
 from codeconvoy.workers.presets.presets import presets
@@ -38,6 +39,7 @@ KEYS = dict.fromkeys(("anthropic", "openai", "gemini", "gpu"), "a-key")
 JOB: Mapping[str, Any] = {"goal": "A goal", "files": ["**"], "pipeline": {"generate": ["isort"]}}
 """For examples that show only some fields of a job."""
 ANSWERS: Mapping[str, Any] = {
+    "docs/reference/agents.md": Assessment,
     "docs/reference/roles.md": ProgramAnswer,
     "docs/guides/submitting.md": SubmissionAnswer,
 }

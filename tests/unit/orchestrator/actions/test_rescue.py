@@ -17,7 +17,7 @@ from codeconvoy.workers.coding.turns.activities import Activity, RedisActivities
 from tests.support.agents.agent_rounds import Agent
 
 
-@pytest.mark.parametrize(("theirs", "named"), [(b"theirs\n", "in new"), (b"\0", "in new~yours")])
+@pytest.mark.parametrize(("theirs", "named"), [(b"theirs\n", "in new"), (b"\0", "in new")])
 def test_a_draft_with_open_conflicts_is_not_rescued(tmp_path, monkeypatch, theirs, named):
     agent = Agent(tmp_path)
     agent.task = replace(agent.task, path="", work=EditWork())

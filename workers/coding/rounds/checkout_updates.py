@@ -10,7 +10,7 @@
 
 import asyncio
 import logging
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job_spec import OnMove
@@ -53,7 +53,7 @@ class CheckoutUpdates:
         """Apply the rules above. Return a message that must reach the agent at once, if there is one."""
         if self._run.sync.is_requested:
             self._run.sync.offer = ""
-            self._run.sync.answer(await self._sync(collected))
+            self._run.sync.answer(await self._sync())
             return ""
         if self._task.on_move is OnMove.IGNORE:
             return ""
@@ -61,7 +61,7 @@ class CheckoutUpdates:
             changes = await self._tools.workspaces.changes(self._task.workspace, self._checkout.snapshot)
             if not changes:  # else the failure may be in files that the agent does not have
                 return await self.red_head_message()
-            await self._offer_or_move([*changes], collected)
+            await self._offer_or_move(changes, collected)
         except Unavailable:  # the next call finds the same changes
             logger.debug("task %s can't read the changes of others", self._task.task_id)
         return ""
@@ -78,7 +78,7 @@ class CheckoutUpdates:
             shell_line(view.base.check), view.gate.red_output, view.gate.red_cause, told
         )
 
-    async def _offer_or_move(self, changes: list[Change], collected: Collected) -> None:
+    async def _offer_or_move(self, changes: Sequence[Change], collected: Collected) -> None:
         head = changes[-1].number
         preset = self._run.program.preset
         if head == self._unreachable:
@@ -95,7 +95,7 @@ class CheckoutUpdates:
             logger.exception("task %s stays at snapshot %d", self._task.task_id, self._checkout.snapshot)
             self._unreachable = head
 
-    async def _offer(self, changes: list[Change], collected: Collected) -> None:
+    async def _offer(self, changes: Sequence[Change], collected: Collected) -> None:
         changed = {file.path for change in changes for file in change.files}
         edited = frozenset((edit.path, edit.after) for edit in collected.edits if edit.path in changed)
         read = frozenset(changed.intersection(collected.reads))
@@ -111,9 +111,10 @@ class CheckoutUpdates:
             self._run.sync.offer = sync_offer.offer_message(offer, titles, self._run.sync.path)
             self._offered_at = self._checkout.snapshot
 
-    async def _sync(self, collected: Collected) -> str:
+    async def _sync(self) -> str:
         """Merge all landed changes into the checkout, and return the command's output."""
         checkout = self._checkout
+        collected = await checkout.collect()  # the same command may have edited files just before
         if collected.left_out:  # the merge would replace those edits
             return sync_offer.refusal_to_merge(messages.listed(messages.with_reasons(collected.left_out)))
         former = with_edits(checkout.tree, collected.edits)

@@ -71,9 +71,8 @@ def test_only_a_real_blocker_stops_the_work(text, words):
 
 
 def test_a_programs_output_and_its_echoed_prompt_have_no_sections():
-    message = read_last_message(
-        f"Blocked: 3\n{describe_form(may_ask=True, is_assessed=False)}", is_output=True
-    )
+    form = describe_form(may_ask=True, is_assessed=False)
+    message = read_last_message(f"Blocked: 3\n{form}", is_output=True)
     assert not any(map(message.has, Section))
 
 

@@ -59,6 +59,8 @@ class Checkout:
         self.commits = self._work.commits
         self._mover = Mover(self._work, newer)
         self._step_paths = set[str]()
+        self.named = set[str]()
+        """The snapshot's files that the program's steps name. A search beside it may hide such a read."""
         self.last_move = Moved(tree.number)
         self.rules: tuple[str, ...] = ()
         """The rules that have merged the program's edits without asking it, and so need the check."""
@@ -102,7 +104,10 @@ class Checkout:
 
     def note_step(self, step: str, directory: str) -> None:
         """Remember the files that a step of the program names. It has started in `directory`."""
-        self._step_paths.update(paths_in_step(step, directory))
+        paths = set(paths_in_step(step, directory))
+        self._step_paths |= paths
+        paths.update(os.path.join(directory, word.strip("'\";")) for word in step.split())
+        self.named.update(path for path in paths if path in self.tree.files)
 
     def find_ignored(self, collected: Collected) -> list[IgnoredFile]:
         """Return the program's files that git ignores, without caches and build output. Reads files."""

@@ -112,6 +112,11 @@ class OwnCommits:
         if new_tip != old_tip and _ID.fullmatch(old_tip):
             self._replaced[new_tip] = old_tip
 
+    @property
+    def were_replaced(self) -> bool:
+        """Whether a move has joined commits of the program into one."""
+        return any(old not in self._history.store.repo for old in self._replaced.values())
+
     async def run_git(self, script: str, stdin: str, limit: int, deadline: float) -> bytes:
         """Run a script as `GitRunner.run` does, until a time on the event loop's clock."""
         if self._git is None:

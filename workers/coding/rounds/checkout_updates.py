@@ -98,12 +98,13 @@ class CheckoutUpdates:
     async def _offer(self, changes: Sequence[Change], collected: Collected) -> None:
         changed = {file.path for change in changes for file in change.files}
         edited = frozenset((edit.path, edit.after) for edit in collected.edits if edit.path in changed)
-        read = frozenset(changed.intersection(collected.reads))
+        read = frozenset(changed.intersection((*collected.reads, *self._checkout.named)))
         weighed = (changes[-1].number, edited, read)
         if weighed == self._weighed or not (edited or read):
             return
         head = await self._tools.checkouts.snapshots.read(self._task.workspace, changes[-1].number)
-        offer = await asyncio.to_thread(choose_offer, self._checkout.tree, head, collected, self._task.terms)
+        tree = self._checkout.tree
+        offer = await asyncio.to_thread(choose_offer, tree, head, collected.edits, read, self._task.terms)
         self._weighed = weighed
         if offer is not None:
             causes = [change for change in changes if any(file.path in offer.paths for file in change.files)]
@@ -130,7 +131,7 @@ class CheckoutUpdates:
             return sync_offer.TRY_AGAIN
         if moved.snapshot != changes[-1].number:  # another of its commands is writing the same files
             return sync_offer.TRY_AGAIN
-        read = {*collected.reads, *(edit.path for edit in collected.edits)}
+        read = {*collected.reads, *checkout.named, *(edit.path for edit in collected.edits)}
         new = self._others.select_unknown(changes)
         request, news = await retry_while_unavailable(
             lambda: self._handover.explain(former, moved.conflicts, describe_changes(new, read), read),
@@ -138,4 +139,5 @@ class CheckoutUpdates:
             "reading the workspace's changes",
         )
         self._others.learn(new)
-        return paragraphs(sync_offer.MERGED, request, news)
+        commits = sync_offer.COMMITS_JOINED if checkout.commits.were_replaced else ""
+        return paragraphs(sync_offer.MERGED, commits, request, news)

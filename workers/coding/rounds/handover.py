@@ -24,8 +24,9 @@ from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherCh
 from codeconvoy.workers.coding.wording.shared_places import MergedText, is_secondary, quote_places
 from codeconvoy.workers.coding.wording.stranded_edits import stranded_message
 from codeconvoy.workers.git.commit_text import purpose_of
+from codeconvoy.workers.merge.concurrent.balance import strip_lines
 from codeconvoy.workers.merge.marker_labels import label_conflicts
-from codeconvoy.workers.merge.markers import has_conflict, original_of
+from codeconvoy.workers.merge.markers import conflicts_by_line, has_conflict, original_of, take_own_side
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange
@@ -122,6 +123,8 @@ class Handover:
             self._others.notice_files(work, names)
             edit = edits.get(path)
             if edit and edit.after and edit.content and has_conflict(edit.content):
+                for conflict in conflicts_by_line(edit.content).values():
+                    self._others.own_sides.update(strip_lines(take_own_side(conflict.encode())))
                 history = next((work.histories[name] for name in names if name in work.histories), None)
                 content = await asyncio.to_thread(
                     label_conflicts, edit.content, history, work.contents, titles

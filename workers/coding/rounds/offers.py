@@ -8,36 +8,46 @@ its further work would be wasted without them:
 3. Under strong consistency, they change a file that it has read, which would send it back.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence, Set
 
 from codeconvoy.schemas.events import Consistency, Mode
 from codeconvoy.schemas.proposals import Terms
-from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.wording.shared_places import is_secondary
 from codeconvoy.workers.coding.wording.sync_offer import Offer, OfferReason
 from codeconvoy.workers.merge.code_names import read_names
+from codeconvoy.workers.merge.concurrent.balance import Balance
+from codeconvoy.workers.merge.concurrent.work import TextChange
 from codeconvoy.workers.merge.languages import detect_language, is_data
 from codeconvoy.workers.merge.languages.functions import list_functions
 from codeconvoy.workers.merge.moved_code.trees import may_follow_moves
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
-from codeconvoy.workers.snapshots.update import plan_move
+from codeconvoy.workers.snapshots.update import FileChange, plan_move
 
 
-def choose_offer(old: SnapshotTree, new: SnapshotTree, collected: Collected, terms: Terms) -> Offer | None:
+def choose_offer(
+    old: SnapshotTree, new: SnapshotTree, own: Sequence[FileChange], read: Set[str], terms: Terms
+) -> Offer | None:
     """Return why an agent that works on the `old` snapshot should take the `new` one; None if it need not."""
     changed = set(new.files.since(old.files))
-    edits = {edit.path: edit for edit in collected.edits}
-    known = sorted(changed.intersection((*edits, *collected.reads)))
+    edits = {edit.path: edit for edit in own}
+    known = sorted(changed.intersection((*edits, *read)))
     if not changed.isdisjoint(edits):
         is_checked = may_follow_moves(terms)
         if conflicts := plan_move(old, new, edits, is_checked, is_checked).conflicts:
             return Offer(OfferReason.CONFLICT, sorted(conflicts, key=is_secondary))
     lost = {path: _find_lost_names(path, old, new) for path in known if not is_secondary(path)}
     if moved := [path for path, names in lost.items() if names or path not in new.files]:
-        return Offer(OfferReason.MOVED, moved, [name for path in moved for name in lost[path]])
+        names = [name for path in moved for name in lost[path]]
+        written = b"\n".join(Balance(_read_change(edit, old) for edit in own).added).decode(errors="replace")
+        return Offer(OfferReason.MOVED, moved, sorted(names, key=lambda name: name not in written))
     if known and terms.consistency is Consistency.STRONG:
         return Offer(OfferReason.STALE, known)
     return None
+
+
+def _read_change(edit: FileChange, old: SnapshotTree) -> TextChange:
+    before = old.contents.read(edit.before.blob) if edit.before else b""
+    return TextChange(edit.path, before, edit.content or b"")
 
 
 def _find_lost_names(path: str, old: SnapshotTree, new: SnapshotTree) -> list[str]:

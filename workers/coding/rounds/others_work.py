@@ -70,6 +70,8 @@ class OthersWork:
         """The oldest snapshot whose files the agent may still hold."""
         self.known: Mapping[str, bytes] = {}
         """Even older files that it may hold, from another workspace. Empty for a file that did not exist."""
+        self.own_sides = set[bytes]()
+        """See `ConcurrentWork.own_sides`."""
         self.merged_after: int | None = None
         """Set while no agent has touched the merge of a draft with the changes after this snapshot."""
         self._notices: set[Notice] = set()
@@ -202,7 +204,9 @@ class OthersWork:
         if self.merged_after is not None:
             exempt |= {change.number for change in changes if change.number > self.merged_after}
         notices = self._notices | list_notices(work, self._listed)
-        return changes, replace(work, exempt=exempt, notices=notices, known=frozenset(self._known_changes))
+        work = replace(work, exempt=exempt, notices=notices, known=frozenset(self._known_changes))
+        requests = "\n".join(message.text for message in self._task.messages if message.is_follow_up)
+        return changes, replace(work, own_sides=frozenset(self.own_sides), requests=requests)
 
     def _read_unedited(self, edits: Edits) -> Mapping[str, bytes]:
         return {

@@ -17,7 +17,7 @@ async def attach_output(sandbox: Sandbox, output: str) -> str:
 
 async def attach_diffs(sandbox: Sandbox, diffs: str) -> str:
     """Add a file with the diffs of others, and return the sentence that names it."""
-    # A running agent may get a further notice before it reads the file of this one.
+    # An agent may get a further notice before it reads the file of this one.
     name = f"changes-{blob_id(diffs.encode(errors='replace'))[:8]}.diff"
     return await _attach(sandbox, name, diffs, "If you need them, the whole diffs of these files are in")
 

@@ -9,6 +9,7 @@ from codeconvoy.schemas.excerpts import first_names
 _NAMED = 3
 NOTHING_NEW = "Nothing new has landed. Your files are unchanged."
 MERGED = "The work of others is now merged into your files, with your edits on top."
+COMMITS_JOINED = "Your commits are now one, on top of that work. Only the files in your working tree count."
 TRY_AGAIN = "Your files are unchanged, since they can't be merged just now. That is done when you end."
 
 

@@ -1,7 +1,7 @@
 """Decides what became of each concurrent change. The notice, the summary and the audit all rely on this."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 from enum import Enum, auto
 from functools import cached_property
 from itertools import pairwise
@@ -105,7 +105,7 @@ def _settle_replaced(work: ConcurrentWork, traces: Sequence[Trace]) -> list[Trac
     return [settle(trace) if trace.fate is Fate.REPLACED else trace for trace in traces]
 
 
-def _weigh(evidence: LineEvidence, everywhere: Balance) -> Fate:
+def _weigh(evidence: LineEvidence, everywhere: Balance, own_sides: Set[bytes]) -> Fate:
     """Decide on a change whose lines the agent has touched."""
     if is_removal_undone(evidence, everywhere):
         return Fate.GONE
@@ -115,7 +115,7 @@ def _weigh(evidence: LineEvidence, everywhere: Balance) -> Fate:
     if is_credible and evidence.keeps_most:
         return Fate.ADAPTED if is_only_edited(evidence) else Fate.DOUBTFUL
     if is_addition_lost(evidence, everywhere):
-        return Fate.REPLACED if has_only_new_values(evidence) else Fate.GONE
+        return Fate.REPLACED if has_only_new_values(evidence, own_sides) else Fate.GONE
     return Fate.DOUBTFUL
 
 
@@ -189,7 +189,7 @@ class _Tracer:
             # Blame does not show that a deleted line is back in moved code.
             has_returned = (targets or evidence.is_disturbed) and evidence.brings_back
             if (step in lacking or has_returned) and not evidence.shares_only_headings:
-                yield index, _weigh(evidence, self._count_all_edits(renames))
+                yield index, _weigh(evidence, self._count_all_edits(renames), self._work.own_sides)
             elif step in rewritten:
                 yield index, Fate.ADAPTED
 

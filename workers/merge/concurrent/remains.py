@@ -6,7 +6,7 @@ the file are in the agent's new lines. An agent that has commented code out has 
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Set
 
 from codeconvoy.workers.merge.concurrent.balance import Balance, has_word
 from codeconvoy.workers.merge.concurrent.evidence import LineEvidence, mask_values
@@ -51,9 +51,10 @@ def is_only_edited(evidence: LineEvidence) -> bool:
     )
 
 
-def has_only_new_values(evidence: LineEvidence) -> bool:
+def has_only_new_values(evidence: LineEvidence, own_sides: Set[bytes]) -> bool:
     """Return whether the missing lines are there with other numbers or digests, as after a generator."""
-    added = set(map(mask_values, evidence.mine.added))
+    # A value from the agent's own side of a conflict was chosen, and not generated from both sides.
+    added = set(map(mask_values, evidence.mine.added.keys() - own_sides))
     return all(mask_values(evidence.lines[line]) in added for line in evidence.unexplained)
 
 

@@ -25,6 +25,7 @@ from codeconvoy.workers.merge.file_history import (
     find_renames,
     only_repeats,
 )
+from codeconvoy.workers.merge.moved_code.lines import WORD
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.standalone import merge_files
 from codeconvoy.workers.merge.text_merge import merge_union
@@ -245,11 +246,18 @@ class _Restorer:
             earlier = history[whole_files.list_contents(history[:index])[-1]]
             if (self._read_lines(version.entry) - self._read_lines(earlier.entry)) & held:
                 return True
+            if self._is_requested(earlier.entry, version.entry):
+                return True
             # The change has reverted the agent's own work, which it may have been asked to do again.
             is_revert = index > 1 and version.entry == history[index - 2].entry
             if is_revert and not self._work.is_protected(history[index - 1]):
                 return True
         return False
+
+    def _is_requested(self, before: Entry | None, after: Entry | None) -> bool:
+        """Return whether the user's message has a word that a change has brought to its file."""
+        old, new = (set(WORD.findall(self._read(entry))) for entry in (before, after))
+        return not (new - old).isdisjoint(WORD.findall(self._work.requests.encode()))
 
     @cached_property
     def _added(self) -> set[bytes]:

@@ -41,6 +41,10 @@ class ConcurrentWork:
     """The numbers of the changes that the agent has asked for, or was sent back with."""
     paths: Mapping[int, Set[str]] = field(default_factory=dict)
     """All files of each change, by its number. Those without a history are not edited."""
+    own_sides: Set[bytes] = frozenset()
+    """The stripped lines that the agent has had on its side of conflicts."""
+    requests: str = ""
+    """The user's messages to the agent, which may ask it to take the work of others back."""
 
     def has_notice(self, version: FileVersion) -> bool:
         return version.change in self.known or make_notice(version) in self.notices

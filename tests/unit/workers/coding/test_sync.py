@@ -12,6 +12,7 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job_spec import OnMove
+from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.paid_turns import TurnReason
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.tasks import EditWork
@@ -22,7 +23,7 @@ from codeconvoy.workers.coding.wording import sync_offer
 from codeconvoy.workers.presets.presets import presets
 from tests.support.agents.agent_rounds import Agent, follow, offered, sync, two
 from tests.support.waits import WAIT_SECONDS
-from tests.support.worlds.checkout_world import collect
+from tests.support.worlds.checkout_world import as_agent, collect
 
 CART = b"class Cart:\n    def total(self):\n        return 1\n"
 TERMS = Terms(strategies=(Strategy.THREE_WAY, Strategy.REWORK))
@@ -96,6 +97,51 @@ def test_a_change_is_offered_only_if_it_matters(agent, landed, reason):
     assert reason in offer
     assert bool(offer) == bool(reason)
     assert "\n" not in offer
+
+
+@pytest.mark.parametrize("step", ["Bash cat cart.py; make", "Read /checkout/shop/cart.py"])
+def test_a_file_that_a_step_names_counts_as_read(agent, step):
+    agent.world.edit({"shop/cart.py": CART})
+    work = running(agent)
+    work.checkout.note_step(step, "")
+    agent.world.edit({"cart.py": None, "shop/cart.py": None})
+    assert "cart.py" in offered(work)
+
+
+def test_an_offer_begins_with_the_names_that_the_agent_uses(agent):
+    work = running(agent, {"a.py": b"x = cart.total()\n"}, ["cart.py"])
+    agent.world.edit({"cart.py": b""})
+    assert "`total`, `Cart`" in offered(work)
+
+
+def test_an_agent_learns_that_its_commits_were_joined(agent):
+    work = running(agent)
+    agent.world.edit({"b.py": b"x = 3\n"})
+    assert sync_offer.COMMITS_JOINED not in sync(work)
+    as_agent(work.checkout, "echo 1 > mine; git add mine; git commit -qm mine")
+    agent.world.edit({"b.py": b"x = 4\n"})
+    assert sync_offer.COMMITS_JOINED in sync(work)
+
+
+@pytest.mark.parametrize(("kept", "altered"), [(b"x = 30\n", ["a.py"]), (b"x = 35\n", [])])
+def test_a_value_of_others_is_altered_if_the_agent_just_keeps_its_own(agent, kept, altered):
+    work = running(agent, {"a.py": b"x = 30\n", "mine.py": b"y = 2\n"})
+    agent.world.edit({"a.py": b"x = 5\n", "theirs.py": b"z = 3\n"})
+    sync(work)
+    (work.checkout.path / "a.py").write_bytes(kept)
+    reconciled = asyncio.run(work.others.reconcile(collect(work.checkout)))
+    assert [overlap.path for overlap in reconciled.overlaps if overlap.is_undone] == altered
+
+
+@pytest.mark.parametrize(("words", "is_asked"), [("Remove the unused import os", True), ("Add y", False)])
+def test_a_removal_that_a_follow_up_names_is_not_merged_back_unasked(agent, words, is_asked):
+    assert agent.do_round(write("two.py", two(1, 2))) is AnswerKind.LANDED
+    agent.world.edit({"two.py": b"import os\n\n" + two(1, 2)})
+    message = UserMessage(number=1, text=words, by="ann", is_follow_up=True)
+    agent.task = replace(agent.task, work=EditWork(messages=(message,)))
+    agent.do_round(write("two.py", two(1, 2) + b"y = 1\n"))
+    assert ("your edits would undo them" in agent.told) == is_asked
+    assert (b"import os" in agent.content("two.py")) != is_asked
 
 
 def test_a_later_edit_can_make_a_change_matter(agent):

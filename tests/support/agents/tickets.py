@@ -11,7 +11,8 @@ from tests.support.samples.git_repos import git, tree_of
 
 ROLE = "ticket"
 FILES = {"tickets/first": b"first 1\n"}
-AGENT = """set -- $(grep -o 'ticket [a-z0-9-]* of [a-z0-9-]*' | head -n 1)
+AGENT = """message=$(cat)
+set -- $(echo "$message" | grep -o 'ticket [a-z0-9-]* of [a-z0-9-]*' | head -n 1)
 last=$(grep -h --exclude="$2" "^$4 " tickets/* | cut -d ' ' -f 2 | sort -n | tail -n 1)
 echo "$4 $((${last:-0} + 1))" > "tickets/$2"
 """

@@ -22,7 +22,7 @@ rm -r journal; cp -r /tmp/journal journal
 sed -i -e '/^[<=>]\\{{7\\}}/d' -e "/^entry $2$/d" -e "/^section $section$/a entry $2" journal/log
 echo "page $2" > "journal/$2"
 """
-"""Follows the script of `tickets`, which has set `$message`, and `$2` to the goal's name, ending in a number."""
+"""Follows the script of `tickets`, which sets `$message` and `$2`, the name of the goal with its number."""
 
 
 def find_faults(repo: Path, branch: str, goals: list[str]) -> list[str]:

@@ -23,7 +23,7 @@ from codeconvoy.workers.merge.markers import (
 )
 from codeconvoy.workers.merge.moved_code.following import is_plain_text
 from codeconvoy.workers.merge.moved_code.stranded import StrandedEdit, strand_edits
-from codeconvoy.workers.merge.moved_code.trees import Read, find_successors, read_texts
+from codeconvoy.workers.merge.moved_code.trees import find_successors, read_texts
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.standalone import mark_conflicts
 from codeconvoy.workers.merge.text_merge import conflict_reason, merge_text
@@ -108,16 +108,8 @@ def plan_move(
     others = {path: new.files[path] for path in paths if path in new.files}
     mine = {path: entry for path, entry in base.items() if path not in edits}
     mine |= {path: edit.after for path, edit in edits.items() if edit.after is not None}
-    edited = {
-        edit.after.blob: edit.content for edit in edits.values() if edit.after and edit.content is not None
-    }
-
-    def read(blob: str) -> bytes:
-        if blob in edited:
-            return edited[blob]
-        return (new if blob in new.contents else old).contents.read(blob)
-
-    moves = _follow_folders(old, new, moved, edits, read)
+    read = partial(_read_blob, old, new, _contents_by_blob(edits))
+    moves = follow_folders(old, new, edits)
     on_disk = mine
     mine = moves.applied_to(mine)
     others = moves.applied_to(others)
@@ -165,6 +157,17 @@ def plan_move(
             if entry is not None and entry.blob not in new.contents:  # the program's, under another name
                 new.contents.add(entry.blob, read(entry.blob))
     return move
+
+
+def _contents_by_blob(edits: Mapping[str, FileChange]) -> dict[str, bytes]:
+    written = edits.values()
+    return {edit.after.blob: edit.content for edit in written if edit.after and edit.content is not None}
+
+
+def _read_blob(old: SnapshotTree, new: SnapshotTree, edited: Mapping[str, bytes], blob: str) -> bytes:
+    if blob in edited:
+        return edited[blob]
+    return (new if blob in new.contents else old).contents.read(blob)
 
 
 def _choose_contents(tree: MergedTree, move: Move, mine: Mapping[str, Entry]) -> dict[str, Entry]:
@@ -247,13 +250,10 @@ def _store(move: Move, content: bytes, mode: Mode) -> Entry:
     return entry
 
 
-def _follow_folders(
-    old: SnapshotTree,
-    new: SnapshotTree,
-    changed: Iterable[str],
-    edits: Mapping[str, FileChange],
-    read: Read,
-) -> FolderMoves:
+def follow_folders(old: SnapshotTree, new: SnapshotTree, edits: Mapping[str, FileChange]) -> FolderMoves:
+    """Return the new files of both sides that are in a folder which the other side has renamed."""
+    changed = set(new.files.since(old.files))
+    read = partial(_read_blob, old, new, _contents_by_blob(edits))
     edited = old.files.changed({path: edit.after for path, edit in edits.items()})
     others, mine = (
         SideChanges((Changed(path, old.files.get(path), side.get(path)) for path in paths), side.has_folder)

@@ -6,6 +6,7 @@
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from posixpath import dirname
 
 import msgspec
 
@@ -27,7 +28,7 @@ from codeconvoy.workers.merge.file_history import HistoryStep
 from codeconvoy.workers.merge.markers import drop_settled, has_conflict, original_of
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.task_records import task_ids
-from codeconvoy.workers.snapshots.update import FileChange
+from codeconvoy.workers.snapshots.update import FileChange, follow_folders
 from codeconvoy.workers.tasks.agent_work.concurrent_work import (
     BRANCH_TITLE,
     list_notices,
@@ -119,7 +120,7 @@ class OthersWork:
     async def reconcile(self, collected: Collected) -> Reconciled:
         """Put back what the agent's edits lack of the work of others. The checkout stays as it is."""
         by_path = {edit.path: edit for edit in collected.edits}
-        edits = self._without_settled(by_path)
+        edits = await self._in_renamed_folders(self._without_settled(by_path))
         changes, work = await self.read(edits)
         traces = await asyncio.to_thread(trace_changes, work)
         restoration = await asyncio.to_thread(restore, work, traces)
@@ -230,6 +231,27 @@ class OthersWork:
             if before != after:
                 changed.append(Changed(path, before, after))
         return [HistoryStep(BRANCH_CHANGE, changed)]
+
+    async def _in_renamed_folders(self, edits: Edits) -> Edits:
+        """Move new files out of the folders that others have renamed, unless the agent knows of that."""
+        tree = self._checkout.tree
+        folders = {path: dirname(path) for path, edit in edits.items() if edit.before is None}
+        new = {path: edits[path] for path, folder in folders.items() if not tree.files.has_folder(folder)}
+        if not new or self.began >= tree.number:
+            return edits
+        workspaces = self._checkouts.files.workspaces
+        changes = await workspaces.changes(self._task.workspace, self.began, tree.number)
+        if not (unknown := self.select_unknown(changes)):
+            return edits
+        old = await self._checkouts.snapshots.read(self._task.workspace, unknown[0].number - 1)
+        # Older files that it has put back are for the guard.
+        new = {path: edit for path, edit in new.items() if path not in old.files}
+        moves = await asyncio.to_thread(follow_folders, old, tree, new)
+        files: dict[str, tuple[Entry | None, bytes | None]] = {}
+        for path, target in moves.targets.items():
+            if path in new and target not in edits:
+                files |= {path: (None, None), target: (new[path].after, new[path].content)}
+        return self._with_files(edits, files)
 
     def _without_settled(self, edits: Edits) -> Edits:
         """Remove what is left of conflicts that the agent has decided by doing its edit again."""

@@ -1,6 +1,6 @@
 """An agent's edits after some changes of others, from plain texts."""
 
-from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import Notice
 from codeconvoy.schemas.workspace.landing import Changed
@@ -9,6 +9,10 @@ from codeconvoy.workers.merge.concurrent.fate import trace_changes
 from codeconvoy.workers.merge.concurrent.restoration import restore
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork
 from codeconvoy.workers.merge.file_history import HistoryStep, trace_files
+
+
+class Script(str):
+    """The text of an executable file."""
 
 
 class Meeting:
@@ -45,4 +49,4 @@ class Meeting:
             return None
         blob = blob_id(text.encode())
         self._contents[blob] = text.encode()
-        return Entry(blob=blob)
+        return Entry(blob=blob, mode=Mode.EXECUTABLE if isinstance(text, Script) else Mode.FILE)

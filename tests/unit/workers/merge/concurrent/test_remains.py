@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.samples.concurrent_work import Meeting
+from tests.support.samples.concurrent_work import Meeting, Script
 
 AROUND = "import os\n\n\n\n{}\n\n\n\nprint(os.name)\n"
 
@@ -85,6 +85,16 @@ def test_work_is_gone(case):
     assert gone(*GONE[case])
 
 
+@pytest.mark.parametrize(
+    ("opening", "is_restored"), [("page(rows, size, y)", False), ("sort(rows, size)", True)]
+)
+def test_a_function_is_only_edited_if_its_first_line_keeps_all_its_words(opening, is_restored):
+    body = "    check(rows)\n    end = size\n    log(end)\n    return rows[:end]"
+    texts = "", f"def page(rows, size):\n{body}", f"def {opening}:\n{body}"
+    before, after, mine = ({"a.py": AROUND.format(text)} for text in texts)
+    assert Meeting(before, after, mine).is_restored is is_restored
+
+
 def test_work_that_has_moved_to_another_file_is_not_gone():
     texts = "", "def area(r):\n    return PI * r * r", ""
     assert gone(*texts)
@@ -165,6 +175,8 @@ LINES = "".join(f"step({number})\n" for number in range(6))
         ({"b": "\0 1"}, {"c": "\0 1", "b": None}, False),
         ({"b": ""}, {"b": None}, True),
         ({"a": LINES.replace("step(2)\n", "")}, {"a": None}, False),
+        ({"a": Script(LINES)}, {"a": f"{LINES}stop()\n"}, True),
+        ({"a": Script(LINES)}, {"a": Script(f"{LINES}stop()\n")}, False),
     ],
 )
 def test_a_change_of_a_whole_file_is_gone_only_if_the_old_state_is_back(theirs, mine, expected):

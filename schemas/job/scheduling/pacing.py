@@ -77,7 +77,7 @@ def goals_to_run(rest: int, costs: GoalCosts, working: Sequence[int], waiting: S
 
 
 def _kept_for_leader(costs: GoalCosts, spent: int) -> float:
-    """Return the money that only the most advanced goal may use, so that it finishes even if it is dear."""
+    """Return the money that only the most advanced goal may use, so that it finishes even if costly."""
     to_grow = (GROWTH - 1) * spent
     if not costs.ended:
         drafts = sum(costs.open.values())

@@ -32,7 +32,7 @@ logger = logging.getLogger(__name__)
 
 
 class CheckoutUpdates:
-    """Looks at the workspace for one running agent."""
+    """Offers the changes of others to one running agent, and merges them into its checkout."""
 
     def __init__(self, tools: Tools, state: RoundState) -> None:
         self._tools = tools
@@ -128,9 +128,9 @@ class CheckoutUpdates:
                 changes[-1].number, with_markers=True, all_rules=is_checked, follows_moves=is_checked
             )
         except Unavailable:
-            return sync_offer.TRY_AGAIN
+            return sync_offer.POSTPONED
         if moved.snapshot != changes[-1].number:  # another of its commands is writing the same files
-            return sync_offer.TRY_AGAIN
+            return sync_offer.POSTPONED
         read = {*collected.reads, *checkout.named, *(edit.path for edit in collected.edits)}
         new = self._others.select_unknown(changes)
         request, news = await retry_while_unavailable(

@@ -33,8 +33,9 @@ def choose_offer(
     known = sorted(changed.intersection((*edits, *read)))
     if not changed.isdisjoint(edits):
         is_checked = may_follow_moves(terms)
-        if conflicts := plan_move(old, new, edits, is_checked, is_checked).conflicts:
-            return Offer(OfferReason.CONFLICT, sorted(conflicts, key=is_secondary))
+        move = plan_move(old, new, edits, all_rules=is_checked, follows_moves=is_checked)
+        if move.conflicts:
+            return Offer(OfferReason.CONFLICT, sorted(move.conflicts, key=is_secondary))
     lost = {path: _find_lost_names(path, old, new) for path in known if not is_secondary(path)}
     if moved := [path for path, names in lost.items() if names or path not in new.files]:
         names = [name for path in moved for name in lost[path]]

@@ -136,7 +136,7 @@ class OthersWork:
         merged = [undoing for undoing in restoration.undoings if not undoing.needs_agent]
         # A draft with an open question lacks that work, and the user can rescue it as it is.
         gone = (trace for trace in traces if trace.fate is Fate.GONE)
-        is_asked = len(merged) < len(restoration.undoings)
+        is_asked = any(undoing.needs_agent for undoing in restoration.undoings)
         undone = list_undoings(trace for trace in gone if trace.is_known or is_asked)
         return Reconciled(
             collected=replace(

@@ -130,7 +130,7 @@ class AgentTurn:
                 self._close_stdin()
 
     async def _send_asides(self) -> None:
-        """Add them to the result of a running tool. During the final reply, they would start another turn."""
+        """Send the waiting messages if a tool runs. During the final reply, they would start a turn."""
         may_send = self._is_in_tool and not (self._is_ending or self.progress.has_ended)
         if may_send and (asides := self.take_asides()):
             await self._send(asides)

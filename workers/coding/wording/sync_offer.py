@@ -10,7 +10,7 @@ _NAMED = 3
 NOTHING_NEW = "Nothing new has landed. Your files are unchanged."
 MERGED = "The work of others is now merged into your files, with your edits on top."
 COMMITS_JOINED = "Your commits are now one, on top of that work. Only the files in your working tree count."
-TRY_AGAIN = "Your files are unchanged, since they can't be merged just now. That is done when you end."
+POSTPONED = "Your files are unchanged, since they can't be merged just now. That is done when you end."
 
 
 class OfferReason(StrEnum):
@@ -31,7 +31,7 @@ class Offer(NamedTuple):
 
 
 def offer_message(offer: Offer, titles: Sequence[str], command: str) -> str:
-    """Only the agent knows how much work it has left, so the choice is its own."""
+    """Offer the command. The agent chooses, since only it knows how much work it has left."""
     named = first_names([f"“{title}”" for title in titles], _NAMED)
     subject = first_names(offer.paths, _NAMED)
     if offer.names:

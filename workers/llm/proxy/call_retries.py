@@ -21,7 +21,7 @@ RECONNECT_SECONDS = 10.0
 AMPLE_OUTPUT_TOKENS = 32_000
 """A request waits a while before its own output limit is lowered below this: a cut file is paid twice."""
 AMPLE_WAIT_SECONDS = 15.0
-"""The time for which it waits for that. Most replies end within it, and release their reservations."""
+"""The longest wait for `AMPLE_OUTPUT_TOKENS`. Most replies end within it, and release their reservations."""
 _PAUSES = (0.2, 5.0)
 
 Report = Callable[[str], Awaitable[None]]

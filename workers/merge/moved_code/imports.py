@@ -79,9 +79,9 @@ def follow_imports(
             continue
         used = find_uses(path, editor[path])
         pruned = find_bound(path, uncut[0] if path == source else base[path]) - find_bound(path, mover[path])
-        if pruned := pruned & used - find_uses(path, base[path]):
+        if newly_used := pruned & (used - find_uses(path, base[path])):
             # In the editor's version, such an import is unchanged, so its removal would win.
-            restored = {one.relocate(source, path) for one in before & after if one.name in pruned}
+            restored = {one.relocate(source, path) for one in before & after if one.name in newly_used}
             mover[path] = _edit(mover[path], set(), restored)
         missing = find_missing(path, uncut[1], editor[path], mover[path], base[path])
         if path != source:

@@ -26,7 +26,7 @@ SUITE :=
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help setup demo demo-large quick test test-all test-extended journeys newest-sdks programs services explore mutants agents soak bench picture reference docs check lock clean
+.PHONY: help setup demo demo-large quick test test-all test-extended journeys newest-sdks programs services explore mutants agents soak bench picture reference schemas docs check lock clean
 
 help: ## explain the targets
 	@echo "codeconvoy: many coding agents on one repository, and no work is lost"
@@ -110,6 +110,9 @@ reference: $(VENV)/.dev ## renew the generated files: schemas/*.avsc, docs/async
 	$(BIN)/python -m tests.support.avro_schemas
 	$(BIN)/python -m tests.support.asyncapi
 	$(BIN)/python -m tests.reference
+
+schemas: reference ## record the current Avro schemas as a release, and show what has changed since the one before
+	$(BIN)/python -m tests.support.released_schemas
 
 docs: $(VENV)/.dev ## build the manual as a site with search, in build/site; a broken link fails it
 	$(BIN)/mkdocs build --strict

@@ -9,7 +9,8 @@ info:
     The operations are those of the fleet.
 
     Avro values are in Avro's single-object encoding: the bytes C3 01, the schema's CRC-64-AVRO fingerprint in
-    little-endian order, the record. With CONVOY_SCHEMA_REGISTRY they are in the framing of Confluent's registry.
+    little-endian order, the record. Each released schema is in schemas/released/FINGERPRINT.avsc, named by those
+    eight bytes in hex. With CONVOY_SCHEMA_REGISTRY the values are in the framing of Confluent's registry.
     Every topic is partitioned by the murmur2 hash of the key, as by Java's clients.
 servers:
   kafka:

@@ -5,13 +5,14 @@ fingerprint (8 bytes, little-endian), the body. If a schema registry is configur
 written (00, the schema's id in 4 bytes, big-endian, the body), and both are read. Dead letters always use
 single-object encoding, because they travel in a header.
 
-Bytes are decoded only with the current schemas and those under `released/<version>/`, because a recursive
-schema from outside could crash the decoder. To release, copy `*.avsc` to a new folder under `released/`.
+Bytes are decoded only with the current schemas and the released ones, because a recursive schema from outside
+could crash the decoder. Each released schema is stored once, in Avro's canonical form, as
+`released/FINGERPRINT.avsc`. `make schemas` records a release.
 """
 
 import json
 import struct
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cache, cached_property, lru_cache
 from importlib import resources
@@ -63,6 +64,12 @@ _UNIONS: Mapping[type[Record], tuple[str, ...]] = {
 }
 """The fields of each kind of record that hold unions of records, from the outermost to the innermost."""
 
+_KINDS = {f"codeconvoy.{kind.__name__}": kind for kind in FILES}
+"""Each kind of record, by the name of its schema."""
+_RELEASED = resources.files("codeconvoy.schemas").joinpath("released")
+RELEASES = "releases.jsonl"
+"""The file that lists the fingerprints of each release on one line, oldest first."""
+
 _TAG = "-type"
 """The field in which a struct names its branch of a union."""
 
@@ -109,7 +116,7 @@ class SchemaSet:
     """The schemas of this version: the current ones, and every one that was ever released."""
 
     current: Mapping[type[Record], str]
-    released: Iterable[tuple[type[Record], str]] = ()
+    released: Traversable = _RELEASED
 
     @classmethod
     @cache
@@ -117,50 +124,36 @@ class SchemaSet:
         """Load the `.avsc` files that this package ships."""
         folder = resources.files("codeconvoy.schemas")
         current = {kind: folder.joinpath(name).read_text("utf-8") for kind, name in FILES.items()}
-        return cls(current, _ReleasedSchemas())
-
-
-class _ReleasedSchemas:
-    """The released schemas. They take megabytes, so they are read only if an old record needs them."""
-
-    def __iter__(self) -> Iterator[tuple[type[Record], str]]:
-        for version in _folders(resources.files("codeconvoy.schemas").joinpath("released")):
-            for kind, name in FILES.items():
-                yield kind, version.joinpath(name).read_text("utf-8")
+        return cls(current)
 
 
 def schemas_version() -> int:
     """Return the number of the newest released schemas, which are the current ones."""
-    released = resources.files("codeconvoy.schemas").joinpath("released")
-    return max(int(folder.name.removeprefix("v")) for folder in _folders(released))
-
-
-def _folders(folder: Traversable) -> list[Traversable]:
-    return sorted((entry for entry in folder.iterdir() if entry.is_dir()), key=lambda entry: entry.name)
+    return len(_RELEASED.joinpath(RELEASES).read_text("utf-8").splitlines())
 
 
 class _KnownSchemas:
     """Finds a schema by its fingerprint.
 
-    Many commands meet no record, and most only current ones. So fingerprints are computed when needed.
+    Many commands meet no record, and most only current ones. So a schema is read when it is first needed.
     """
 
     def __init__(self, schemas: SchemaSet) -> None:
         self._schemas = schemas
 
     def get(self, mark: bytes) -> _WriterSchema | None:
-        return self._current.get(mark) or self._released.get(mark)
+        if mark not in self._found:
+            file = self._schemas.released.joinpath(f"{mark.hex()}.avsc")
+            if not file.is_file():
+                return None
+            text = file.read_text("utf-8")
+            kind = _KINDS[json.loads(text)["name"]]
+            self._found[mark] = _WriterSchema(kind, text, self._schemas.current[kind])
+        return self._found[mark]
 
     @cached_property
-    def _current(self) -> dict[bytes, _WriterSchema]:
+    def _found(self) -> dict[bytes, _WriterSchema]:
         return {_fingerprint(text): _WriterSchema(kind, text) for kind, text in self._schemas.current.items()}
-
-    @cached_property
-    def _released(self) -> dict[bytes, _WriterSchema]:
-        return {
-            _fingerprint(text): _WriterSchema(kind, text, self._schemas.current[kind])
-            for kind, text in self._schemas.released
-        }
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,8 +1,7 @@
-"""One example of each record, as bytes in hex, in `tests/data/golden/*.json`.
+"""One example of each record, as bytes in hex, in `tests/data/golden`: a file for each release.
 
-The bytes are compared on every run: a change of them is a change of the wire format, which needs
-a release of the schemas. `python -m tests.support.golden` writes the file of the current schemas anew; a
-file of a released version is only ever read.
+The bytes are compared on every run, since a change of them is a change of the wire format. `make schemas`
+writes the file of a new release, and the others are only read.
 """
 
 import hashlib
@@ -15,7 +14,7 @@ import msgspec
 import msgspec.inspect as shape
 
 from codeconvoy.schemas.dead_letters import DeadLetter
-from codeconvoy.schemas.encoding.codec import Codec, Record
+from codeconvoy.schemas.encoding.codec import Codec, Record, schemas_version
 from codeconvoy.schemas.encoding.record_rules import EVENT_TYPES
 from codeconvoy.schemas.events import Event, Payload
 from codeconvoy.schemas.job_facts import FactPayload, JobFact
@@ -24,7 +23,6 @@ from codeconvoy.schemas.results import Result
 from codeconvoy.schemas.tasks import Task, Work
 
 FOLDER = Path(__file__).parent.parent / "data" / "golden"
-CURRENT = "current.json"
 
 PATH_FIELDS = {"file_path", "path", "test_path", "reads", "also", "paths"}
 """Fields that hold paths, where they hold text."""
@@ -93,13 +91,12 @@ def examples() -> Iterator[tuple[str, Record]]:
     yield "DeadLetter", letter
 
 
-def main() -> None:
-    """Write the golden bytes of the current schemas anew."""
+def newest_file() -> Path:
+    return FOLDER / f"v{schemas_version()}.json"
+
+
+def write_newest() -> None:
+    """Write the golden bytes of the current schemas."""
     codec = Codec.create()
     golden = {name: codec.encode(record).hex() for name, record in examples()}
-    FOLDER.mkdir(parents=True, exist_ok=True)
-    (FOLDER / CURRENT).write_text(json.dumps(golden, indent=2) + "\n")
-
-
-if __name__ == "__main__":
-    main()
+    newest_file().write_text(json.dumps(golden, indent=2) + "\n")

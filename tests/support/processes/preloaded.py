@@ -52,7 +52,7 @@ def _load() -> None:
     entry_points(group=ROLES_GROUP)
     with suppress(BadInput):  # the test that starts this process may have set a wrong variable
         load_settings()
-    with suppress(Undecodable):  # at an unknown fingerprint, the codec computes those of all released schemas
+    with suppress(Undecodable):  # at an unknown fingerprint, the codec computes those of the current schemas
         Codec.create().decode(b"\xc3\x01" + bytes(8), Event)
 
 

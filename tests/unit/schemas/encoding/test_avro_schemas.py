@@ -6,9 +6,13 @@ from typing import Any
 import avro.compatibility
 import avro.schema
 import pytest
+from fastavro.schema import fingerprint, to_parsing_canonical_form
 
-from codeconvoy.schemas.encoding.codec import FILES, Record, SchemaSet
+from codeconvoy.schemas.encoding.codec import FILES, RELEASES, Record, SchemaSet
+from codeconvoy.schemas.events import Event
+from codeconvoy.schemas.tasks import Task
 from tests.support.avro_schemas import FOLDER, avro_schema, pretty
+from tests.support.released_schemas import RELEASED, read_releases, record_release
 
 KINDS = pytest.mark.parametrize("kind", list(FILES))
 
@@ -59,9 +63,40 @@ def test_the_check_above_can_fail() -> None:
 
 def test_the_current_schemas_are_released() -> None:
     """Main counts as released, and a record can be read only with the schema that it was written with."""
-    schemas = SchemaSet.of_package()
-    missing = [FILES[kind] for kind, _ in set(schemas.current.items()) - set(schemas.released)]
-    assert not missing, "copy schemas/*.avsc to a new folder in schemas/released"
+    current = {FILES[kind]: _fingerprint(text) for kind, text in SchemaSet.of_package().current.items()}
+    assert read_releases()[-1] == current, "run make schemas"
+
+
+def _fingerprint(text: str) -> str:
+    return fingerprint(to_parsing_canonical_form(json.loads(text)), "CRC-64-AVRO")
+
+
+def test_each_released_schema_is_stored() -> None:
+    stored = {file.stem for file in RELEASED.glob("*.avsc")}
+    assert stored == {mark for release in read_releases() for mark in release.values()}
+
+
+def test_recording_a_release_lists_its_changes_and_stores_only_new_schemas(tmp_path) -> None:
+    def schemas(*fields: tuple[str, Any]) -> dict[type[Record], str]:
+        parts = [{"name": name, "type": type_} for name, type_ in fields]
+        changing = {"type": "record", "name": "codeconvoy.Event", "fields": parts}
+        return {Event: json.dumps(changing), Task: '{"type": "record", "name": "Task", "fields": []}'}
+
+    def colours(*symbols: str) -> Any:
+        return ["null", {"type": "array", "items": {"type": "enum", "name": "Colour", "symbols": symbols}}]
+
+    (tmp_path / RELEASES).touch()
+    record_release(schemas(("gone", "int"), ("size", "int"), ("colours", colours("red"))), tmp_path)
+    newer = schemas(("size", "long"), ("colours", colours("red", "blue")), ("tags", ["null", "string"]))
+    assert record_release(newer, tmp_path) == [
+        "~ Colour: red -> red | blue",
+        "- Event.gone: int",
+        "~ Event.size: int -> long",
+        "+ Event.tags: null | string",
+    ]
+    assert record_release(newer, tmp_path) == []
+    assert len(read_releases(tmp_path)) == 2
+    assert len(list(tmp_path.glob("*.avsc"))) == 3
 
 
 def _readable(reader: str, writer: str) -> bool:
@@ -73,8 +108,11 @@ def _readable(reader: str, writer: str) -> bool:
 @pytest.mark.extended
 def test_the_current_schemas_read_every_released_one() -> None:
     schemas = SchemaSet.of_package()
-    for kind, released in schemas.released:
-        assert _readable(schemas.current[kind], released), f"{FILES[kind]}: give new fields a default"
+    for kind, name in FILES.items():
+        for mark in {release[name] for release in read_releases()}:
+            released = (RELEASED / f"{mark}.avsc").read_text()
+            assert _fingerprint(released) == mark
+            assert _readable(schemas.current[kind], released), f"{name}: give new fields a default"
 
 
 @KINDS

@@ -10,7 +10,7 @@ from confluent_kafka.schema_registry import SchemaRegistryClient
 
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.dead_letters import DeadLetter
-from codeconvoy.schemas.encoding.codec import FILES, MAX_BYTES, Codec, Record, SchemaSet
+from codeconvoy.schemas.encoding.codec import FILES, MAX_BYTES, RELEASES, Codec, Record, SchemaSet
 from codeconvoy.schemas.encoding.schema_registry import ConfluentRegistry
 from codeconvoy.schemas.errors import Flaw, TooLarge, Unavailable, Undecodable, Unencodable
 from codeconvoy.schemas.events import Event, EventType, FileChanged
@@ -18,7 +18,8 @@ from codeconvoy.schemas.proposals import MAX_EDITS, MAX_PROPOSAL_BYTES, Edit, Pr
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import MAX_RECORD_BYTES, Topics
 from tests.support.extended import sampled
-from tests.support.golden import CURRENT, FOLDER, examples
+from tests.support.golden import FOLDER, examples, newest_file
+from tests.support.released_schemas import RELEASED, read_releases, record_release
 from tests.support.servers.ports import CLOSED
 
 CODEC = Codec.create()
@@ -36,7 +37,7 @@ def _flaw(value: bytes, kind: type[Record] = Event, codec: Codec = CODEC) -> Fla
 
 
 def test_the_bytes_are_the_golden_ones() -> None:
-    golden = json.loads((FOLDER / CURRENT).read_text())
+    golden = json.loads(newest_file().read_text())
     assert {name: CODEC.encode(record).hex() for name, record in RECORDS.items()} == golden
     for name, record in RECORDS.items():
         assert CODEC.decode(bytes.fromhex(golden[name]), type(record)) == record
@@ -45,9 +46,18 @@ def test_the_bytes_are_the_golden_ones() -> None:
 @pytest.mark.extended
 def test_golden_bytes_of_every_version_are_readable() -> None:
     kinds: dict[str, type[Record]] = {kind.__name__: kind for kind in FILES}
-    for file in FOLDER.glob("*.json"):
-        for name, value in json.loads(file.read_text()).items():
-            CODEC.decode(bytes.fromhex(value), kinds[name.split(".")[0]])
+    registry = ConfluentRegistry.connect("mock://")
+    with_registry = Codec.create(registry)
+    for number, release in enumerate(read_releases(), 1):
+        ids = {
+            file: registry.register(f"{file}-value", (RELEASED / f"{mark}.avsc").read_text())
+            for file, mark in release.items()
+        }
+        for name, text in json.loads((FOLDER / f"v{number}.json").read_text()).items():
+            kind = kinds[name.split(".")[0]]
+            value = bytes.fromhex(text)
+            framed = b"\0" + ids[FILES[kind]].to_bytes(4, "big") + value[10:]
+            assert with_registry.decode(framed, kind) == CODEC.decode(value, kind)
 
 
 @pytest.mark.parametrize("kind", list(FILES))
@@ -212,20 +222,24 @@ def _without(text: str, *names: str) -> str:
     return json.dumps(schema)
 
 
-def test_records_of_an_older_schema_stay_readable() -> None:
+def test_records_of_an_older_schema_stay_readable(tmp_path) -> None:
     current = SchemaSet.of_package().current
     older = {**current, Event: _without(current[Event], "usage", "causes")}
     written = Codec.create(schemas=SchemaSet(older)).encode(EVENT)
-    both = Codec.create(schemas=SchemaSet(current, tuple(older.items())))
+    (tmp_path / RELEASES).touch()
+    record_release(older, tmp_path)
+    both = Codec.create(schemas=SchemaSet(current, tmp_path))
     assert both.decode(written, Event) == replace(EVENT, usage=None, causes=())
     assert both.encode(EVENT) == CODEC.encode(EVENT)
     assert _flaw(written) is Flaw.UNKNOWN_SCHEMA
 
 
-def test_released_schemas_are_parsed_only_for_an_unknown_fingerprint() -> None:
-    codec = Codec.create(schemas=SchemaSet(SchemaSet.of_package().current, [(Event, "not a schema")]))
+def test_a_released_schema_is_read_only_for_a_record_that_has_its_fingerprint(tmp_path) -> None:
+    (tmp_path / f"{bytes(8).hex()}.avsc").write_text("not a schema")
+    codec = Codec.create(schemas=SchemaSet(SchemaSet.of_package().current, tmp_path))
     written = codec.encode(EVENT)
     assert codec.decode(written, Event) == EVENT
+    assert _flaw(written[:2] + b"\1" * 8 + written[10:], Event, codec) is Flaw.UNKNOWN_SCHEMA
     with pytest.raises(json.JSONDecodeError):
         codec.decode(written[:2] + bytes(8) + written[10:], Event)
 

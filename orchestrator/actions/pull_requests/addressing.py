@@ -28,6 +28,9 @@ _RETRY = re.compile(r"(?:please\s+)?retry(?![\w-])[,:.!]?", re.IGNORECASE)
 _QUOTED = re.compile(
     r"^ *```.*?(?:^ *```|\Z)|`[^`\n]+`|^ *>[^\n]*|<!--.*?(?:-->|\Z)", re.DOTALL | re.MULTILINE
 )
+_THANKS = r"(?:many )?(?:thanks?(?: you)?|thx|ty|cheers)(?: a lot| (?:so|very) much| again)?|🙏"
+_PRAISE = r"(?:that |this |it )?(?:looks (?:good|great)|works)(?: to me| now)?|lgtm|[👍🎉👌❤]|:\+1:"
+_ADJECTIVE = r"(?:great|nice|perfect|awesome|excellent|(?:much )?better)(?: work| job)?"
 _MACHINE_NAME = re.compile(
     r"convoy|(?<![a-z])(?:(?:ro)?bot|ci|agents?|fleet|automation|service|svc)(?![a-z])", re.IGNORECASE
 )
@@ -102,6 +105,17 @@ def _interpret(before: str, after: str) -> ParsedCommand:
 def _strip_courtesy(text: str) -> str:
     """Return the words that matter, in lower case. A word in backticks names code, so those stay."""
     return " ".join(re.findall(r"[\w`]+", _COURTESY.sub(" ", text.lower())))
+
+
+def is_courtesy(body: str, *, may_agree: bool) -> bool:
+    """Return whether a comment only thanks or praises. Any unknown word makes it a request.
+
+    Where a comment `may_agree` to a question or a proposal, "Perfect" and "OK, thanks" may mean yes.
+    """
+    kind = _THANKS if may_agree else rf"(?:ok(?:ay)?\W+)?(?:{_THANKS}|{_PRAISE}|{_ADJECTIVE})"
+    words = re.sub(r"(?m)^ *>.*|@[\w-]+|:\)|[🏻-🏿\N{VARIATION SELECTOR-16}]", " ", body.lower())
+    rest, count = re.subn(rf"(?<!\w)(?:{kind})(?: for (?:the (?:quick )?fix|fixing it))?(?!\w)", "", words)
+    return count > 0 and not rest.strip(" \r\n.,!")
 
 
 def own_words(body: str) -> str:

@@ -6,7 +6,12 @@ Each reply ends with a hidden marker that names what it answers. So the forge it
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from codeconvoy.orchestrator.actions.pull_requests.addressing import mention_name, parse_command
+from codeconvoy.orchestrator.actions.pull_requests.addressing import (
+    is_courtesy,
+    mention_name,
+    own_words,
+    parse_command,
+)
 from codeconvoy.orchestrator.actions.pull_requests.posts import PostedFiles, with_left_out
 from codeconvoy.orchestrator.actions.pull_requests.threads import (
     key_of,
@@ -103,7 +108,8 @@ async def read_feedback(
         if comment.body.strip() and not (comment.is_bot or replied_to(comment))
     }
     name = mention_name(users.own_login or pull.author, people)
-    verbs = _read_verbs(comments, name, dialogue, answered)
+    thanks = _find_thanks(comments, dialogue)
+    verbs = _read_verbs([one for one in comments if one not in thanks], name, dialogue, answered)
     replies = _find_replies(comments, dialogue)
     commands = list[PullCommand]()
     done = {*answered, *handled}
@@ -118,6 +124,7 @@ async def read_feedback(
             if verb in (None, Verb.TELL):
                 unanswered.append(comment)
         asked = [one for one in unanswered if one in verbs or one in replies or _is_in_review(one)]
+        asked = [one for one in asked if one not in thanks]
         if not asked:
             remarks += [title_of(comment) for comment in unanswered if not comment.is_bot]
         doubts = {
@@ -171,6 +178,19 @@ async def _word_requests(
     missing = (f"the {title_of(one)}: {doubts[one]}" for one in above if doubts[one] and one not in thread)
     text = with_left_out(message_of(thread, requests, await forge.hunk_of(last), trusted), missing)
     return Feedback(key_of(last), title_of(last), text, last, requests=(*requests, *trusted))
+
+
+def _find_thanks(comments: Sequence[ForgeComment], dialogue: PullDialogue) -> set[ForgeComment]:
+    """Return the comments that only thank or praise. Each is judged by the last other one of its thread."""
+    thanks = set()
+    for thread in threads_of(comments):
+        is_offer = thread[0].kind is CommentKind.CONVERSATION  # it may refer to any earlier comment
+        for comment in thread:
+            if is_courtesy(comment.body, may_agree=is_offer or bool(dialogue.asked_about)):
+                thanks.add(comment)
+            else:
+                is_offer = not replied_to(comment) or "?" in own_words(comment.body)
+    return thanks
 
 
 def _is_in_review(comment: ForgeComment) -> bool:

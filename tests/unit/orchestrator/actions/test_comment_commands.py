@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.orchestrator.actions.pull_requests.addressing import parse_command
+from codeconvoy.orchestrator.actions.pull_requests.addressing import is_courtesy, parse_command
 from codeconvoy.workers.git.forge.protocol import CommentKind, ForgeComment
 
 SPELLINGS = {
@@ -69,3 +69,40 @@ def test_the_agent_gets_the_words_around_a_command():
 @pytest.mark.parametrize("body", ["/Convoy rename it", "/convoy", "/convoy merge please"])
 def test_an_upgrade_gives_an_old_comment_no_new_meaning(body):
     assert parse(body, is_old=True) is None
+
+
+COURTESIES = {
+    (True, True): (
+        "Thanks",
+        "thank you very much!",
+        "Thx :)",
+        "Many thanks for the quick fix, @bot",
+        "🙏🏽",
+        "> It is 8px.\r\n\r\nThanks.",
+    ),
+    (True, False): ("LGTM", "Looks good to me, thanks!", "OK, thanks", "👍🏼", "❤️", "Nice work", "Great!"),
+    (False, False): (
+        "",
+        "Yes",
+        "OK",
+        "Yes, thanks",
+        "No thanks",
+        "Thanks?",
+        "Typo",
+        "Not great",
+        "Better names",
+        "Thanks, but why",
+        "Again, thanks",
+        "Thanks!\n```suggestion\n```",
+        "Thanks ![a](/uploads/1.png)",
+        "Thanks 👎",
+        "Thanks, 请改名",
+        "/convoy thanks",
+    ),
+}
+"""The comments, by whether they ask for nothing after a statement, and after a question."""
+
+
+@pytest.mark.parametrize(("body", "wanted"), [(one, key) for key, many in COURTESIES.items() for one in many])
+def test_a_courtesy_has_no_other_word(body, wanted):
+    assert (is_courtesy(body, may_agree=False), is_courtesy(body, may_agree=True)) == wanted

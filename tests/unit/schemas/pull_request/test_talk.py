@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas.job_facts import JobStatus, PullReported, UpkeepAsked, UpkeepEnded
 from codeconvoy.schemas.job_spec import CiSpec
 from codeconvoy.schemas.pull_records import ReviewState, Upkeep
+from codeconvoy.workers.git.forge.protocol import CommentKind, ForgeComment
 from tests.support.worlds.pull_world import PullWorld
 from tests.support.worlds.ticket_world import Tracker
 
@@ -147,3 +148,44 @@ def test_a_stop_on_a_tickets_pull_request_gets_only_its_answer():
     pull.comment("ann", "/convoy help")
     pull.world.wait(3600)
     assert len(pull.replies) == 2
+
+
+def write_in_thread(pull, author, body):
+    pull.notes.append(ForgeComment(CommentKind.LINE, next(pull.world.ids), author, body, "", thread="1"))
+
+
+def count_turns(earlier_author, earlier, body):
+    """Return the number of turns that a writer's comment starts below another one in a review's thread."""
+    pull = green()
+    if earlier_author == "bot":
+        write_in_thread(pull, "ann", "Make it 8px.")
+        earlier += f"\n\n<!-- convoy:reply line-{pull.notes[-1].id} -->"
+    write_in_thread(pull, earlier_author, earlier)
+    write_in_thread(pull, "ann", body)
+    turns = say(pull)[1]
+    assert turns or pull.record.report.seen.remarks == ("comment of ann",)
+    return turns
+
+
+@pytest.mark.parametrize(
+    ("author", "earlier", "body", "turns"),
+    [
+        ("bot", "It is 8px.", "Thanks!", 0),
+        ("bot", "It is 8px.", "Thanks, @bot", 0),
+        ("bot", "> Is it 8px?\n\nIt is now.", "Perfect", 0),
+        ("bot", "It is 8px.", "Thanks! Make it 9px after all.", 1),
+        ("bot", "It is 8px. Also in the header?", "Perfect", 1),
+        ("bot", "It is 8px. Also in the header?", "Thanks!", 0),
+        ("eve", "Make it 9px.", "👍", 1),
+    ],
+)
+def test_thanks_start_no_agent_but_praise_may_agree_to_a_question_or_a_proposal(author, earlier, body, turns):
+    assert count_turns(author, earlier, body) == turns
+
+
+def test_thanks_hide_no_request_before_or_after_them():
+    pull = green()
+    for body in ("Nice!", "Make it 8px.", "Thanks"):
+        write_in_thread(pull, "ann", body)
+    assert say(pull) == (0, 1)
+    assert pull.told[0].comment.body == "Make it 8px."

@@ -324,6 +324,8 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     """The reason why its issue has prevented the merge. While there is one, each look reads the issue."""
     ci_evidence: CiEvidence | None = None
     """None if that is unknown. The fleet looks beyond this pull request only with `--merge`."""
+    skipped_on_draft: tuple[SeenCheck, ...] = ()
+    """The jobs that CI had skipped on `head` when it was last seen as a draft."""
 
 
 class PullReport(_PullRecord, frozen=True, kw_only=True):

@@ -157,7 +157,11 @@ class CiVerdict:
             yield WITHOUT_CI
         if self.optional_failures:
             yield f"{first_names(self.optional_failures, _NAMED)} failed (not required)"
-        if skipped := set(self.skipped) & {*self._named, *self.memory.usual_checks}:
+        untried = {check.name for check in self.memory.skipped_on_draft if check in self.seen.checks}
+        if untried and self.is_green:
+            names = first_names(sorted(untried), _NAMED)
+            yield f"CI has skipped {names} on the draft, and not tried since: start any tests on the forge"
+        elif skipped := set(self.skipped) & {*self._named, *self.memory.usual_checks}:
             yield f"CI has skipped {first_names(sorted(skipped), _NAMED)}"
         if self._absent and self.is_accepted:  # until then, it may still report
             yield f"{self._absent} did not report, unlike on recent pull requests"
@@ -268,9 +272,11 @@ def remember(
 ) -> PullMemory:
     """Return the memory after one more observation. `inherited`: the base's runs at the fork point."""
     if seen.head != memory.head:
-        memory = replace(
-            memory, head=seen.head, head_at=now, checks_at=now, repeated=(), unrepeatable=(), red_on_base=()
-        )
+        memory = replace(memory, head=seen.head, head_at=now, checks_at=now)
+        memory = replace(memory, repeated=(), unrepeatable=(), red_on_base=(), skipped_on_draft=())
+    if seen.is_draft:
+        skipped = tuple(check for check in seen.checks if check.outcome is CiOutcome.SKIPPED)
+        memory = replace(memory, skipped_on_draft=skipped)
     if before is None or before.checks != seen.checks:
         memory = replace(memory, checks_at=now)
     if before is not None and _running_workflows(seen.checks) - _running_workflows(before.checks):

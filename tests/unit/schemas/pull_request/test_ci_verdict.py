@@ -80,6 +80,9 @@ def test_a_persons_draft_with_skipped_jobs_is_judged_once_they_end_it(world):
     pull = world.open()
     pull.ci(workflow="ci", tests="skipped", lint="succeeded")
     world.wait(120)
+    assert pull.record.report.remarks[0].startswith("CI has skipped tests on the draft")
+    pull.ci(workflow="ci", tests="skipped")
+    world.wait(120)
     assert pull.record.report.remarks == ("CI has skipped tests",)
     pull.is_draft = True
     world.wait()
@@ -131,3 +134,23 @@ def test_a_late_run_gets_the_whole_deadline_beside_a_pending_status(world):
     pull.ci(workflow="ci", tests="running")
     world.wait(120)
     assert pull.outcome is PullOutcome.WAITING_FOR_CI
+
+
+@pytest.mark.parametrize("ci", [CiSpec(), CiSpec(checks=("lint",))])
+@pytest.mark.parametrize("afterwards", ["", "run", "push"])
+def test_a_job_that_has_only_been_skipped_on_the_draft_gets_a_warning(world, ci, afterwards):
+    pull = world.open(ci)
+    pull.ci(workflow="lint", lint="succeeded")
+    pull.ci(workflow="ci", tests="skipped")
+    world.wait(300)
+    pull.ci(workflow="labels", label="succeeded")
+    if afterwards == "push":
+        skipped = pull.runs[pull.head]
+        pull.push()
+        pull.runs[pull.head] = skipped
+    elif afterwards:
+        pull.ci(workflow="ci", tests="skipped")
+    world.wait(300)
+    assert pull.outcome is PullOutcome.GREEN
+    warnings = [line for line in status_of(pull.record).remarks if "skipped tests on the draft" in line]
+    assert len(warnings) == (0 if afterwards else 1)

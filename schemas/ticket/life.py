@@ -142,6 +142,7 @@ def next_action(seen: SeenIssue, record: TicketRecord | None) -> TicketAction | 
             _follow_command,
             _answer_outsider,
             _announce,
+            _report_late_blockers,
             _report_cleared,
             _report_ready,
             _report_unread,
@@ -209,8 +210,9 @@ def _follow_label(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
     if record.has_open_job:
         if record.target.is_dropped:
             return None
-        has_new_text = seen.digest != record.issue.digest
-        return DropTicket() if has_new_text and not record.has_open_pull else RecordProgress(cause)
+        new_blockers = set(seen.depends_on) - set(record.issue.depends_on)
+        has_changed = seen.digest != record.issue.digest or bool(new_blockers)
+        return DropTicket() if has_changed and not record.has_open_pull else RecordProgress(cause)
     if not record.has_open_pull:
         return _start(seen, labelling)
     if seen.pull_state is not PullRequestState.OPEN:
@@ -407,6 +409,13 @@ def _announce(seen: SeenIssue, record: TicketRecord) -> IssueNotice | None:
         case _:
             return None
     return _unless_posted(seen, IssueNotice(kind, job.job_id, text))
+
+
+def _report_late_blockers(seen: SeenIssue, record: TicketRecord) -> IssueNotice | None:
+    """Only a new label makes a ticket wait, since anybody who may edit its issue can add a blocker."""
+    late = [] if record.target.is_dropped else sorted(set(seen.depends_on) - set(record.issue.depends_on))
+    notice = IssueNotice(NoticeKind.BLOCKER, f"{record.issue.event}-{len(late)}", ", ".join(late))
+    return _unless_posted(seen, notice) if late and phase_of(record) not in FINISHED else None
 
 
 def _report_cleared(seen: SeenIssue, record: TicketRecord) -> IssueNotice | None:

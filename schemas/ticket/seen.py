@@ -89,6 +89,8 @@ class SeenIssue:
     last_remark: int = 0
     """The id of the trusted users' last comment, if that is no command."""
     blockers: Mapping[str, BlockerState] = field(default_factory=dict)
+    depends_on: tuple[str, ...] = ()
+    """The blockers that it names now. They are read only if it has a ticket."""
     named_work: Mapping[str, BlockerState] = field(default_factory=dict)
     """The issues and pull requests that a blocked agent has mentioned."""
     pull_state: PullRequestState | None = None

@@ -81,6 +81,7 @@ class NoticeKind(StrEnum):
     REFUSED = auto()
     QUOTE = auto()
     STUCK = auto()
+    BLOCKER = auto()
     QUESTION = auto()
     OBSTACLE = auto()
     CLEARED = auto()

@@ -18,6 +18,10 @@ from codeconvoy.workers.git.forge.protocol import ForgeComment
 
 MAX_QUOTE_CHARS = 60_000
 """GitHub takes 65,536 characters in a comment."""
+UNREAD_WARNING = (
+    "The issue has a comment or an edit that the agent has not read. Before you approve, see whether its "
+    f"status comment still names that.\n\n{marker('reply', 'unread-issue')}"
+)
 _TEXT_CHARS = 20_000
 _LINE_CHARS = 1_000
 _QUOTE_COLUMNS = 90
@@ -45,7 +49,7 @@ _PHASES = {
     TicketPhase.EXHAUSTED: ("Out of budget", _HOW_TO_DROP),
     TicketPhase.MERGED: ("Merged", ""),
     TicketPhase.ANSWERED: ("Answered without a change", "Close the issue, or reply with `/convoy TEXT`."),
-    TicketPhase.REJECTED: ("Pull request closed", _RESTART),
+    TicketPhase.REJECTED: ("Pull request closed", f"Without advice, the same edits are proposed. {_RESTART}"),
     TicketPhase.DROPPED: (
         "Dropped",
         "To continue, comment `/convoy retry` while the issue is open and has its label.",
@@ -71,6 +75,7 @@ _NOTICES = {
         f"Comment `/convoy go` to start without waiting. "
         f"Or correct the issue's blockers, as in `Blocked by #12`, then {_RELABEL}.",
     ),
+    NoticeKind.BLOCKER: ("The ticket does not wait for a new blocker", f"To have it wait, {_RELABEL}."),
     NoticeKind.QUESTION: ("The agent has a question", _REPLY),
     NoticeKind.OBSTACLE: (
         "The agent can't go on",
@@ -181,7 +186,7 @@ def notice_text(notice: IssueNotice, record: TicketRecord | None) -> str:
     details = ""
     if record and notice.kind in _ABOUT_PULL and record.target.present_pull:
         details = record.target.present_pull.url
-    if record and notice.kind is NoticeKind.OBSTACLE and record.has_open_pull:
+    if record and notice.kind in (NoticeKind.OBSTACLE, NoticeKind.BLOCKER) and record.has_open_pull:
         advice += " Before you add the label, close this issue's pull request."
     title = f"**{headline}:**"
     match notice.kind:

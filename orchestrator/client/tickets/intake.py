@@ -5,7 +5,7 @@ the list, and blockers. The intake keeps nothing but a cache of what it has read
 """
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from http import HTTPStatus
@@ -16,6 +16,7 @@ from msgspec import structs
 from codeconvoy.orchestrator.actions.pull_requests.issue_reader import digest_of
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.orchestrator.actions.tickets.comments import (
+    UNREAD_WARNING,
     erasure_text,
     headline_of,
     notice_text,
@@ -35,7 +36,6 @@ from codeconvoy.orchestrator.actions.tickets.reading import observe_issue, read_
 from codeconvoy.orchestrator.client.tickets.backlog import TicketBacklog, TicketLog
 from codeconvoy.orchestrator.fleet.wording import short_line
 from codeconvoy.schemas.errors import BadInput, ConvoyError, NoAccess, RateLimited, Unavailable
-from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.ticket.life import (
     AcknowledgeLabel,
     CommentAction,
@@ -65,7 +65,7 @@ from codeconvoy.schemas.ticket.status import (
 from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
 from codeconvoy.workers.git.forge.api import ForgeRefusal
 from codeconvoy.workers.git.forge.hosts import ForgeHost
-from codeconvoy.workers.git.forge.protocol import Forge, ForgeIssue
+from codeconvoy.workers.git.forge.protocol import Forge, ForgeIssue, PullRequest
 
 ACTIONS_PER_VISIT = 10
 """A ticket with more to do continues in the next poll."""
@@ -252,10 +252,14 @@ class _Poll:
         is_fresh = False
         taken: list[TicketAction] = []
         while len(taken) < ACTIONS_PER_VISIT:
+            record = self._report.backlog.records.get(name)
             if seen is None:
                 seen = await observe_issue(forge, issue, intake.label, await self._users_of(forge))
+                if record is not None and seen.is_wanted:
+                    with suppress(BadInput):  # the ticket goes on without that notice
+                        named = await read_blockers(forge, issue, intake.host, repository)
+                        seen = replace(seen, depends_on=named)
                 is_fresh = True
-            record = self._report.backlog.records.get(name)
             if record is not None and intake.log is not None:
                 record = await intake.log.with_words(record)
             else:
@@ -315,14 +319,15 @@ class _Poll:
             seen = replace(seen, named_work={name: await self._blocker(name, record) for name in names})
         has_wish = record.is_new(seen.labelling) or bool(list_pending(seen, record))
         if record.has_open_pull and (has_wish or not seen.is_wanted):
-            seen = replace(seen, pull_state=await self._pull_state(forge, record))
+            pull = await self._read_pull(forge, record)
+            seen = replace(seen, pull_state=pull.state if pull else None)
         return seen
 
-    async def _pull_state(self, forge: Forge, record: TicketRecord) -> PullRequestState | None:
+    async def _read_pull(self, forge: Forge, record: TicketRecord) -> PullRequest | None:
         pull = record.target.present_pull
         if pull is None or (known := self._report.backlog.pulls.get(pull.url)) is None:
             return None
-        return (await forge.pull_request(known.link.number)).state
+        return await forge.pull_request(known.link.number)
 
     async def _blocker(self, name: str, dependant: TicketRecord) -> BlockerState:
         if is_unclear(name):
@@ -364,6 +369,10 @@ class _Poll:
                 comment = await self._change_target(visit, action)
         if comment is not None and self._writer is not None:
             await visit.write(comment, self._intake.host)
+            if isinstance(comment, IssueNotice) and comment.kind is NoticeKind.UNREAD and visit.record:
+                with suppress(ForgeRefusal):  # the intake's token needs only the right to write issues
+                    if pull := await self._read_pull(visit.forge, visit.record):
+                        await visit.forge.reply(pull, None, UNREAD_WARNING)
         elif self._writer is not None:
             await self._read_log()
         if news := _describe(comment or action):

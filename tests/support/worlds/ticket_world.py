@@ -72,6 +72,7 @@ class Tracker:
         self.tangled = set()
         """The pull requests in which a reviewer's push has left a conflict for a person."""
         self.deleted = []
+        self.pull_comments = []
         self._ids = count(1)
 
     def file(self, body="", *, author=WRITER, by=WRITER):
@@ -151,6 +152,9 @@ class Tracker:
 
     async def pull_request(self, number):
         return PullRequest(number, "", self.pulls[number][1], "", "", is_draft=False, author=FLEET, commit="")
+
+    async def reply(self, pull, to, body):
+        self.pull_comments.append(body)
 
     async def issue_comments(self, issue, skipped):
         return list(self.comments[issue.number])

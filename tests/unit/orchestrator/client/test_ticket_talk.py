@@ -9,13 +9,14 @@ import pytest
 from prometheus_client import CollectorRegistry
 
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
-from codeconvoy.orchestrator.actions.tickets.comments import notice_text
+from codeconvoy.orchestrator.actions.tickets.comments import UNREAD_WARNING, notice_text
 from codeconvoy.orchestrator.actions.tickets.reading import read_issue_hold
 from codeconvoy.orchestrator.service.ticket_metrics import TicketMetrics
 from codeconvoy.schemas.comment_commands import MAX_ANSWERED_OUTSIDERS
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.ticket.status import IssueNotice, NoticeKind
+from codeconvoy.workers.git.forge.api import ForgeRefusal
 from tests.support.worlds.ticket_world import OUTSIDER, WRITER, TicketWorld
 
 FIRST = "acme/shop#1"
@@ -247,6 +248,52 @@ def test_the_warning_names_an_unread_edit(comments):
     assert say(world, *comments) == ["unread"]
     notice = world.shop.posted(1)[-1]
     assert ("edit" in notice, "your comment" in notice) == (True, bool(comments))
+    assert world.shop.pull_comments == [UNREAD_WARNING]
+
+
+def test_a_token_that_may_not_comment_on_pull_requests_still_serves_the_issue():
+    world = begin("pull")
+    world.shop.say(1, "Fifty")
+    with patch.object(world.shop, "reply", side_effect=ForgeRefusal(403, "forbidden", "Grant it")):
+        assert not asyncio.run(world.intake.poll()).problems
+    assert "has not read everything" in world.shop.posted(1)[-1]
+
+
+@pytest.mark.parametrize("is_in_text", [True, False])
+def test_a_late_blocker_gets_one_notice_whose_advice_makes_the_ticket_wait(is_in_text):
+    world = begin()
+    if is_in_text:
+        world.shop.change(1, body="Blocked by #2")
+    else:
+        world.shop.blockers[1] = [f"{world.shop.url}/issues/2"]
+    assert (say(world, "Hello"), say(world, "Hello?")) == (["blocker"], [])
+    assert "acme/shop#\N{ZERO WIDTH SPACE}2" in world.shop.posted(1)[-1]
+    world.shop.label(1)
+    assert say(world) == []
+    assert "Waiting for other work" in world.shop.posted(1)[0]
+
+
+def test_a_blocker_that_comes_with_a_new_label_needs_no_notice():
+    world = begin()
+    world.shop.change(1, body="Blocked by #2")
+    world.shop.label(1)
+    assert say(world) == []
+
+
+@pytest.mark.parametrize(("end", "notices"), [("pull", 1), ("answer", 0)])
+def test_a_late_blocker_matters_until_the_ticket_is_finished(end, notices):
+    world = begin(end)
+    world.shop.change(1, body="Blocked by #2")
+    assert say(world).count("blocker") == notices
+    assert "".join(world.shop.posted(1)).count("close this issue's pull request") == notices
+
+
+def test_a_closed_pull_request_names_the_effect_of_a_bare_retry():
+    world = begin("pull")
+    world.shop.end_pull(1, PullRequestState.CLOSED)
+    world.jobs.report_pulls()
+    say(world)
+    assert "followed by any advice. Without advice, the same edits" in world.shop.posted(1)[0]
 
 
 @pytest.mark.parametrize("merging", [[], ["acme/shop"]])

@@ -1,13 +1,19 @@
 """Checks a job's attachments, and that its roles can take them."""
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 
 from codeconvoy.orchestrator.job_file.model_checks import preset_of_role
 from codeconvoy.schemas.attachments import Attachment, check_attachments, joined
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.group.command import goal_of
 from codeconvoy.schemas.job_settings import listed_tasks
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import CODING_AGENT, Role
+from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.source import Source, ref_tip
+
+_PULL_REQUEST = re.compile(r"(?i)http\S+/(?:pulls?|merge_requests)/\d+|\b(?:[PM]R|pull request) ?[#!]?\d+")
 
 
 def attachment_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
@@ -43,6 +49,20 @@ def attachment_warning(role: Role, attachments: Sequence[Attachment]) -> str:
     if any(file.picture_format for file in attachments) and not shows_pictures:
         return f"Note: role {role.name} gets a picture only as a file, and has to open it by itself"
     return ""
+
+
+def unseen_work_warnings(spec: JobSpec, source: Source | None) -> Iterator[str]:
+    """Warn of each pull request that a goal names, and of each branch with commits that the job lacks."""
+    goal = "" if spec.all_attachments or spec.purpose.is_continuation else goal_of(spec)
+    unseen = _PULL_REQUEST.findall(goal)
+    for word in dict.fromkeys(re.findall(r"\w[\w./-]{0,200}\w", goal, re.ASCII)):
+        # A plain word such as "docs" is rarely meant as a branch, and a job sees its own result.
+        if source and (not word.isalpha() or "branch" in goal.lower()) and not word.startswith("convoy/"):
+            tip = ref_tip(source, word) or ref_tip(source, f"origin/{word}")
+            if tip and not contains(source.repo, source.commit, tip):
+                unseen.append(word)
+    for name in dict.fromkeys(unseen):
+        yield f"agents don't get {name!r}. If they need it, check it out, or give its diff with --attach"
 
 
 def opens_files(role: Role) -> bool:

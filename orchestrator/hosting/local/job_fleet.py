@@ -45,7 +45,7 @@ from codeconvoy.orchestrator.hosting.local.reservations import OnNote, compare_w
 from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER, prepare_topics
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
 from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
-from codeconvoy.orchestrator.job_file.attachment_checks import attachment_warning
+from codeconvoy.orchestrator.job_file.attachment_checks import attachment_warning, unseen_work_warnings
 from codeconvoy.orchestrator.job_file.loading import roles_asked, roles_called
 from codeconvoy.orchestrator.job_file.model_checks import require_model
 from codeconvoy.schemas.budget import limits_money
@@ -56,6 +56,7 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import CODING_AGENT, Role
 from codeconvoy.workers.coding.programs.subscriptions import NOTICE, warn_of_login
 from codeconvoy.workers.git.clones import find_clone
+from codeconvoy.workers.git.source import open_fetched
 
 _NAMED_DIFFERENCES = 8
 UNSEEN_APPROVALS = "Approvals are seen only while a fleet runs. To keep one after this command: convoy up"
@@ -84,7 +85,8 @@ def preview_here(settings: Settings, job: JobSpec, on_note: OnNote, *, runs_here
 
     known = roles_of(settings)
     job_preview = preview(job, known, settings.cache)
-    for warning in accept_warnings(job_preview.spec):
+    source = open_fetched(job_preview.spec.repository, [job_preview.commit], settings.cache)
+    for warning in (*accept_warnings(job_preview.spec), *unseen_work_warnings(job_preview.spec, source)):
         on_note(f"Warning: {warning}")
     credentials = credentials_of(settings, known, os.environ)
     if settings.names_fleet and find_clone(job.repository):

@@ -57,6 +57,7 @@ from codeconvoy.workers.tasks.git_work.read_ledger import (
     read_pending_jobs,
     record_ledger,
 )
+from codeconvoy.workers.tasks.git_work.read_settings import with_present_check
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.git_work.workspace_series import WorkspaceSeries, oldest_first, opened_after
@@ -294,6 +295,7 @@ async def _continue(
         )
     if not over and work.follows_ref and not merges:
         over = why_surplus(ledger, is_update=work.is_update)
+    work = await with_present_check(access, task, work, view)
     if not over and not (merges and _brings_settings(work, view.base, asked)):
         over = why_unfit(view.base, asked)
     has_other_checks = work.gate is not None and bool(work.gate.other_checks)

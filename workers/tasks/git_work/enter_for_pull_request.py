@@ -25,6 +25,7 @@ from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_wor
 from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge
 from codeconvoy.workers.tasks.git_work.moving.open_reset import has_open_reset
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote
+from codeconvoy.workers.tasks.git_work.read_settings import with_present_check
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 
@@ -139,6 +140,7 @@ async def _enter_named(remote: PullRequestRemote, task: Task, work: ImportWork, 
                 return Entered(entered.view, start, remote.base_tip, is_after_merge=True)
             raise BadInput("workspace", over, "A workspace has one pull request: use another workspace")
         await remote.pull(known)
+        work = await with_present_check(access, task, work, known)
         if work.is_update or work.is_again or await has_open_reset(access, known):
             return await _merge_base(remote, task, work, asked, known)
         source = remote.source_to_merge(known, is_update=False)

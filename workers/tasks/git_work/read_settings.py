@@ -16,8 +16,9 @@ from codeconvoy.workers.git.renamed_folders import present_folder
 from codeconvoy.workers.git.source import Source, ref_tip
 from codeconvoy.workers.project_settings.choice import SettingsChoice, choose_settings
 from codeconvoy.workers.project_settings.files import SettingsFiles
+from codeconvoy.workers.result.directories import jobs_in
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
-from codeconvoy.workers.tasks.git_work.moving.plan import read_own_job
+from codeconvoy.workers.tasks.git_work.moving.plan import read_jobs, read_own_job
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 
@@ -67,6 +68,18 @@ async def read_own_spec(access: WorkspaceAccess, task: Task) -> JobSpec:
     if job is None or job.spec is None:
         raise Unavailable("projection", f"it does not show job {task.job_id} yet", "See `convoy doctor`")
     return job.spec
+
+
+async def with_present_check(
+    access: WorkspaceAccess, task: Task, work: ImportWork, view: WorkspaceView
+) -> ImportWork:
+    """Let a new job bring the check of convoy.toml to an open pull request, unless a user has given one."""
+    if not (view.has_pull_request and work.gate and work.check and task.directory == view.base.directory):
+        return work
+    jobs = jobs_in(view.name, await read_jobs(access, task, view.name))
+    specs = (await read_own_spec(access, task), *(job.spec for job in jobs if job.spec))
+    is_from_file = all(spec.given and {"check", "prepare"}.isdisjoint(spec.given.names) for spec in specs)
+    return replace(work, replaces_check=True) if is_from_file else work
 
 
 async def read_users_files(

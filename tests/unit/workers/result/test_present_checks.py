@@ -210,3 +210,22 @@ def test_no_agent_is_paid_if_the_directory_of_a_borrowed_check_is_gone(jobs):
     job = run(jobs, "", "server/b new", workspace="work", check="")
     assert job.imported is None
     assert "no longer exists" in job.reason
+
+
+@pytest.mark.node
+@pytest.mark.parametrize("named", [{}, {"workspace": "work"}], ids=str)
+def test_a_new_goal_brings_the_changed_check_to_its_pull_request(jobs, server, named):
+    first = run(jobs, "web", "web/a new", pull_request=PullRequestSpec(), **named)
+    commit(jobs.repo, STRICTER)
+    git(jobs.repo, "push", str(server), "main")
+    job = run(jobs, "web", "web/page worse", pull_request=PullRequestSpec(), **named)
+    assert job.status is JobStatus.SUCCEEDED, job.reason
+    assert texts_of(server, first.published.branch)["web/page"] == "mended"
+    assert jobs.audit().clean
+
+
+@pytest.mark.node
+def test_a_new_goal_does_not_replace_a_check_that_the_user_has_given(jobs, server):
+    named = {"pull_request": PullRequestSpec(), "workspace": "work"}
+    run(jobs, "web", "web/a new", given=OPTION, check="true", **named)
+    assert "differs from 'true'" in run(jobs, "web", "web/b new", **named).reason

@@ -64,6 +64,30 @@ def test_packed_work_is_read_while_the_agent_runs(world, monkeypatch, overlay_fi
     asyncio.run(check())
 
 
+@pytest.mark.parametrize(("overlay_files", "unsandboxed"), [(0, False), (1, False), (0, True)])
+def test_worktrees_and_clones_are_found_wherever_the_agent_can_write(
+    world, monkeypatch, overlay_files, unsandboxed
+):
+    if unsandboxed:
+        monkeypatch.setattr(sandboxes, "bubblewrap", Mock(side_effect=Unavailable("Sandbox", "missing", "")))
+    script = """
+        git worktree add -qd .trees/x; touch .trees/x/nested
+        git worktree add -qd "$TMPDIR/x"; touch "$TMPDIR/x/temporary"
+        git clone -q . ~/.cache/x; touch ~/.cache/x/home
+        mkdir .git/hooks; hook=.git/hooks/post-index-change
+        printf '#!/bin/sh\\ntouch ~/ran' > $hook; chmod +x $hook"""
+
+    async def check():
+        async with running_agent(world, script, overlay_files, unsandboxed) as (checkout, git, _):
+            before = await checkout.collect()
+            found = await find_side_work(checkout, before.edits)
+            assert sorted(file.path for file in found if file.patch) == ["home", "nested", "temporary"]
+            assert (await checkout.collect()).reads == before.reads
+            assert not (git.sandbox.home / "ran").exists()
+
+    asyncio.run(check())
+
+
 def test_the_agent_s_settings_start_no_program_and_change_no_result(world):
     settings = {
         **dict.fromkeys(("core.fsmonitor", "core.pager", "diff.external", "gpg.program"), "touch /tmp/ran #"),

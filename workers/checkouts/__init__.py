@@ -1,5 +1,5 @@
 """Directories that hold a snapshot of a workspace, and what programs have made of them.
 
 `checkouts` makes a `checkout`. `collecting` finds a program's edits in it, and `side_work` those in its
-stashes and branches. `moving` brings a checkout to a newer snapshot, and keeps the edits on top.
+stashes, branches, worktrees and clones. `moving` brings a checkout to a newer snapshot, with its edits.
 """

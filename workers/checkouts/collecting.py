@@ -143,7 +143,7 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
         # New files come last: they may be many, and nobody's work.
         for path in sorted(own, key=lambda path: (path not in work.tree.files, path)):
             stat_result = listing.files[path]
-            known = work.tree.files.get(listing.original(path))
+            known = work.tree.files.get(path)
             # A large file that is as the snapshot has it takes no room.
             known_bytes = work.tree.length(known) if known else 0
             content = reader.read(path, max(room, known_bytes) + 1)
@@ -156,7 +156,7 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
                 unchanged.add(path)
                 if time.time_ns() - stat_result.st_ctime_ns > TICK_SECONDS * 10**9:
                     work.known.note_untouched({path: stat_result})
-            elif reason := listing.why_refused(path) or reader.why_refused(path, after, content):
+            elif reason := reader.why_refused(path, after, content):
                 left_out[path] = reason
             elif reason := work.secrets.why_refused(path, content):
                 left_out[path] = reason

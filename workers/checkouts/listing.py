@@ -38,20 +38,8 @@ class Listing:
     """Files of the snapshot that are neither listed nor shared."""
     left_out: dict[str, str] = field(default_factory=dict)
     """Paths that the repository can't hold, each with the reason."""
-    work_trees: list[str] = field(default_factory=list)
-    """Folders that `git worktree add` has made, each with a final slash. They are copies of the project."""
     ignored: set[str] = field(default_factory=set)
     """Files and folders that git ignores, without the contents of these folders."""
-
-    def original(self, path: str) -> str:
-        """Return the path that a file of a linked work tree is a copy of; any other path as it is."""
-        return next((path.removeprefix(tree) for tree in self.work_trees if path.startswith(tree)), path)
-
-    def why_refused(self, path: str) -> str:
-        """Return why a file can't be proposed from where it is; empty if it can."""
-        if self.original(path) == path:
-            return ""
-        return "it is in a linked work tree, not in the checkout itself"
 
 
 def list_files(
@@ -118,7 +106,10 @@ class _Walk:
                 own = self._overlay.own_names(folder) if self._overlay else names
                 if folder and not self._tracked.has_folder(folder):
                     if _GIT in names:
-                        self._note_repository(folder)
+                        if self._is_worktree(folder):
+                            return []
+                        index = read_index(self._directory, f"{folder}/{_GIT}/index")
+                        self.want([f"{folder}/{path}" for path in index or ()])
                     if _is_environment(folder, names):
                         self.found.ignored.add(folder)
                         return []
@@ -141,14 +132,9 @@ class _Walk:
     def _is_shared(self, path: str) -> bool:
         return path not in self._differing and (path in self._tracked or self._tracked.has_folder(path))
 
-    def _note_repository(self, folder: str) -> None:
-        """Note a linked work tree, or the files that a nested repository tracks."""
-        if b"/.git/worktrees/" in (self._directory.read(f"{folder}/{_GIT}", MAX_RULES_BYTES) or b""):
-            self.found.work_trees.append(f"{folder}/")
-        else:
-            self.want(
-                [f"{folder}/{path}" for path in read_index(self._directory, f"{folder}/{_GIT}/index") or ()]
-            )
+    def _is_worktree(self, folder: str) -> bool:
+        """Return whether `git worktree add` has made a folder. `side_work` finds the edits in it."""
+        return b"/.git/worktrees/" in (self._directory.read(f"{folder}/{_GIT}", MAX_RULES_BYTES) or b"")
 
     def _classify(self, path: str, status: os.stat_result) -> bool:
         """Note a file. Returns True for a directory that is to be visited."""

@@ -1,9 +1,9 @@
-"""Asks git for the commits, branches and stashes that a program has made in its checkout."""
+"""Asks git for the commits, branches, stashes, worktrees and clones that a program has made."""
 
 import asyncio
 import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
@@ -12,6 +12,7 @@ import pygit2
 
 from codeconvoy.workers.checkouts.sandboxed_git import GitRunner, UnreadableCheckout
 from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.trees import EMPTY_TREE
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.snapshots.git_directory import current_branch, detached_head
 from codeconvoy.workers.snapshots.shared_objects import WORK_BRANCH
@@ -24,17 +25,37 @@ MOVED_COMMITS = "Your commits on snapshot"
 """The title of the commit that replaces a program's commits when its checkout moves."""
 _MAX_MESSAGE_BYTES = 64 * 1024
 _MAX_GRAPH_BYTES = 16 * 1024**2
+_WORKTREES = ".git/worktrees"
 _SIGNS_OF_USE = (".git/logs", ".git/COMMIT_EDITMSG", ".git/refs/stash")
 """Paths that show that a program has used git. With reflogs on, any commit or branch creates the first."""
 _LIST_COMMITS = r"""
+IFS= read -r folder
+cd "$folder"
+[ "$folder" = . ] || set -- --not --remotes  # what a clone has fetched is not the program's work
 head=$(git rev-list --ignore-missing -1 HEAD --)
 stashes=$(git rev-list --ignore-missing --walk-reflogs refs/stash --)
 branches=$(git for-each-ref --format='%(objectname) %(refname:lstrip=2)' refs/heads)
 printf '%s\0' "$head" "$stashes" "$branches"
 { cat; printf '%s\n' $head $stashes; echo "$branches" | cut -d ' ' -f 1; } | grep . |
-  git rev-list --ignore-missing --stdin --parents --encoding=UTF-8 --format=%B%x00 --
+  git rev-list --ignore-missing --stdin --parents --encoding=UTF-8 --format=%B%x00 "$@" --
 """
-"""Prints the fields of a `CommitGraph`. Further revisions are read from stdin."""
+"""Prints the fields of a `CommitGraph`. Its folder and further revisions are read from stdin."""
+_LIST_COPIES = r"""
+known="$(cat) $(git rev-list -100 HEAD --branches -- || :)"
+top=$(pwd -P)
+{
+  git worktree list --porcelain | sed -n 's/^worktree //p'
+  find "$top" "$HOME" "$TMPDIR" -xdev \( -name node_modules -o -name .venv -o -name .git \) -prune \
+    -name .git | sed 's,/.git$,,'
+} | sort -u | while IFS= read -r folder; do
+  [ "$folder" != "$top" ] && [ -e "$folder/.git" ] || continue
+  # The listing skips each worktree in the checkout, so that counts even if git can't read it.
+  case $folder in "$top"/*) link=$(grep -s /.git/worktrees/ "$folder/.git" || :) ;; *) link= ;; esac
+  [ "$link$(git -C "$folder" rev-list --ignore-missing --no-walk $known --)" ] || continue
+  if [ -f "$folder/.git" ]; then echo "worktree $folder"; else echo "clone $folder"; fi
+done
+"""
+"""Prints the repositories that have the commit from stdin, or a recent one of the checkout."""
 _ID = re.compile("[0-9a-f]{40}")
 _BRANCH = re.compile(f"({_ID.pattern}) (.+)")
 _COMMIT = re.compile(rb"\n?commit ([0-9a-f]{40})((?: [0-9a-f]{40})*)\n(.*)", re.DOTALL)
@@ -89,6 +110,13 @@ class CommitGraph:
                 waiting.append((commit, True))
                 waiting += ((parent, False) for parent in (*reversed(parents), replaced.get(commit, "")))
 
+    def find_fork(self, tip: str, merged: Container[str]) -> str:
+        """Return the newest of a tip and its first parents that is merged, or not the program's commit."""
+        unmerged = {name: own for name, own in self.commits.items() if name not in merged}
+        while tip in unmerged:
+            tip = next(iter(unmerged.pop(tip).parents), "")
+        return tip or EMPTY_TREE
+
 
 class OwnCommits:
     """The commits of one checkout's program."""
@@ -141,12 +169,29 @@ class OwnCommits:
         if not has_used_git:
             self._graph = CommitGraph()
             return self._graph
+        self._graph = await self.read_folder(".", deadline)
+        return self._graph
+
+    async def read_folder(self, folder: str, deadline: float) -> CommitGraph:
+        """Read the refs and commits of the checkout or of one of its copies, as `read` does."""
         borrowed = (self.snapshot, *self._history.bases.tips.values())
         revisions = (*(f"^{commit}" for commit in borrowed), *self._replaced, *self._replaced.values())
-        stdin = "".join(f"{revision}\n" for revision in revisions)
+        stdin = "".join(f"{line}\n" for line in (folder, *revisions))
         output = await self.run_git(_LIST_COMMITS, stdin, _MAX_GRAPH_BYTES, deadline)
-        self._graph = await asyncio.to_thread(CommitGraph.parse, output, self._history.store.repo)
-        return self._graph
+        return await asyncio.to_thread(CommitGraph.parse, output, self._history.store.repo)
+
+    async def find_copies(self, deadline: float, *, is_thorough: bool) -> Mapping[str, str]:
+        """Return the folders of the project's other worktrees and clones in the sandbox, with their names.
+
+        A clone leaves no sign in the checkout, so only a thorough search looks for one without a worktree.
+        """
+        with Directory(self._path) as directory:
+            has_worktrees = directory.blocking_path(_WORKTREES) == _WORKTREES
+        if not (has_worktrees or (is_thorough and self._git and self._repositories.is_on_disk)):
+            return {}
+        output = await self.run_git(_LIST_COPIES, self._history.store.first, _MAX_GRAPH_BYTES, deadline)
+        names = filter(None, output.decode(errors="replace").split("\n"))
+        return {name.partition(" ")[2]: name for name in names}
 
     @property
     def messages(self) -> Sequence[str]:

@@ -1,13 +1,13 @@
-"""Finds work that a checkout's files lack because a program has used stashes or branches.
+"""Finds work that a checkout's files lack because a program has used stashes, branches, worktrees or clones.
 
-Only the files are proposed. They lack the program's work if that is in a stash or on another branch.
+Only the files are proposed. git compares each other place with the commit from which it has forked.
 """
 
 import asyncio
 import io
 import os
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import pygit2
@@ -21,14 +21,32 @@ from codeconvoy.workers.git.trees import EMPTY_TREE
 from codeconvoy.workers.merge.object_store import GIT_MODES, ObjectStore, object_store
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
+from codeconvoy.workers.snapshots.path_rules import stays_inside
 from codeconvoy.workers.snapshots.update import FileChange
 
 _MAX_BYTES = 100_000_000
-"""The limit on the contents of all stashes and branches together."""
+"""The limit on the contents of all places together."""
 _MIN_CHANGE_BYTES = 1_000
 """Each changed path counts as at least this much, which limits their number."""
 _SHOW_CHANGES = r"""
-read -r old new
+read -r old new folder
+excludes=$PWD/.git/info/exclude
+cd "$folder"
+if [ "$new" = files ]; then
+  # With an index and objects of its own, `git add` changes nothing in the program's repository.
+  scratch=$(mktemp -d)
+  trap 'rm -rf "$scratch"' EXIT
+  index=$(git rev-parse --git-dir)/index
+  export GIT_ALTERNATE_OBJECT_DIRECTORIES="$(git rev-parse --git-path objects)"
+  export GIT_INDEX_FILE="$scratch/index" GIT_OBJECT_DIRECTORY="$scratch"
+  if [ -f "$index" ]; then
+    cp -p "$index" "$scratch"
+    git -c core.excludesFile="$excludes" add --all
+    new=$(git write-tree)
+  else  # nothing is checked out
+    new=$(git rev-parse -q --verify HEAD) || exit 0
+  fi
+fi
 git diff-tree -r -z --ignore-submodules=none "$old" "$new" --
 printf '\0\0'
 git diff-tree -r --ignore-submodules "$old" "$new" -- | cut -d ' ' -f 3,4 | tr ' ' '\n' | sort -u |
@@ -40,28 +58,37 @@ _MODES = {b"%06o" % number: mode for mode, number in GIT_MODES.items()}
 
 
 class _Range(NamedTuple):
-    """Two commits whose difference is work in a stash or on a branch."""
+    """Two commits whose difference is work. `new` may also be "files", for those in the folder."""
 
     place: str
     old: str
     new: str
+    folder: str
 
 
-async def find_side_work(checkout: Checkout, edits: Collection[FileChange]) -> Sequence[LeftOut]:
-    """Return each edit of a stash or of another branch that the files lack, with its patch.
+async def find_side_work(
+    checkout: Checkout, edits: Collection[FileChange], *, is_thorough: bool = True
+) -> Sequence[LeftOut]:
+    """Return each edit of a stash, branch, worktree or clone that the files lack, with its patch.
 
-    Whatever git can't read in time is named without a patch.
+    Whatever git can't read in time is named without a patch. For `is_thorough`, see `find_copies`.
     """
     deadline = asyncio.get_running_loop().time() + checkout.commits.timeout_seconds
     room = _MAX_BYTES
     try:
-        graph = await checkout.commits.read(deadline)
+        graphs = {".": await checkout.commits.read(deadline)}
+        copies = await checkout.commits.find_copies(deadline, is_thorough=is_thorough)
     except UnreadableCheckout as error:
         return (_left_out(checkout, ".git", str(error)),)
     missing: dict[tuple[str, Entry | None], LeftOut] = {}
-    for place, old, new in _ranges(graph):
+    for folder, place in copies.items():
         try:
-            output = await checkout.commits.run_git(_SHOW_CHANGES, f"{old} {new}\n", room, deadline)
+            graphs[folder] = await checkout.commits.read_folder(folder, deadline)
+        except UnreadableCheckout as error:
+            missing[place, None] = _left_out(checkout, place, str(error))
+    for place, old, new, folder in _ranges(graphs, copies):
+        try:
+            output = await checkout.commits.run_git(_SHOW_CHANGES, f"{old} {new} {folder}/\n", room, deadline)
             room -= len(output)
             missing |= await asyncio.to_thread(_find_unapplied, checkout, edits, place, output)
         except UnreadableCheckout as error:
@@ -71,21 +98,29 @@ async def find_side_work(checkout: Checkout, edits: Collection[FileChange]) -> S
     return tuple(missing.values())
 
 
-def _ranges(graph: CommitGraph) -> Iterator[_Range]:
+def _ranges(graphs: Mapping[str, CommitGraph], copies: Mapping[str, str]) -> Iterator[_Range]:
+    merged = set(graphs["."].ancestry(graphs["."].head, {}))
+    seen = set[tuple[str, str]]()
+    for folder, graph in graphs.items():
+        if folder in copies:
+            fork = graph.find_fork(graph.head, merged)
+            seen.add((fork, graph.head))  # the files are a newer version of their branch
+            yield _Range(copies[folder], fork, "files", folder)
+    for folder, graph in graphs.items():
+        for place, old, new in _ranges_of_refs(graph, merged):
+            if old != new and (old, new) not in seen:  # worktrees share their refs
+                seen.add((old, new))
+                yield _Range(f"{place} of {copies[folder]}" if folder in copies else place, old, new, folder)
+
+
+def _ranges_of_refs(graph: CommitGraph, merged: Collection[str]) -> Iterator[tuple[str, str, str]]:
     for number, stash in enumerate(graph.stashes):
         place = f"stash@{{{number}}}"
         parents = graph.commits[stash].parents if stash in graph.commits else ()
-        yield from (_Range(place, head, stash) for head in parents[:1])
-        yield from (_Range(place, EMPTY_TREE, untracked) for untracked in parents[2:])
-    unmerged = graph.commits.keys() - graph.ancestry(graph.head, {})
+        yield from ((place, head, stash) for head in parents[:1])
+        yield from ((place, EMPTY_TREE, untracked) for untracked in parents[2:])
     for name, tip in graph.branches.items():
-        fork = tip
-        walked = set[str]()
-        while fork in unmerged and fork not in walked:
-            walked.add(fork)
-            fork = next(iter(graph.commits[fork].parents), EMPTY_TREE)
-        if fork != tip:
-            yield _Range(f"branch {name}", fork, tip)
+        yield f"branch {name}", graph.find_fork(tip, merged), tip
 
 
 def _parse_changes(output: bytes) -> Iterator[tuple[bytes, FileChange]]:
@@ -127,6 +162,9 @@ def _find_unapplied(
             # git prints a blob once, however many paths hold it.
             if (room := room - max(len(both), _MIN_CHANGE_BYTES)) < 0:
                 raise UnreadableCheckout("it is too large to be read")
+            is_link = change.after is not None and change.after.mode is Mode.SYMLINK
+            if is_link and not stays_inside(path, change.content or b""):
+                continue  # such as a worktree's link to the checkout's node_modules, which could never land
             if path not in secrets.paths and not _is_applied(checkout, edited.get(path), base, change):
                 patch = b"" if secrets.why_refused(path, both) else _patch(store, base, change)
                 missing[path, change.after] = _left_out(checkout, path, f"in {place}", patch)

@@ -191,6 +191,11 @@ class Sandbox:
         return self.root / places.CHECKOUT
 
     @property
+    def checkout_inside(self) -> str:
+        """The checkout, as programs see it."""
+        return self.checkout_path if self.is_isolated else str(self.checkout)
+
+    @property
     def home(self) -> Path:
         """The home directory, as this process reaches it. See `checkout`."""
         return self.root / places.HOME
@@ -221,7 +226,7 @@ class Sandbox:
 
         A relative path starts from this folder of the checkout. Open the result only with `Directory`.
         """
-        checkout = self.checkout_path if self.is_isolated else str(self.checkout)
+        checkout = self.checkout_inside
         home = inside(places.HOME, self._stage)
         temporary = inside(places.TEMPORARY, self._stage)
         start, _, rest = path.partition("/")

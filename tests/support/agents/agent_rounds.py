@@ -141,6 +141,7 @@ class Agent:
         program: Any = SimpleNamespace(preset=presets()["claude-code"], starts_over=False, can_resume=True)
         sandbox = SimpleNamespace(
             home=session.parents[3],
+            checkout_inside=str(directory),
             add_to_library=self._add_to_library,
             in_thread=asyncio.to_thread,
         )

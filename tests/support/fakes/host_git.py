@@ -16,11 +16,18 @@ class HostGit:
 
     async def run(self, script, stdin, limit, read_only):
         self.runs += 1
+        outside = self.checkout.parent / "outside"  # stands for the sandbox's home and /tmp
+        outside.mkdir(exist_ok=True)
         result = await run_program_async(
             ["sh", "-ec", script],
             WAIT_SECONDS,
             given=stdin.encode(),
-            environment={"PATH": os.environ["PATH"], **GIT_VARIABLES},
+            environment={
+                "PATH": os.environ["PATH"],
+                "HOME": str(outside),
+                "TMPDIR": str(outside),
+                **GIT_VARIABLES,
+            },
             directory=str(self.checkout),
         )
         if result.status or len(result.stdout) > limit:

@@ -363,14 +363,14 @@ class EditRound:
             logger.exception("the draft of task %s is stored as its agent left it", self.task.task_id)
             return Reconciled(collected, (), (), (), UndoNotice())
 
-    async def collect_draft(self) -> StoredResult:
+    async def collect_draft(self, *, is_last: bool = False) -> StoredResult:
         # The conversation comes first: it must not report an edit that the files lack.
         session = await asyncio.to_thread(self.run.conversation.read, self.others.known)
         proposed = self._proposed
         left_out: tuple[LeftOut, ...] = ()
         objection = self._state.objection
         if proposed is None:
-            collected, left_out = await collect_unfinished(self.checkout)
+            collected, left_out = await collect_unfinished(self.checkout, is_last)
             reconciled = await self._reconcile_draft(collected)
             proposed = await self._proposer.propose(reconciled)
             if reconciled.questions:
@@ -396,7 +396,7 @@ class EditRound:
     async def _store_draft(self) -> None:
         if self._proposed is None and not (self.run.has_started and self._stores_failure):
             return  # the earlier draft stays
-        draft = await self.collect_draft()
+        draft = await self.collect_draft(is_last=True)
         writer = self.tools.writer
         try:
             await writer.store_draft(draft)

@@ -140,10 +140,10 @@ def protected_edits(task: Task, collected: Collected) -> Objection | None:
     return Objection(reason, messages.protected_message(named), is_final=True)
 
 
-def unapplied_work(files: Sequence[LeftOut]) -> Objection:
+def unapplied_work(files: Sequence[LeftOut], command: str) -> Objection:
     named = messages.listed([f"{file.path} ({file.reason})" for file in files])
-    reason = f"it left edits outside its working tree: {_brief(named, len(files))}"
-    return Objection(reason, messages.side_work_message(named), is_final=True)
+    reason = f"it left edits outside its checkout: {_brief(named, len(files))}"
+    return Objection(reason, messages.side_work_message(named, command), is_final=True, is_given_once=True)
 
 
 def undoes_others(undoings: Sequence[Undoing]) -> Objection:

@@ -1,9 +1,12 @@
 """Gives an agent a text that is too long for a message, as a read-only file outside its checkout."""
 
 import logging
+import shlex
+from collections.abc import Sequence
 
 from codeconvoy.schemas.excerpts import without_colours
 from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 
 logger = logging.getLogger(__name__)
@@ -22,11 +25,19 @@ async def attach_diffs(sandbox: Sandbox, diffs: str) -> str:
     return await _attach(sandbox, name, diffs, "If you need them, the whole diffs of these files are in")
 
 
-async def _attach(sandbox: Sandbox, name: str, text: str, introduction: str) -> str:
+async def attach_patches(sandbox: Sandbox, files: Sequence[LeftOut]) -> str:
+    """Replace the file with the edits that a checkout lacks, and return the command that applies it."""
+    patch = b"".join(file.patch for file in files)
+    command = f"git -C {shlex.quote(sandbox.checkout_inside)} apply"
+    return await _attach(sandbox, "your-edits.patch", patch, f"To bring them into your checkout: {command}")
+
+
+async def _attach(sandbox: Sandbox, name: str, text: str | bytes, introduction: str) -> str:
     if not text:
         return ""
+    content = text.encode(errors="replace") if isinstance(text, str) else text
     try:
-        path = await sandbox.in_thread(sandbox.add_to_library, name, text.encode(errors="replace"))
+        path = await sandbox.in_thread(sandbox.add_to_library, name, content)
     except OSError as error:  # the message has the lines that matter, so the agent can go on
         logger.warning("%s was not attached: %s", name, error)
         return ""

@@ -7,13 +7,13 @@ import msgspec
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Consistency
-from codeconvoy.schemas.proposals import Proposed, StoredResult
+from codeconvoy.schemas.proposals import IGNORED, Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.campaigns.examples import read_example
 from codeconvoy.workers.checkouts.checkouts import file_change, has_landed
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
 from codeconvoy.workers.coding.rounds.handover import Handover, MergeMessage, describe_changes
-from codeconvoy.workers.coding.rounds.output_file import attach_output
+from codeconvoy.workers.coding.rounds.output_file import attach_output, attach_patches
 from codeconvoy.workers.coding.rounds.round_state import RoundState
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.example_message import example_message
@@ -101,7 +101,9 @@ class RoundOpening:
         objection = stored.objection.removeprefix(confirm).strip()
         # The next draft holds the merged files. Unlike markers, they don't show that nobody has read them.
         self._state.objection = paragraphs(confirm, self._state.objection, objection)
-        return paragraphs(request, resolve, objection, messages.lost_message(stored.left_out), self.news)
+        kept = [file for file in stored.left_out if file.reason != IGNORED]
+        lost = messages.lost_message(stored.left_out, await attach_patches(self._run.sandbox, kept))
+        return paragraphs(request, resolve, objection, lost, self.news)
 
     async def _hand_over(self, stored: StoredResult, draft: Proposed, *, is_sent_back: bool) -> MergeMessage:
         """Explain how the files differ from those that the agent has left."""

@@ -30,7 +30,7 @@ from codeconvoy.workers.coding.rounds.judgement import (
     undoes_others,
 )
 from codeconvoy.workers.coding.rounds.others_work import Reconciled
-from codeconvoy.workers.coding.rounds.output_file import attach_diffs, attach_output
+from codeconvoy.workers.coding.rounds.output_file import attach_diffs, attach_output, attach_patches
 from codeconvoy.workers.coding.rounds.report_pictures import ReportPictures
 from codeconvoy.workers.coding.rounds.reporting import report_after
 from codeconvoy.workers.coding.rounds.round_state import READ_SECONDS, RoundState
@@ -190,7 +190,7 @@ class TurnJudge:
         if reconciled.questions:
             return undoes_others(reconciled.questions)
         if side_work:
-            return unapplied_work(side_work)
+            return unapplied_work(side_work, await attach_patches(self._run.sandbox, side_work))
         return await asyncio.to_thread(
             judge_edits, self._task, self._state.work, ended, self._checkout, collected
         )

@@ -139,7 +139,7 @@ class AgentRun:
         message = message or description
         preset = self.program.preset
         turns = ObjectedTurns()
-        while turns.failed < MAX_TURNS:
+        while turns.failed < MAX_TURNS and not turns.is_unheeded:
             usage = self.usage
             began = time.monotonic()
             is_first_turn = not self.has_started

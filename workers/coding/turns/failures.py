@@ -24,6 +24,8 @@ class Objection:
     """The description for the agent."""
     is_final: bool = False
     """If the agent does not correct it in this round, no further round is paid for."""
+    is_given_once: bool = False
+    """If the next turn ends with the same reason, the round ends."""
     is_fault: bool = True
     """False for a notice that the agent may leave as it is. Its turn does not count as failed."""
     check_cause: str = ""
@@ -59,11 +61,16 @@ class ObjectedTurns:
 
     failed: int = 0
     """The number of turns whose objection was a fault."""
+    is_unheeded: bool = False
+    """An objection that is given once still holds after the next turn."""
+    _last_reason: str = ""
     _denied: dict[str, None] = field(default_factory=dict)
     """The tools that the agent was not allowed to use, in the order of their first refusal."""
     _has_worked: bool = False
 
     def add(self, objection: Objection, turn: Ended) -> None:
+        self.is_unheeded = objection.is_given_once and objection.reason == self._last_reason
+        self._last_reason = objection.reason
         self._denied |= dict.fromkeys(turn.progress.denied)
         if not objection.lacks_work:
             self._has_worked = True

@@ -128,8 +128,11 @@ def start_over_message(task: Task) -> str:
     return "".join(f"An earlier try was not accepted: {why}" for why in task.feedback[-1:])
 
 
-def lost_message(files: Sequence[LeftOut]) -> str:
+def lost_message(files: Sequence[LeftOut], command: str) -> str:
+    """Name the edits that a new checkout lacks. The command, if any, applies those that were stored."""
     named = listed(with_reasons({file.path: file.reason for file in files}))
+    if command:
+        return f"Your checkout is new, and lacks your edits of these files: {named}.\n{command}"
     if files:
         return f"Your edits of these files could not be stored, and are gone: {named}"
     return ""
@@ -344,11 +347,12 @@ def secret_message(named: str) -> str:
     )
 
 
-def side_work_message(named: str) -> str:
+def side_work_message(named: str, command: str) -> str:
     return (
-        f"Apply those of these edits that the task needs, since only your working tree is merged: {named}. "
-        "Then remove each of these stashes and branches, with `git stash drop` or "
-        "`git branch -D`. If git can't read the repository, repair or delete `.git`."
+        f"Bring over those of these edits that the task needs, since only the files of your checkout are "
+        f"merged: {named}.\n{command}\nThen remove each of these places: `git worktree remove --force` and "
+        "`git branch -D`, `git stash drop`, or `rm -rf` for a clone. If git can't read one, copy its edits "
+        "by hand, and repair or delete its `.git`."
     )
 
 

@@ -21,7 +21,7 @@ CASES = {
         {"sub/a", "sub/b", "sub/.gitignore"},
         {".gitmodules"},
     ),
-    "a linked work tree": ("git worktree add trees/x; echo 2 > trees/x/a", set(), {"trees/x/a"}),
+    "a linked work tree": ("git worktree add trees/x; echo 2 > trees/x/a", set(), set()),
     "a package named venv": ("mkdir -p src/venv; touch src/venv/x.py", {"src/venv/x.py"}, set()),
     "a virtual environment": (
         "mkdir -p src/venv; cd src/venv; touch x.py pyvenv.cfg; git add .",

@@ -1,6 +1,7 @@
 """The rounds of an agent's task: what it knows from earlier ones, and what outages leave of them."""
 
 import asyncio
+import subprocess
 from pathlib import Path
 from shutil import rmtree
 from types import SimpleNamespace
@@ -309,6 +310,36 @@ def test_an_agent_that_keeps_its_stash_is_sent_back_and_then_fails(tmp_path):
     with pytest.raises(AgentError, match=r"half \(in stash@\{0\}\).*--diff"):
         asyncio.run(work.complete(None))
     assert "git stash drop" in work.run.told
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("make", ["git worktree add", "git clone ."])
+def test_work_elsewhere_is_named_once_and_a_retry_can_apply_it(tmp_path, make):
+    agent, work = begin_after(
+        tmp_path, f"{make} ../outside/w; printf '\\351\\n' > ../outside/w/code; touch plan"
+    )
+    turns = []
+    work.run.script = turns.append
+    with pytest.raises(AgentError, match=r"outside its checkout: code \(in \w+ /.*/w\).*--diff") as raised:
+        asyncio.run(work.complete(None))
+    assert (len(turns), raised.value.retryable) == (2, False)
+    assert f"git -C {work.checkout.path} apply /library/your-edits.patch\n" in work.run.told
+    work.tools.redact = str
+    work.tools.writer = SimpleNamespace(
+        record=lambda task, payload: agent.world.record(payload, task.task_id)
+    )
+    agent.former = asyncio.run(work.collect_draft(is_last=True))
+    rmtree(tmp_path / "outside")
+    agent.library.clear()
+
+    def apply(root):
+        subprocess.run(
+            ["git", "apply"], input=agent.library["/library/your-edits.patch"], cwd=root, check=True
+        )
+
+    assert agent.do_round(apply) is AnswerKind.LANDED
+    assert "lacks your edits of these files: code (in " in agent.told
+    assert (agent.content("code"), agent.content("plan")) == (b"\351\n", b"")
 
 
 @pytest.mark.parametrize(

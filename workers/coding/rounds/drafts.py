@@ -191,7 +191,7 @@ async def _store_within(
 
 
 async def collect_unfinished(
-    checkout: Checkout, is_last: bool = True
+    checkout: Checkout, *, is_last: bool = True
 ) -> tuple[Collected, tuple[LeftOut, ...]]:
     """Return the edits of an agent that has failed, and patches of those that can't be proposed."""
     collected = await checkout.collect(MAX_DRAFT_BYTES)

@@ -370,7 +370,7 @@ class EditRound:
         left_out: tuple[LeftOut, ...] = ()
         objection = self._state.objection
         if proposed is None:
-            collected, left_out = await collect_unfinished(self.checkout, is_last)
+            collected, left_out = await collect_unfinished(self.checkout, is_last=is_last)
             reconciled = await self._reconcile_draft(collected)
             proposed = await self._proposer.propose(reconciled)
             if reconciled.questions:

@@ -375,6 +375,8 @@ class EditRound:
             proposed = await self._proposer.propose(reconciled)
             if reconciled.questions:
                 objection = paragraphs(objection, reconciled.notice.stored)
+        newer = {file.path for file in left_out}
+        unapplied = [file for file in self._state.unseen.unapplied if file.path not in newer]
         writer = self.tools.writer
         redact = self.tools.redact
         script = self._state.script
@@ -385,7 +387,7 @@ class EditRound:
             is_draft=True,
             session=session,
             objection=clean_text(objection, redact, MAX_OBJECTION_CHARS),
-            left_out=(*left_out, *self._state.unseen.ignored),
+            left_out=(*left_out, *unapplied, *self._state.unseen.ignored),
             named_files=self._state.unseen.named,
             is_unjudged=self._is_unjudged,
             is_uncorrected=self.run.is_uncorrected,

@@ -4,8 +4,9 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.excerpts import group_paths
+from codeconvoy.schemas.excerpts import first_names, group_paths
 from codeconvoy.schemas.proposals import IGNORED, MAX_EDITS, LeftOut, Proposed, StoredResult
+from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.collecting import Collected
@@ -16,6 +17,7 @@ MAX_IGNORED_FILES = 200
 MAX_IGNORED_BYTES = 4_000_000
 """The most that a draft holds of ignored files. Those that don't fit are only named."""
 MAX_UNGROUPED_PATHS = 20
+_NAMED_PATHS = 3
 
 
 class UnseenFiles:
@@ -27,6 +29,9 @@ class UnseenFiles:
         """The files that a notice has named to the agent."""
         self.ignored: tuple[LeftOut, ...] = ()
         """The ignored files for the draft, including those of earlier rounds, whose checkouts are gone."""
+        self.unapplied: Sequence[LeftOut] = ()
+        """Patches of earlier rounds, such as a worktree's, whose files the agent has not edited since."""
+        self._earlier_patches: Sequence[LeftOut] = ()
         self._earlier_new: Sequence[str] = ()
         self._earlier_ignored: Sequence[LeftOut] = ()
         self._earlier_dropped: Sequence[str] = ()
@@ -35,6 +40,7 @@ class UnseenFiles:
     def continue_draft(self, stored: StoredResult) -> None:
         draft = stored.proposal.payload
         self.named = stored.named_files
+        self._earlier_patches = [file for file in stored.left_out if file.patch and file.reason != IGNORED]
         if isinstance(draft, Proposed) and isinstance(draft.result, Worked):
             ignored = draft.result.ignored_files
             self._earlier_ignored = [file for file in stored.left_out if file.path in ignored]
@@ -97,9 +103,23 @@ class UnseenFiles:
         new_files = sorted(filter(is_in_project, new))[:MAX_EDITS]
         dropped = {stored_name(checkout, path) for path in checkout.find_dropped(collected, set(listed))}
         dropped.update(path for path in self._earlier_dropped if not (path in kept or is_in_project(path)))
+        self.unapplied = [file for file in self._earlier_patches if file.path not in edits]
         return replace(
             result,
+            report=self._add_caveat(result.report),
             new_files=tuple(new_files),
             ignored_files=tuple(kept),
             dropped_output=tuple(group_paths(dropped, MAX_UNGROUPED_PATHS)[:MAX_IGNORED_FILES]),
         )
+
+    def _add_caveat(self, report: AgentReport | None) -> AgentReport | None:
+        """Name the unapplied patches in the first caveat, in place of that of the previous round."""
+        if not self._earlier_patches:
+            return report
+        report = (report or AgentReport()).without(_describe_unapplied(self._earlier_patches))
+        return replace(report, caveats=(*_describe_unapplied(self.unapplied), *report.caveats))
+
+
+def _describe_unapplied(files: Sequence[LeftOut]) -> tuple[str, ...]:
+    names = first_names(sorted({file.path for file in files}), _NAMED_PATHS)
+    return (f"Earlier edits of {names} are left out: the agent did not apply them.",) if files else ()

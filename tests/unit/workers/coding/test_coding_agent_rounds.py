@@ -314,7 +314,8 @@ def test_an_agent_that_keeps_its_stash_is_sent_back_and_then_fails(tmp_path):
 
 @pytest.mark.extended
 @pytest.mark.parametrize("make", ["git worktree add", "git clone ."])
-def test_work_elsewhere_is_named_once_and_a_retry_can_apply_it(tmp_path, make):
+@pytest.mark.parametrize("applies", [True, False])
+def test_work_elsewhere_is_named_once_and_a_retry_applies_or_reports_it(tmp_path, make, applies):
     agent, work = begin_after(
         tmp_path, f"{make} ../outside/w; printf '\\351\\n' > ../outside/w/code; touch plan"
     )
@@ -337,9 +338,20 @@ def test_work_elsewhere_is_named_once_and_a_retry_can_apply_it(tmp_path, make):
             ["git", "apply"], input=agent.library["/library/your-edits.patch"], cwd=root, check=True
         )
 
-    assert agent.do_round(apply) is AnswerKind.LANDED
+    if not applies:  # a second failure must not drop the patch
+        again = agent.begin(lambda root: None)
+        again.tools.redact = str
+        again.tools.writer = work.tools.writer
+        asyncio.run(again.complete(agent.former))
+        agent.former = asyncio.run(again.collect_draft(is_last=True))
+    assert agent.do_round(apply if applies else lambda root: None) is AnswerKind.LANDED
     assert "lacks your edits of these files: code (in " in agent.told
-    assert (agent.content("code"), agent.content("plan")) == (b"\351\n", b"")
+    caveats = agent.former.proposal.payload.result.report.caveats
+    if applies:
+        assert (agent.content("code"), agent.content("plan")) == (b"\351\n", b"")
+        assert caveats == ()
+    else:
+        assert caveats == ("Earlier edits of code are left out: the agent did not apply them.",)
 
 
 @pytest.mark.parametrize(

@@ -40,7 +40,7 @@ def judge_edits_of(
         return content(tree.files.get(path))
 
     files = [EditedFile(edit.path, content(edit.before), edit.content) for edit in edits]
-    judgement = judge_files(files, setup.check, setup.directory, read)
+    judgement = judge_files(files, setup.check, setup.directory, read, tree.files)
     if task is None or (quota := task.terms.quota) is None:
         return judgement
     silenced = find_silencing(files, quota.finder.command, quota.finder.directory, read)

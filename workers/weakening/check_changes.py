@@ -1,6 +1,7 @@
 """Finds the edits that alter a check or a finder: of the files that its command runs, and of tools' settings.
 
-No script is interpreted. So any edit of a Makefile is named, and a script that only a Makefile runs is not.
+No script is interpreted. So any edit of a Makefile is named, except for a new target, and a script that only
+a Makefile runs is not.
 """
 
 import configparser
@@ -8,8 +9,9 @@ import json
 import posixpath
 import re
 import tomllib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from fnmatch import fnmatchcase
+from posixpath import basename, dirname
 
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.named_checks import ProjectCheck, check_commands
@@ -37,18 +39,24 @@ _CONFIGURATION = re.compile(
     r"|\s(?:-[cp]|--project)[ =]+(?=\S+\.(?:toml|ini|cfg|json|ya?ml|[cm]?[jt]s)\b))" + _WORD
 )
 _ENTERED_FOLDER = re.compile(rf"\b(?:cd|pushd) +{_WORD}")
+_MANIFESTS = gather(lambda ecosystem: (*ecosystem.manifests, *ecosystem.further_manifests))
+_BEFORE_STATEMENT = re.compile(r"(?<!\\)\n(?!\t| *(?:ifn?(?:eq|def)|else|endif)\b)")
+"""Splits a Makefile. A rule keeps its recipe, which conditions may interrupt."""
+_PLAIN_RULE = re.compile(r"(\w[\w-]*) *:(?:[\w ./-]|\$\(\w+\))*(?:[#;].*)?(?:\n\t.*)*")
+_PHONY = re.compile(r"(?m)\n?^\.PHONY *:((?:[\w \t./-]|\\\n)*)$(?!\n\t|\n *if)")
 
 
 def changed_check(
-    check: ProjectCheck, directory: str, files: Sequence[EditedFile], read: Read
+    check: ProjectCheck, directory: str, files: Sequence[EditedFile], read: Read, paths: Collection[str] = ()
 ) -> list[CheckFinding]:
-    """Return the edited files that are part of a check. `read` returns the files that are not edited."""
+    """Return the edited files that are part of a check. `read` and `paths` are from before the edits."""
     command = "\n".join(check_commands(check).values())
     purposes = {Purpose.TESTS, Purpose.TASKS} if _is_indirect(command) else {Purpose.TESTS}
     rows = [row for row in _named_by(command) if row.purpose is not Purpose.SEARCH]
     rows += [row for row in _SETTINGS_FILES if check and row.purpose in purposes]
-    paths = _changed_files(command, directory, files, [_OWN_SETTINGS, *rows], read)
-    return [CheckFinding(kind=FindingKind.CHECK, name=path) for path in paths]
+    files = _join_moves(command, directory, files, read, paths)
+    changed = _changed_files(command, directory, files, [_OWN_SETTINGS, *rows], read)
+    return [CheckFinding(kind=FindingKind.CHECK, name=path) for path in changed]
 
 
 def changed_finder(finder: str, directory: str, files: Sequence[EditedFile], read: Read) -> list[str]:
@@ -80,6 +88,49 @@ def _is_indirect(command: str) -> bool:
     return any(scripts) or any(row.purpose is Purpose.TASKS for row in _named_by(command))
 
 
+def _join_moves(
+    command: str, directory: str, files: Sequence[EditedFile], read: Read, paths: Collection[str]
+) -> list[EditedFile]:
+    """Treat a package's files as edited at their new place, if all have moved and it is still listed."""
+    edits = {file.path: file for file in files}
+    top = [posixpath.join(directory, name) for name in _MANIFESTS]
+    deleted = {file.path for file in files if file.after is None}
+    manifests = [path for path in edits if basename(path) in _MANIFESTS and path not in top]
+    arrived = [dirname(path) for path in manifests if edits[path].before is None]
+    for old in sorted(set(map(dirname, deleted.intersection(manifests)))):
+        new = max(arrived, key=lambda folder: basename(folder) == basename(old), default="")
+        moves = {path: new + path.removeprefix(old) for path in paths if path.startswith(f"{old}/")}
+        is_whole = moves.keys() <= deleted and edits.keys() >= {*moves, *moves.values()}
+        was_listed = _is_listed(old, directory, command, map(read, top))
+        edited_top = (edits[path].after if path in edits else read(path) for path in top)
+        if is_whole and (not was_listed or _is_listed(new, directory, command, edited_top)):
+            edits |= {to: edits[to]._replace(before=edits.pop(path).before) for path, to in moves.items()}
+    return list(edits.values())
+
+
+def _is_listed(folder: str, directory: str, command: str, manifests: Iterable[bytes | None]) -> bool:
+    """Return whether a word such as `packages/*` names a folder, or one above it."""
+    text = b" ".join(filter(None, manifests)).decode(errors="replace")
+    words = re.findall(r"\w[\w.*-]*(?:/[\w.*-]+)*", f"{command} {text}")
+    return any(fnmatchcase(f"{folder}/", posixpath.join(directory, word, "*")) for word in words)
+
+
+def _only_adds_targets(command: str, path: str, before: bytes | None, after: bytes | None) -> bool:
+    """Return whether a Makefile has only got rules that nothing asks for. An included file might."""
+    old, new = (b"\n".join(_without_comments(text) or ()).decode("latin-1") for text in (before, after))
+    if re.search(r"(?m)^ *[-s]?include (?!\.env$)|RECIPEPREFIX", old):
+        return False
+    without_recipes = re.sub(r"(?<!\\)\n\t(?:\\\n|.)*", "", old)
+    used = re.findall(r"[\w*.-]+", f"{command} {path} {without_recipes}".replace("%", "*"))
+    earlier, later = (_BEFORE_STATEMENT.split(_PHONY.sub("", text).strip()) for text in (old, new))
+    rules = [rule for rule in map(_PLAIN_RULE.fullmatch, later) if rule]
+    added = [rule[0] for rule in rules if not any(fnmatchcase(rule[1], word) for word in used)]
+    if not added or added[0] == rules[0][0]:  # the first rule is the default target
+        return False
+    old_phony, new_phony = (set(" ".join(_PHONY.findall(text)).split()) for text in (old, new))
+    return old_phony <= new_phony and earlier == [statement for statement in later if statement not in added]
+
+
 def _changed_files(
     command: str, directory: str, files: Sequence[EditedFile], rows: Sequence[SettingsFile], read: Read
 ) -> list[str]:
@@ -97,6 +148,8 @@ def _changed_files(
     configuration = resolve(_CONFIGURATION.findall(command)) - resolve(["."])
 
     def is_changed(file: EditedFile) -> bool:
+        if file.path.endswith(("Makefile", "makefile")) and _only_adds_targets(command, *file):
+            return False
         if describing := [row for row in rows if re.search(rf"(?:^|/)(?:{row.name})\Z", file.path)]:
             return any(_alters(row, file, read) for row in describing)
         if file.path in scripts:  # tests are judged one by one, and more may be added
@@ -131,15 +184,13 @@ def _without_comments(content: bytes | None) -> list[bytes] | None:
     """Return a file's lines without comments; None if it is absent. Even an empty file may hide settings."""
     lines = (content or b"").splitlines()
     code = [line.rstrip() for line in lines if not re.match(rb"\s*(?:#(?!!)|//|$)", line)]
-    if content is None:
-        return None
-    return code
+    return None if content is None else code
 
 
 def _parse(path: str, text: str) -> object:
-    if path.endswith((".toml", ".json")):
-        if path.endswith(".toml"):
-            return tomllib.loads(text)
+    if path.endswith(".toml"):
+        return tomllib.loads(text)
+    if path.endswith(".json"):
         return json.loads(text)
     parser = configparser.RawConfigParser(strict=False)
     parser.read_string(text)

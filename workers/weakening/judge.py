@@ -1,6 +1,6 @@
 """Judges a change by its files alone: before it is proposed, and again at the gate."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from codeconvoy.schemas.findings import CheckFinding
@@ -28,7 +28,9 @@ class Judgement:
         return [*self.tests.findings, *self.check]
 
 
-def judge_files(files: Sequence[EditedFile], check: ProjectCheck, directory: str, read: Read) -> Judgement:
+def judge_files(
+    files: Sequence[EditedFile], check: ProjectCheck, directory: str, read: Read, paths: Collection[str] = ()
+) -> Judgement:
     """Compare the tests and the check before and after some edits.
 
     Args:
@@ -36,9 +38,10 @@ def judge_files(files: Sequence[EditedFile], check: ProjectCheck, directory: str
         check: the workspace's check; empty if it has none.
         directory: the folder in which the check starts.
         read: returns the other files, as far as they are at hand.
+        paths: all paths before the edits, if they are known.
     """
     files = [file for file in files if file.before != file.after]
-    findings = changed_check(check, directory, files, read)
+    findings = changed_check(check, directory, files, read, paths)
     contents = {file.path: file.after for file in files}
     edits = {digest_of(part.name, repr(contents[part.name])): part.name for part in findings}
     return Judgement(compare_tests(files), findings, edits)

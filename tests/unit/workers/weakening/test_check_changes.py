@@ -1,5 +1,8 @@
 """Which edits alter what a check runs."""
 
+import json
+from posixpath import join
+
 import pytest
 
 from codeconvoy.workers.weakening.by_diff import EditedFile
@@ -117,3 +120,99 @@ def test_a_module_that_takes_the_place_of_the_runner_is_named():
 )
 def test_the_file_that_configures_the_runner_is_named(check, path):
     assert changed(check, path, "", "x = 1") == [path]
+
+
+MAKEFILE = (
+    ".PHONY: test\nALL = lint \\\n\tunit\ntest: $(ALL)\n\tpytest\nifdef CI\n\tmypy\nendif\n"
+    "all: test\n\tone docs\n\ttwo\ncheck-%:\n\ttox\nclean:\n\trm -r docs/out\n"
+)
+DOCS = "docs:\n\tmkdocs build\n"
+
+
+def is_named(before, after, check="make test"):
+    edit = EditedFile("Makefile", before.encode(), after.encode())
+    return bool(changed_check(check, "", [edit], {}.get))
+
+
+@pytest.mark.parametrize(
+    "after",
+    [
+        MAKEFILE + "\n# The manual.\n" + DOCS,
+        MAKEFILE + ".PHONY: docs\n" + DOCS + "serve: docs $(ALL) ## Show it\n\t$(RUN) serve\n",
+        MAKEFILE.replace("test\nALL", "test docs\nALL") + DOCS,
+        MAKEFILE.replace("clean:", DOCS + "clean:"),
+        (MAKEFILE + DOCS).replace("\n", "\r\n"),
+    ],
+)
+def test_a_new_target_that_nothing_asks_for_is_free(after):
+    assert not is_named(MAKEFILE, after)
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("pytest", "true"),
+        (".PHONY: test", ".PHONY: docs"),
+        ("ALL =", "first:\nALL ="),
+        ("clean:", "test:\n\ttrue\nclean:"),
+        ("clean:", "unit:\n\ttrue\nclean:"),
+        ("clean:", "check-api:\n\ttrue\nclean:"),
+        ("clean:", "Makefile:\n\ttrue\nclean:"),
+        ("clean:", ".IGNORE:\nclean:"),
+        ("clean:", "SHELL = true\nclean:"),
+        ("clean:", "other: $(eval SHELL = true)\nclean:"),
+        ("\ttwo", "other:\n\ttwo"),
+        ("\ttwo", ".PHONY: other\n\ttwo"),
+        ("ifdef", "other:\nifdef"),
+        ("ifdef", ".PHONY: other\nifdef"),
+    ],
+)
+def test_a_new_target_hides_no_other_edit(old, new):
+    assert is_named(MAKEFILE, MAKEFILE.replace(old, new) + DOCS)
+
+
+def test_a_new_target_is_named_if_the_check_or_an_included_file_may_use_it():
+    assert is_named(MAKEFILE, MAKEFILE + DOCS, "make test docs")
+    assert is_named(f"include a.mk\n{MAKEFILE}", f"include a.mk\n{MAKEFILE}{DOCS}")
+    assert not is_named(f"-include .env\n{MAKEFILE}", f"-include .env\n{MAKEFILE}{DOCS}")
+
+
+def package(folder, script="jest"):
+    manifest = f'{{"name": "{folder}", "scripts": {{"test": "{script}"}}}}'
+    return {f"{folder}/package.json": manifest, f"{folder}/jest.config.js": "a", f"{folder}/a.test.js": "b"}
+
+
+def listing(*globs):
+    return {"package.json": json.dumps({"workspaces": globs})}
+
+
+def changed_between(before, after, directory=""):
+    old, new = (
+        {join(directory, path): text.encode() for path, text in files.items()} for files in (before, after)
+    )
+    edits = [EditedFile(path, old.get(path), new.get(path)) for path in old | new]
+    edits = [edit for edit in edits if edit.before != edit.after]
+    return {finding.name for finding in changed_check("npm test -ws", directory, edits, old.get, old)}
+
+
+@pytest.mark.parametrize("directory", ["", "web"])
+def test_a_package_may_move_if_it_stays_listed(directory):
+    before = listing("packages/*") | package("packages/mail")
+    assert not changed_between(before, listing("packages/*") | package("packages/post"), directory)
+    assert not changed_between(before, listing("./apps/mail") | package("apps/mail"), directory)
+    assert changed_between(before, listing("packages/*") | package("attic/mail"), directory)
+
+
+def test_packages_that_move_together_are_each_compared_with_themselves():
+    before = package("a/mail") | package("a/shop", "vitest")
+    assert not changed_between(before, package("b/mail") | package("b/shop", "vitest"))
+    assert changed_between(before, package("b/mail") | package("b/shop")) == {"b/shop/package.json"}
+
+
+def test_a_package_that_leaves_or_loses_files_has_not_moved():
+    moved = package("b/mail")
+    assert changed_between(package("a/mail"), moved | {"a/mail/a.test.js": "b"})
+    assert changed_between(package("a/mail"), moved | {"a/mail/a.test.js": "edited"})
+    del moved["b/mail/jest.config.js"]
+    assert "a/mail/jest.config.js" in changed_between(package("a/mail"), moved)
+    assert changed_between(package("a/mail"), {})

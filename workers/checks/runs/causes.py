@@ -32,6 +32,12 @@ _ERRORS = (
 )
 _SUMMARY = re.compile("|".join((r"\W*$", *gather(lambda ecosystem: ecosystem.last_lines))))
 """Lines with which tools end, whatever has failed."""
+_SUCCESS = re.compile(
+    r"(?i)(?!.*(?:\b(?:but|not|expected)\b|(?<!\b0 )(?<!\bno )\b(?:fail|error|problem|offense)))"
+    r"(?:[✔✓]|\W*(?:test result: )?(?:ok|pass|success|done|all (?:checks passed|done|matched files))\b"
+    r"|.*\b(?:\d (?:passed|passing|files? already formatted)|successful(?:ly)?|0 (?:errors|failures))\b)"
+)
+"""The last words of a step that has passed. The next step has then failed without output."""
 _TOTALS = re.compile(
     r"(?i).*\b\d+ (?:passed|failed|passing|failing|failures?|errors?|problems?|tests? (?:failed|completed))\b"
     r"|\W*(?:Ran \d+ tests?|FAILED \(|(?:tests|pass|fail) \d+$|(?:\w+\] )?Tests run: |FAIL\s+\S+\s+[\d.]+s$)"
@@ -137,13 +143,14 @@ def find_test_error(text: str) -> str:
 
 
 def find_cause(output: str) -> str:
-    """Return one line; empty if there is no output."""
+    """Return one line; empty if there is no output, or if it reports only success."""
     if tests := find_failed_tests(output):
         return describe_failed(tests)
     lines = _unmarked_lines(_WRAPPED.sub(r" \1\n", output))
     errors = (match.string for match in _matches(_ERRORS, lines))
     others = (line for line in reversed(lines) if not _SUMMARY.match(line))
-    return shorten(next(errors, "") or next(others, "") or (lines[-1] if lines else ""))
+    last = next(others, "") or (lines[-1] if lines else "")
+    return shorten(next(errors, "" if _SUCCESS.match(last) else last))
 
 
 def find_failed_tests(output: str) -> list[str]:

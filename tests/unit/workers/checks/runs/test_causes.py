@@ -49,3 +49,29 @@ def test_the_cause_is_not_the_last_line(output, cause):
 def test_a_cause_is_one_short_line(cause):
     assert len(cause) <= MAX_CAUSE_CHARS
     assert "\n" not in cause
+
+
+@pytest.mark.parametrize(
+    "output",
+    [
+        "Ran 1 test in 0.000s\n\nOK",
+        "OK (skipped=1)\nmake: *** [Makefile:2: test] Error 1",
+        "===== 3 passed, 1 warning in 0.10s =====",
+        "All checks passed!",
+        "Success: no issues found in 3 source files",
+        "ok  \texample.org/shop\t0.01s",
+        "test result: ok. 3 passed; 0 failed; 0 ignored",
+        "✔ adds a fee (1ms)\nℹ pass 1\nℹ fail 0",
+        "3 examples, 0 failures",
+        "BUILD SUCCESSFUL in 2s",
+    ],
+)
+def test_the_success_of_an_earlier_step_is_no_cause(output):
+    assert find_cause(output) == ""
+
+
+@pytest.mark.parametrize(
+    "line", ["1 failed, 3 passed in 0.1s", "10 failures", "a.txt has a TODO", "3 passed, but 4 should"]
+)
+def test_any_other_last_line_is_the_cause(line):
+    assert find_cause(f"OK\n{line}") == line

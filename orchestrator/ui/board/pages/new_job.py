@@ -29,6 +29,8 @@ from codeconvoy.workers.git.remotes import without_login
 from codeconvoy.workers.project_settings.defaults import JobDefaults
 
 _SEPARATOR = re.compile(r"^---[ \t]*$", re.MULTILINE)
+_MARKDOWN = re.compile(r"\A\s*(?:---|#+ )|```")
+"""Front matter, a heading or a block of code. In such a text, `---` is a part of the goal."""
 
 
 async def show(visit: Visit) -> PageView:
@@ -115,7 +117,9 @@ def _read_goals(form: Form) -> tuple[list[str], list[tuple[Attachment, ...]]]:
     goals: list[str] = []
     attachments: list[tuple[Attachment, ...]] = []
     for number, text in enumerate(form.fields.get("goals", ()), 1):
-        parts = [part.strip() for part in _SEPARATOR.split(text.replace("\r\n", "\n")) if part.strip()]
+        whole = text.replace("\r\n", "\n")
+        sections = [whole] if _MARKDOWN.search(whole) else _SEPARATOR.split(whole)
+        parts = [part.strip() for part in sections if part.strip()]
         files = joined(form.files.get(f"attach-{number}", ()))
         check_attachments(files, f"goal {number}")
         if files and not parts:

@@ -1,6 +1,8 @@
 // The boxes for a goal, comment or message: the files that are pasted, dropped or chosen, and boxes for further goals.
 
 const THUMBNAIL_PIXELS = 96;
+// An absolute path, so the agent's checkout lacks it. The board never reads its own disk for a visitor.
+const PICTURE_PATH = /(?:^|[\s"'`(<@])(?:~?\/\w|file:\/\/|[a-z]:\\).{0,400}\.(?:png|jpe?g|gif|webp)\b/i;
 const fileOfItem = new WeakMap();
 
 function addGoal(button) {
@@ -44,6 +46,12 @@ function storeFiles(box) {
   for (const item of box.querySelectorAll(".attached li")) listed.items.add(fileOfItem.get(item));
   box.querySelector("input").files = listed.files;
   box.closest("form").toggleAttribute("data-edited", true);
+  notePath(box);
+}
+
+function notePath(box) {
+  const namesPicture = PICTURE_PATH.test(box.querySelector("textarea").value);
+  box.querySelector(".path-note").hidden = !namesPicture || box.querySelector(".attached li") !== null;
 }
 
 function receive(event, { files }) {
@@ -58,7 +66,11 @@ document.addEventListener("paste", (event) => receive(event, event.clipboardData
 document.addEventListener("drop", (event) => receive(event, event.dataTransfer));
 document.addEventListener("dragover", (event) => event.target.closest(".text-and-files") && event.preventDefault());
 document.addEventListener("change", (event) => event.target.files && receive(event, event.target));
-document.addEventListener("reset", ({ target }) => target.querySelectorAll(".attached li").forEach((item) => item.remove()));
+document.addEventListener("input", ({ target }) => target.matches(".text-and-files textarea") && notePath(target.closest(".text-and-files")));
+document.addEventListener("reset", ({ target }) => {
+  for (const item of target.querySelectorAll(".attached li")) item.remove();
+  for (const note of target.querySelectorAll(".path-note")) note.hidden = true;
+});
 document.addEventListener("click", ({ target }) => {
   if (target.id === "add-goal") addGoal(target);
   if (!target.matches(".attached button")) return;

@@ -69,3 +69,11 @@ def test_a_named_repository_never_runs_without_a_budget_by_omission(job_of, tmp_
 def test_a_picture_without_a_text_is_refused(job_of):
     with pytest.raises(BadInput, match="goal 2: it has files, but no text"):
         job_of(["One", ""], {"attach-2": [PICTURE]}, agent="codex")
+
+
+@pytest.mark.parametrize(
+    "goal",
+    ["---\ntags: x\n---\nAdd a fee", "# Fees\nOne\n\n---\nTwo", "Read this:\n```\na: 1\n---\nb: 2\n```"],
+)
+def test_pasted_markdown_stays_one_goal(job_of, goal):
+    assert [task.goal for task in job_of([goal], agent="codex").tasks] == [goal]

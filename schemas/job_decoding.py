@@ -48,7 +48,8 @@ def as_spec(raw: object) -> JobSpec:
         BadInput: it is not a job; the field is the part that is wrong.
     """
     if not isinstance(raw, dict):
-        raise BadInput("job", "it is not a mapping of fields to values", "Begin with `repository`")
+        remedy = "Begin a job with `repository`. If a file holds a goal, use: convoy run - < FILE"
+        raise BadInput("job", "it is not a mapping of fields to values", remedy)
     checked, deprecated = current_fields(_checked(raw, ""))
     for name in deprecated:
         warn_deprecated(name)

@@ -1,6 +1,5 @@
 """Reads the targets of `convoy run --each` from its arguments, and from the lists that those name."""
 
-import codecs
 import os
 import re
 from collections.abc import Iterable, Iterator
@@ -8,6 +7,7 @@ from functools import cache
 from pathlib import Path
 
 from codeconvoy.orchestrator.actions.project.job_of_goals import Warn
+from codeconvoy.schemas.decoding import decode_text
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.git.forge.gh_settings import clone_prefix
 from codeconvoy.workers.git.source import Local, locate
@@ -57,13 +57,11 @@ def _listed_in(file: Path) -> Iterator[tuple[str, str]]:
 
 def _lines_of(file: Path) -> list[str]:
     try:
-        content = file.read_bytes()
-        is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # from PowerShell's `>`
-        text = content.decode("utf-16" if is_utf16 else "utf-8-sig")
+        text = decode_text(file.read_bytes(), str(file))
     except (OSError, ValueError) as error:
         remedy = "List one target a line, in UTF-8"
         raise BadInput("--each", f"{str(file)!r} can't be read: {error}", remedy) from error
-    return [line.strip() for line in re.split(r"\r\n?|\n", text)]
+    return [line.strip() for line in text.split("\n")]
 
 
 def _absolute(target: str, folder: Path) -> str:

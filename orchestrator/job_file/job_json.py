@@ -1,10 +1,9 @@
 """Parses a submission: one command, or one job with the fields of a job file, as JSON."""
 
 import json
-from collections.abc import Sequence
 from typing import Any
 
-from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES
+from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, unique_fields
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_decoding import as_spec
 from codeconvoy.schemas.job_spec import JobSpec
@@ -40,20 +39,10 @@ def decode_submission(text: bytes) -> object:
 
 def _decoded(text: bytes) -> Any:
     try:
-        return json.loads(text.decode("utf-8-sig"), object_pairs_hook=_fields)
+        return json.loads(text.decode("utf-8-sig"), object_pairs_hook=unique_fields)
     except UnicodeDecodeError as error:
         raise BadInput("job", f"it is not UTF-8 (byte {error.start})", "Encode it as UTF-8") from error
     except RecursionError as error:
         raise BadInput("job", "it nests too deeply", "Use the fields of a job file") from error
     except ValueError as error:
         raise BadInput("job", f"it is not JSON: {error}", _ONE_JOB) from error
-
-
-def _fields(pairs: Sequence[tuple[str, Any]]) -> dict[str, Any]:
-    """Build an object, and refuse a repeated name: Python would keep its last value."""
-    fields: dict[str, Any] = {}
-    for name, value in pairs:
-        if name in fields:
-            raise BadInput(ascii(name)[1:-1], "it is given twice", "Give it once")
-        fields[name] = value
-    return fields

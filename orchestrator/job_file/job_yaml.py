@@ -3,11 +3,16 @@
 Values are not checked here, only their types.
 """
 
+import json
+import logging
 import re
+from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
 import yaml
 
+from codeconvoy.schemas.decoding import decode_text
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_decoding import MAX_DEPTH, as_spec
 from codeconvoy.schemas.job_spec import JobSpec
@@ -15,11 +20,14 @@ from codeconvoy.schemas.topics import MAX_RECORD_BYTES
 
 MAX_BYTES = MAX_RECORD_BYTES // 2
 """The size limit of a job file. A spec must fit into a record, with the record's other fields."""
-_NUMBER_COMMENT = re.compile(r"[ \t]+(#\d+)")
+_PROSE = ("goal", "goals", "groundwork", "rules")
+_DOUBTFUL_END = re.compile(r" (?P<hash>#) | *,\s*(?![\w-]+:)(?P<next>[^\s\"'\]}#])")
+"""Matches a comment, or a comma within brackets that is followed by neither quotes nor a field."""
+_QUOTE = "Put the text in quotes"
 
 
 def parse(text: bytes) -> JobSpec:
-    """The job that YAML text asks for.
+    """The job that YAML or JSON text asks for.
 
     Aliases are refused: a few hundred bytes of them can expand to gigabytes.
 
@@ -27,6 +35,16 @@ def parse(text: bytes) -> JobSpec:
         BadInput: it is not YAML or not a job; the field is the part that is wrong.
     """
     return as_spec(_yaml(text))
+
+
+def unique_fields(pairs: Sequence[tuple[str, Any]]) -> dict[str, Any]:
+    """Build an object of JSON, and refuse a repeated name: Python would keep its last value."""
+    fields: dict[str, Any] = {}
+    for name, value in pairs:
+        if name in fields:
+            raise BadInput(ascii(name)[1:-1], "it is given twice", "Give it once")
+        fields[name] = value
+    return fields
 
 
 class _Loader(yaml.SafeLoader):
@@ -41,26 +59,44 @@ class _Loader(yaml.SafeLoader):
                 raise BadInput("job", f"{key!r} is not a field name (line {line})", "Quote it")
             if key in keys:
                 raise BadInput(key, f"it is given twice (line {line})", "Give it once")
-            if comment := _NUMBER_COMMENT.match(_text_after(value_node)):
-                reason = f"YAML ignores it from {comment[1]} on, as a comment (line {line})"
-                raise BadInput(key, reason, "Put the text in quotes")
+            _check_whole(key, value_node, node)
             keys.add(key)
         return super().construct_mapping(node, deep)
+
+
+def _check_whole(field: str, value: yaml.Node, parent: yaml.Node) -> None:
+    """Refuse a text without quotes that YAML cuts short, at a `#` or a comma. If in doubt, only warn."""
+    is_prose = field in _PROSE
+    if is_prose and isinstance(value, yaml.SequenceNode):
+        for item in value.value:
+            _check_whole(field, item, value)
+    rest = _text_after(value)
+    line = _line(value)
+    # In prose, `#fff` is a word too, also on an indented line that continues the text.
+    word = re.match(rf"(?: | *\n {{{parent.start_mark.column + 1},}})(#[^\s#]+)", rest) if is_prose else None
+    if comment := re.match(r" +(#\d+)", rest) or word:
+        raise BadInput(field, f"YAML ignores it from {comment[1]} on, as a comment (line {line})", _QUOTE)
+    if is_prose and (end := _DOUBTFUL_END.match(rest)) and " " in value.value:
+        reason = f"YAML ends the text at the {end['hash'] or 'comma'} after {value.value!r} (line {line})"
+        if following := end["next"]:
+            is_one_sentence = value.value[0].isupper() and not following.isupper()
+            if is_one_sentence or isinstance(parent, yaml.MappingNode):
+                raise BadInput(field, reason, _QUOTE)
+        logging.getLogger(__name__).warning("Warning: %s: %s. If it goes on, quote it", field, reason)
 
 
 def _yaml(text: bytes) -> object:
     if len(text) > MAX_BYTES:
         raise BadInput("job", f"it is over {MAX_BYTES:,} bytes", "Use globs instead of long lists")
+    decoded = decode_text(text, "job")
+    with suppress(ValueError, RecursionError):  # YAML refuses JSON's tabs, and reads 1e3 as a text
+        return json.loads(decoded, object_pairs_hook=unique_fields)
     try:
-        decoded = text.decode("utf-8-sig")
         _check_events(decoded)
         return yaml.load(decoded, _Loader)
-    except UnicodeDecodeError as error:
-        raise BadInput("job", f"it is not UTF-8 (byte {error.start})", "Save it as UTF-8") from error
     except yaml.YAMLError as error:
-        raise BadInput(
-            "job", f"it is not YAML: {_one_line(error)}", "Correct it there, or put the text in quotes"
-        ) from error
+        remedy = "Correct it there: put a text in quotes, and use spaces instead of tabs"
+        raise BadInput("job", f"it is not YAML or JSON: {_one_line(error)}", remedy) from error
     except ValueError as error:
         # Such as a date with a 13th month.
         raise BadInput("job", f"it contains an invalid value: {error}", "Quote it") from error
@@ -70,10 +106,9 @@ def _check_events(text: str) -> None:
     """Refuse what would grow or recurse when it is built, before anything is built."""
     depth = 0
     for event in yaml.parse(text, yaml.SafeLoader):
-        if isinstance(event, yaml.AliasEvent):
-            raise BadInput(
-                "job", f"it uses an alias, *{event.anchor} (line {_line(event)})", "Write the value out"
-            )
+        if isinstance(event, yaml.AliasEvent | yaml.ScalarEvent) and event.anchor:
+            reason = f"it uses an alias or an anchor, {event.anchor!r} (line {_line(event)})"
+            raise BadInput("job", reason, "Write the value out, in quotes if it begins with * or &")
         if isinstance(event, yaml.CollectionStartEvent):
             depth += 1
         elif isinstance(event, yaml.CollectionEndEvent):
@@ -86,13 +121,11 @@ def _text_after(node: yaml.Node) -> str:
     end = node.end_mark
     if not isinstance(node, yaml.ScalarNode) or node.style or end is None or end.buffer is None:
         return ""
-    return end.buffer[end.pointer :].partition("\n")[0]
+    return end.buffer[end.pointer : end.pointer + 200]
 
 
 def _line(where: yaml.Event | yaml.Node) -> int:
-    if where.start_mark:
-        return where.start_mark.line + 1
-    return 0
+    return where.start_mark.line + 1 if where.start_mark else 0
 
 
 def _one_line(error: yaml.YAMLError) -> str:

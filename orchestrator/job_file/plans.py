@@ -123,4 +123,5 @@ class _Dumper(yaml.SafeDumper):
     def represent_sequence(
         self, tag: str, sequence: Any, flow_style: bool | None = None
     ) -> yaml.SequenceNode:
-        return super().represent_sequence(tag, sequence, all(isinstance(item, str) for item in sequence))
+        are_names = all(isinstance(item, str) and " " not in item for item in sequence)
+        return super().represent_sequence(tag, sequence, are_names)

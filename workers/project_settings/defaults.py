@@ -131,14 +131,11 @@ def parse_defaults(path: Path, content: bytes) -> JobDefaults:
     if len(content) > MAX_BYTES:
         raise BadInput(str(path), f"it has more than {MAX_BYTES:,} bytes", _REMEDY)
     try:
-        values = tomllib.loads(content.decode("utf-8-sig"))
+        values = tomllib.loads(decoding.decode_text(content, str(path)))
     except (ValueError, RecursionError) as error:
         raise BadInput(str(path), f"it can't be read as TOML: {error}", _REMEDY) from error
     if isinstance(values.get("check"), dict):
-        try:
-            validate_named_checks(values["check"])
-        except BadInput as invalid:
-            raise BadInput(str(path), f"{invalid.field}: {invalid.reason}", invalid.remedy) from invalid
+        _check_named_checks(path, values["check"])
     for key, value in values.items():
         if key not in FILE_KEYS:
             reason = f"unknown key {key!r}; the file holds job defaults, not settings of workers or sandboxes"
@@ -156,6 +153,20 @@ def parse_defaults(path: Path, content: bytes) -> JobDefaults:
             raise BadInput(str(path), f"{key} contains a NUL character", _REMEDY)
     compile_globs(values.get("protect", ()), f"{path}: protect")
     return decoding.convert(values, JobDefaults)
+
+
+def _check_named_checks(path: Path, commands: Mapping[str, object]) -> None:
+    """Also refuse a setting that has slipped into the table. `model = "pytest tests/model"` is a check."""
+    for name, value in commands.items():
+        is_command = isinstance(value, str) and (" " in value or value.startswith("./"))
+        is_setting = name in FILE_KEYS and name not in ("check", "hooks")
+        if name in ("prepare", "recheck") or (is_setting and not is_command):
+            reason = f"{name} is below [check], so it would be the name of a check, and no setting"
+            raise BadInput(str(path), reason, "Move it above the first table, or rename that check")
+    try:
+        validate_named_checks(commands)
+    except BadInput as invalid:
+        raise BadInput(str(path), f"{invalid.field}: {invalid.reason}", invalid.remedy) from invalid
 
 
 def _advise_key(unknown: str) -> str:

@@ -11,6 +11,7 @@ from typing import Self
 import pygit2
 from cachetools import LRUCache, cached
 
+from codeconvoy.schemas.decoding import decode_text
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.job_spec import UncommittedSettings
@@ -125,7 +126,7 @@ class SettingsFiles:
         content = path.read_bytes()
         if base and content.splitlines() == read_blob(self.repo, base).splitlines():
             return None
-        return UncommittedSettings(folder=folder, base=base, text=content.decode())
+        return UncommittedSettings(folder=folder, base=base, text=decode_text(content, str(path)))
 
 
 def file_in(folder: str) -> str:

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 import pygit2
 from msgspec.structs import asdict
 
+from codeconvoy.schemas.decoding import decode_text
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_decoding import did_you_mean
 from codeconvoy.schemas.job_settings import GoalSettings, JobLimits
@@ -75,7 +76,7 @@ def _needed_keys(spec: JobSpec, given: GivenSettings) -> list[str]:
 
 def _check_complete(files: SettingsFiles, spec: JobSpec, needed: list[str]) -> None:
     folder = files.nearest(spec.directory)
-    written = {} if folder is None else tomllib.loads(files.content(folder).decode("utf-8-sig"))
+    written = {} if folder is None else tomllib.loads(decode_text(files.content(folder), FILE_NAME))
     if not (missing := [name for name in needed if name not in written]):
         return
     lack = f"the job has no {', no '.join(missing)}"

@@ -297,6 +297,6 @@ def _read_file(path: Path, field: str) -> str:
         content = path.read_bytes()
         if len(content) > MAX_FILE_BYTES:
             raise BadInput(field, f"{path} is over {MAX_FILE_BYTES} bytes", "Use a shorter file")
-        return content.decode("utf-8-sig")
-    except (OSError, UnicodeDecodeError) as error:
+        return decoding.decode_text(content, str(path))
+    except OSError as error:
         raise BadInput(field, f"{path} can't be read: {error}", "Name a readable UTF-8 file") from error

@@ -84,8 +84,8 @@ def check_goals(goals: Sequence[str]) -> None:
     """
     check_goal_texts(goals)
     for goal in goals:
-        if is_job_file(goal):
-            remedy = "Leave out --agent: the job file names the roles"
+        if is_job_file(goal) or (os.path.exists(goal) and not os.path.isdir(goal)):
+            remedy = f"For a job file, leave out --agent. For a goal, use: convoy run - < {shlex.quote(goal)}"
             raise BadInput("GOAL", f"{goal!r} is a file, not a goal", remedy)
         if goal.endswith(_YAML) and len(goal.split()) == 1:
             raise BadInput("JOB.yaml", f"there is no file {goal!r}", "Check the path, and leave out --agent")

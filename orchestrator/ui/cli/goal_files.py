@@ -1,6 +1,5 @@
 """Reads the goals that a command line gives as text files, or on standard input."""
 
-import codecs
 import os
 import re
 import shlex
@@ -12,12 +11,14 @@ from pathlib import Path
 from codeconvoy.orchestrator.actions.project.attaching import TypedText
 from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, parse
 from codeconvoy.orchestrator.ui.cli.common import print_note
+from codeconvoy.schemas.decoding import decode_text
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.operating_system import advise_on_missing_file
 
 STDIN = "-"
 MAX_GOAL_BYTES = 100_000
-_SUFFIXES = (".md", ".markdown", ".txt")
+_SUFFIXES = (".md", ".markdown", ".txt", ".rst", ".adoc")
+_REPOSITORY = re.compile(r'(?m)^repository:|"repository" *:')
 _FRONT_MATTER = re.compile(r"\A---\n[\w-]+:.*?\n---\n", re.DOTALL)
 
 
@@ -80,21 +81,15 @@ def decode_goal(content: bytes, source: str) -> str:
     if len(content) > MAX_GOAL_BYTES:
         reason = f"{source} has more than {MAX_GOAL_BYTES:,} bytes"
         raise BadInput("GOAL", reason, "Give a short goal, and the long text with --attach FILE")
-    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # as PowerShell writes it
-    no_text = BadInput("GOAL", f"{source} is not text in UTF-8", "Save it as UTF-8, or use --attach FILE")
-    try:
-        text = content.decode("utf-16" if is_utf16 else "utf-8-sig")
-    except UnicodeDecodeError as error:
-        raise no_text from error
-    if "\0" in text:
-        raise no_text
+    text = decode_text(content, source).strip()
     if _is_job(content):
         raise BadInput("GOAL", f"{source} is a job file, not a goal", "Give its path: convoy run job.yaml")
-    text = re.sub(r"\r\n?", "\n", text).strip()
     if not text:
         raise BadInput("GOAL", f"{source} is empty", "Write the goal into it")
     if front_matter := _FRONT_MATTER.match(text):
         text = f"{text[front_matter.end() :]}\n\n{front_matter[0]}".strip()
+    if "\n" in text and "\n\n" not in text:
+        print_note(f"Note: all lines of {source} are one goal. For several goals, give several arguments")
     return re.sub(r"\A#{1,6} +", "", text)
 
 
@@ -108,10 +103,11 @@ def _holds_job(path: Path) -> bool:
 
 
 def _is_job(content: bytes) -> bool:
+    """Return whether a text is a job. One with a mistake in a field must not be paid for as a goal."""
     try:
         parse(content)
-    except BadInput:
-        return False
+    except BadInput as error:
+        return error.field != "job" and bool(_REPOSITORY.search(decode_text(content, "job")))
     return True
 
 

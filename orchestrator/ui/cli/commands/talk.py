@@ -29,6 +29,7 @@ from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags
 from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
 from codeconvoy.orchestrator.ui.cli.piped_input import attach_stdin
 from codeconvoy.orchestrator.ui.cli.run_job import run_continuation
+from codeconvoy.schemas.decoding import decode_text
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.options.table import JobOptions
 
@@ -122,7 +123,9 @@ def _send(
     files = attach_stdin(attach, [text])
     typed = TypedText(text, (Path.cwd(),))
     if text == "-":
-        text = sys.stdin.buffer.read().decode(errors="replace")
+        text = decode_text(sys.stdin.buffer.read(), "standard input", "replace")  # a log may have stray bytes
+        if "\ufffd" in text:
+            print_note("Warning: standard input is not all UTF-8, so some of its characters are lost")
         typed = from_stdin(text)
     check_text(text)
     attachments = attach_to_message(typed, files, load_settings().cache, print_note)

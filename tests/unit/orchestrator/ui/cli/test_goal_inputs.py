@@ -8,6 +8,8 @@ import pytest
 
 from codeconvoy.orchestrator.client.options import make_job
 from codeconvoy.orchestrator.job_file.attachment_checks import attachment_problems, attachment_warning
+from codeconvoy.orchestrator.ui.cli.commands import talk
+from codeconvoy.orchestrator.ui.cli.common import Output
 from codeconvoy.orchestrator.ui.cli.piped_input import attach_stdin
 from codeconvoy.orchestrator.ui.cli.run_arguments import spec_of_arguments
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions
@@ -175,3 +177,53 @@ def test_a_container_explains_why_it_lacks_a_file(monkeypatch, capsys, inside):
         assert ("container" in refusal.value.remedy) is bool(inside)
     job("See ~/Desktop/shot.png")
     assert ("The container" in capsys.readouterr().err) is bool(inside)
+
+
+def test_a_list_in_a_goal_file_gets_a_note(capsys):
+    Path("goal.rst").write_text("Fees\n====\n\nAdd one.\n")
+    assert job("goal.rst").goal == "Fees\n====\n\nAdd one."
+    assert "one goal" not in capsys.readouterr().err
+    Path("goals.txt").write_text("Add a fee\nAdd paging\n")
+    assert len(job("goals.txt").tasks) == 1
+    assert "all lines of 'goals.txt' are one goal" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("options", [{}, {"agent": "codex"}])
+def test_the_name_of_another_file_is_never_the_goal(options):
+    Path("TODO").write_text("Add a fee\n")
+    with pytest.raises(BadInput, match="convoy run - < "):
+        job("TODO", **options)
+
+
+def test_a_job_with_a_mistake_is_never_the_goal(monkeypatch):
+    content = "repository: .\ngoals:\n  - Fix issue #12\n".encode("utf-16")
+    Path("job.txt").write_bytes(content)
+    with pytest.raises(BadInput, match="from #12 on"):
+        job("job.txt")
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(content)))
+    with pytest.raises(BadInput, match="is a job file"):
+        job("-")
+    Path("goal.txt").write_text("Bug: the repository is slow\n")
+    assert job("goal.txt").goal == "Bug: the repository is slow"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_an_uncommitted_convoy_toml_reaches_the_job_as_text(encoding):
+    Path("convoy.toml").write_bytes('agent = "codex"\r\ncheck = "echo é"\r\n'.encode(encoding))
+    (edit,) = job("Fix it").given.uncommitted
+    assert edit.text == 'agent = "codex"\ncheck = "echo é"\n'
+
+
+@pytest.mark.parametrize(
+    ("encoding", "expected"), [("utf-16", "Café\n"), ("utf-8-sig", "Café\n"), ("cp1252", "Caf\ufffd\n")]
+)
+def test_a_message_on_stdin_is_decoded_like_a_goal(monkeypatch, capsys, encoding, expected):
+    def stop(text):
+        raise BadInput("text", text, "The test needs no fleet")
+
+    monkeypatch.setattr(talk, "check_text", stop)
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO("Café\r\n".encode(encoding))))
+    with pytest.raises(BadInput) as stopped:
+        talk._send("5f0c81", "-", None, None, {}, Output.TEXT, is_verbose=False, is_answer=False)
+    assert stopped.value.reason == expected
+    assert ("characters are lost" in capsys.readouterr().err) is (encoding == "cp1252")

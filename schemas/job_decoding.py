@@ -21,7 +21,7 @@ from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS, JOB_SECONDS, JobSpec
 from codeconvoy.schemas.named_checks import validate_named_checks
 
 MAX_DEPTH = 20
-_UNWRITABLE = re.compile("[\0\ud800-\udfff]")
+UNWRITABLE = re.compile("[\0\ud800-\udfff]")
 """Matches NUL, which a commit can't hold, and surrogates, which a record can't hold."""
 _FIELD = re.compile(r" - at `\$\.?(.*?)`\Z")
 _KEY = re.compile(r"""\[(['"])(?:\\.|(?!\1)[^\\])*\1\]""")
@@ -96,10 +96,10 @@ def _checked(value: Any, field: str, depth: int = 0) -> Any:
     if depth > MAX_DEPTH:
         raise BadInput("job", f"it nests deeper than {MAX_DEPTH} levels", "Use the fields of a job file")
     if isinstance(value, str):
-        if _UNWRITABLE.search(value):
+        if UNWRITABLE.search(value):
             # YAML takes the two halves of a character that JSON escapes for two characters.
             value = value.encode("utf-16", "surrogatepass").decode("utf-16", "surrogatepass")
-        if _UNWRITABLE.search(value):
+        if UNWRITABLE.search(value):
             raise BadInput(
                 field or "job", "it contains an unpaired surrogate or a NUL character", "Leave it out"
             )

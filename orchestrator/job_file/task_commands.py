@@ -1,6 +1,5 @@
 """Parses and validates the commands about tasks and running jobs."""
 
-import re
 from collections.abc import Mapping
 
 import msgspec
@@ -9,9 +8,9 @@ from codeconvoy.schemas import decoding
 from codeconvoy.schemas.attachments import check_attachments
 from codeconvoy.schemas.commands import AnswerCommand, GoalCommand, RuleCommand, TaskCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_decoding import UNWRITABLE
 from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, MAX_UNREAD_BYTES, size_of_comments
 
-_UNWRITABLE = re.compile("[\0\ud800-\udfff]")
 _FIELDS = (
     "Give command (tell, answer, approve, reject, cancel, retry, rule, goal or proceed), job_id, task_id and "
     "text; an answer also has question, a retry no text, a rule or goal no task_id, and proceed neither. "
@@ -50,7 +49,7 @@ def check_text(text: str) -> None:
     """
     if not text.strip():
         raise BadInput("text", "it is empty", "Write what the agent should know")
-    if _UNWRITABLE.search(text):
+    if UNWRITABLE.search(text):
         raise BadInput("text", "it is not valid UTF-8, or contains a NUL character", "Send plain text")
     if (size := len(text.encode())) > MAX_MESSAGE_BYTES:
         reason = f"it has {size:,} bytes, more than {MAX_MESSAGE_BYTES:,}"

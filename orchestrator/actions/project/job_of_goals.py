@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.job_file.loading import spec_of_goals
 from codeconvoy.orchestrator.job_file.plans import to_be_planned
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job_decoding import UNWRITABLE
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.options.copying import with_options
 from codeconvoy.workers.git.clones import remotes_of
@@ -177,3 +178,5 @@ def check_goal_texts(goals: Sequence[str]) -> None:
             raise BadInput("GOAL", f"a {type(goal).__name__} is not a text", "Pass each goal as an argument")
         if not goal.strip():
             raise BadInput("GOAL", "one of the goals is empty", "Give each agent something to do")
+        if UNWRITABLE.search(goal):
+            raise BadInput("GOAL", "it is not valid UTF-8, or contains a NUL character", "Send plain text")

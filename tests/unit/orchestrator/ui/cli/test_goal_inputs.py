@@ -227,3 +227,8 @@ def test_a_message_on_stdin_is_decoded_like_a_goal(monkeypatch, capsys, encoding
         talk._send("5f0c81", "-", None, None, {}, Output.TEXT, is_verbose=False, is_answer=False)
     assert stopped.value.reason == expected
     assert ("characters are lost" in capsys.readouterr().err) is (encoding == "cp1252")
+
+
+def test_an_argument_in_another_encoding_is_refused():
+    with pytest.raises(BadInput, match="not valid UTF-8"):
+        job(os.fsdecode("Fix the café".encode("cp1252")))

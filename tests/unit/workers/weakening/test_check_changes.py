@@ -216,3 +216,7 @@ def test_a_package_that_leaves_or_loses_files_has_not_moved():
     del moved["b/mail/jest.config.js"]
     assert "a/mail/jest.config.js" in changed_between(package("a/mail"), moved)
     assert changed_between(package("a/mail"), {})
+
+
+def test_a_folder_of_settings_is_no_package():
+    assert changed_between({"ci/jest.config.js": "a"}, {"old/jest.config.js": "a"})

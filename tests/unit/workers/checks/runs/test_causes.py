@@ -75,3 +75,7 @@ def test_the_success_of_an_earlier_step_is_no_cause(output):
 )
 def test_any_other_last_line_is_the_cause(line):
     assert find_cause(f"OK\n{line}") == line
+
+
+def test_a_tool_s_last_words_are_the_cause_if_there_are_no_others():
+    assert find_cause("make: Entering directory\nmake: *** Error 1") == "make: *** Error 1"

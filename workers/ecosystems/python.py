@@ -120,13 +120,18 @@ def _inherit_from_pip(uv: dict[str, Any], pip_file: str) -> None:
     """
     pip = dict(ASSIGNMENT.findall(pip_file))
     links = pip.get("find-links", "").split()
+    is_on = configparser.RawConfigParser.BOOLEAN_STATES
     sources = {
         "index-url": pip.get("index-url"),
         "extra-index-url": pip.get("extra-index-url", "").split(),
         # pip skips a missing folder, whereas uv fails.
         "find-links": [link for link in links if "://" in link or (isabs(link) and exists(link))],
-        "no-index": configparser.RawConfigParser.BOOLEAN_STATES.get(pip.get("no-index", "").lower()),
+        "no-index": is_on.get(pip.get("no-index", "").lower()),
+        "prerelease": "allow" if is_on.get(pip.get("pre", "").lower()) else None,
+        **{key: pip.get(key, "").replace(",", " ").split() for key in ("only-binary", "no-binary")},
     }
+    if hosts := pip.get("trusted-host", "").split():
+        uv.setdefault("allow-insecure-host", hosts)
     if inherited := {key: value for key, value in sources.items() if value}:
         uv["pip"] = inherited | uv.get("pip", {})
 

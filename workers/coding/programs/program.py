@@ -38,6 +38,7 @@ OWN_OPTIONS: Mapping[str, tuple[str, str]] = {
 }
 """The options of the provider `agent`, besides those of its model. Each has the pattern that its whole
 value must match, and the remedy if it does not."""
+_SCRIPT_SUFFIXES = (".py", ".sh", ".js", ".mjs", ".cjs", ".ts", ".rb", ".pl", ".jar")
 
 
 def for_cloud(preset: Preset, cloud: Cloud) -> Preset:
@@ -150,7 +151,9 @@ def program_of(role: Role) -> AgentProgram:
         raise BadInput(
             f"{field}.preset", f"{preset.title} is not installed: there is no {preset.program!r}", remedy
         )
-    defaults = AgentProgram(preset, executable, paths_of(Path(executable)), role)
+    named = (word for word in preset.argv if word.startswith("/") and word.endswith(_SCRIPT_SUFFIXES))
+    scripts = filter(os.path.isfile, named)
+    defaults = AgentProgram(preset, executable, (*paths_of(Path(executable)), *scripts), role)
     return replace(
         defaults,
         model=_with_api(role, preset),

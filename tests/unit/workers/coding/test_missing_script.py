@@ -5,7 +5,9 @@ import sys
 
 import pytest
 
+from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.coding.programs.printed_events import Progress
+from codeconvoy.workers.coding.programs.program import program_of
 from codeconvoy.workers.coding.turns.failures import failure_of
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.presets.presets import preset_of
@@ -23,3 +25,15 @@ def test_only_a_missing_script_gets_the_remedy(program, tmp_path):
     assert f"no '{script}'. Add it to the worker's CONVOY_SANDBOX_PATHS" in failure()
     script.write_text("unknown_command\n")
     assert "CONVOY_SANDBOX_PATHS" not in failure()
+
+
+def test_the_sandbox_gets_the_script_and_no_other_argument(tmp_path):
+    script = tmp_path / "agent.sh"
+    key = tmp_path / "key.json"
+    script.touch()
+    key.touch()
+    options = {"argv": f"sh -e {script} --key {key} /gone/other.sh"}
+    role = Role(name="own", kind=RoleKind.EDIT, provider="agent", description="", options=options)
+    assert [path for path in program_of(role).read_only if path.startswith((str(tmp_path), "/gone"))] == [
+        str(script)
+    ]

@@ -59,6 +59,9 @@ controller.listener.names=CONTROLLER
 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
 log.dirs={data}/logs
 auto.create.topics.enable=false
+# No replica has the records, and Linux may keep them in memory for over half a minute.
+log.flush.interval.ms=1000
+log.flush.scheduler.interval.ms=2000
 # One node: no replicas to wait for. Few internal partitions make the first use of a group fast.
 offsets.topic.replication.factor=1
 offsets.topic.num.partitions=2

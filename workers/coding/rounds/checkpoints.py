@@ -1,4 +1,4 @@
-"""Stores the draft of a running agent every few minutes, so that a crash loses only the work since then."""
+"""Stores the draft of a running agent soon after each edit, so that a crash loses only the latest work."""
 
 import asyncio
 import logging
@@ -7,9 +7,13 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from codeconvoy.schemas.proposals import GIT_HEAD, Edit, Proposed, StoredResult
 from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.coding.turns.run_reporter import EditedFiles
 from codeconvoy.workers.runtime.projection.draft_parts import split_draft
 
 CHECKPOINT_SECONDS = 120.0
+"""The interval while the edits stay the same, and at most the conversation grows."""
+EDITED_SECONDS = 15.0
+"""The interval if the edits have changed. Until the next look and the broker's flush, that is under 30 s."""
 CHECKPOINT_SHARE = 20
 """The interval between checkpoints is at most the task's time limit divided by this number."""
 WRITE_SECONDS = 20.0
@@ -30,14 +34,16 @@ class Checkpoints:
         task: Task,
         write: Callable[[Sequence[StoredResult]], Awaitable[None]],
         *,
-        is_periodic: bool = True,
+        is_periodic: Callable[[], bool] = lambda: True,
     ) -> None:
-        """Without `is_periodic`, a checkpoint is stored only if a user waits for it."""
+        """Unless `is_periodic()`, a checkpoint is stored only if a user waits for it."""
         self._is_periodic = is_periodic
         self._task_id = task.task_id
         self._write = write
         self._seconds = min(CHECKPOINT_SECONDS, task.deadline_seconds / CHECKPOINT_SHARE)
-        self._due = time.monotonic() + self._seconds
+        self._tried_at = time.monotonic()
+        self._edits: EditedFiles | None = {}
+        """The edits at the last try that has not failed."""
         self._base: StoredResult | None = None
         """The last checkpoint, if it is known to be on the log."""
         self._deltas = 0
@@ -46,19 +52,25 @@ class Checkpoints:
         """The bytes left for deltas. Once they outweigh their whole draft, a new one is written."""
 
     async def store_if_due(
-        self, collect: Callable[[], Awaitable[StoredResult]], is_requested: bool = False
+        self, collect: Callable[[], Awaitable[StoredResult]], edits: EditedFiles | None, is_requested: bool
     ) -> bool:
-        """Store a checkpoint if it is time, or a user waits for it. Return whether the log is up to date."""
-        is_due = self._is_periodic and time.monotonic() >= self._due
+        """Store a checkpoint if it is time, or a user waits for it. Return whether the log is up to date.
+
+        `edits` are those of the latest look. After a turn they are None, which counts as one more change.
+        """
+        seconds = self._seconds if edits == self._edits else min(self._seconds, EDITED_SECONDS)
+        is_due = self._is_periodic() and time.monotonic() >= self._tried_at + seconds
         if not (is_due or is_requested):
             return False
         try:
-            return await self.store(await collect())
+            is_stored = await self.store(await collect())
         except Exception as error:  # noqa: BLE001 - the next checkpoint, or the round's draft, replaces it
             logger.warning("a checkpoint of task %s was not stored: %r", self._task_id, error)
             return False
         finally:
-            self._due = time.monotonic() + self._seconds
+            self._tried_at = time.monotonic()
+        self._edits = edits
+        return is_stored
 
     async def store(self, draft: StoredResult) -> bool:
         """Store a draft, unless it is unchanged or must not be continued. Return whether the log has it."""

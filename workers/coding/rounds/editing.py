@@ -9,7 +9,7 @@ The steps of a round, which share a `RoundState`:
 
 A job's script takes the place of the first turn. Its run is stored with the draft, so no round repeats it.
 
-The edits are stored as a draft every few minutes and, however the round ends, before the checkout is removed.
+The edits are stored as a draft while they change and, however the round ends, before the checkout is removed.
 """
 
 import asyncio
@@ -184,8 +184,9 @@ class EditRound:
         if draft is not None:  # the former worker's clock may be ahead
             self.began_at = max(self.began_at, draft.began_at + 1)
         if self._stores_failure:
-            is_continued = not self.run.program.starts_over
-            checkpoints = Checkpoints(self.task, self.tools.writer.store_parts, is_periodic=is_continued)
+            checkpoints = Checkpoints(
+                self.task, self.tools.writer.store_parts, is_periodic=self._is_resumable
+            )
             self.run.reporter.checkpoint = partial(checkpoints.store_if_due, self.collect_draft)
         async with storing_draft(self._store_draft, self.task.task_id, ends):
             try:
@@ -197,6 +198,10 @@ class EditRound:
                 # A slow git must not use up the time in which the draft has to be stored.
                 self.checkout.commits.timeout_seconds = CANCELLED_SECONDS / 3
                 raise
+
+    def _is_resumable(self) -> bool:
+        # Before the first turn, a checkpoint would only hide that the stored draft is finished.
+        return self.run.has_started and not self.run.program.starts_over
 
     async def complete(self, draft: StoredResult | None) -> Proposed:
         """Run the agent until its edits can be proposed.

@@ -345,8 +345,7 @@ class AgentRun:
         await self.reporter.show(self._activity_of(progress, collected))
         # Before its first step, a program may not have stored the turn's message in its conversation.
         if progress.step or not self.program.preset.session:
-            is_requested = await self.reporter.is_draft_requested()
-            await self.reporter.store_checkpoint(is_requested=is_requested)
+            await self.reporter.store_checkpoint(self._loops.edits)
         elif not collected.edits and await self.reporter.is_draft_requested():
             await self.activities.confirm_draft(self.task.task_id)
         # Recorded replies match only while the agent sees the same files and messages as before.

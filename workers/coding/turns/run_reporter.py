@@ -1,13 +1,16 @@
 """Makes the work of a running agent visible outside of its worker: its activity and its checkpoints."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import msgspec
 
+from codeconvoy.schemas.events import Entry
 from codeconvoy.workers.coding.turns.activities import Activity, RedisActivities
 from codeconvoy.workers.disk_space import find_full_disk
+
+EditedFiles = Mapping[str, Entry | None]
 
 
 @dataclass(slots=True)
@@ -18,7 +21,7 @@ class RunReporter:
     activities: RedisActivities
     folders: Sequence[Path]
     """No checkpoint is stored while the disk of one of these folders is full."""
-    checkpoint: Callable[[bool], Awaitable[bool]] | None = None
+    checkpoint: Callable[[EditedFiles | None, bool], Awaitable[bool]] | None = None
     """`Checkpoints.store_if_due`. Called repeatedly while the agent's work could be continued."""
     _activity: Activity = field(default_factory=Activity)
 
@@ -36,14 +39,14 @@ class RunReporter:
         """Report which commands run on the agent's edits after its turn, and since when."""
         checking = msgspec.structs.replace(self._activity, waiting="", checks=commands, check_since=since)
         await self.activities.write(self.task_id, checking)
-        if await self.is_draft_requested():  # a check may take minutes
-            await self.store_checkpoint(is_requested=True)
+        await self.store_checkpoint(None)  # a check may take minutes
 
     async def is_draft_requested(self) -> bool:
         return self.checkpoint is not None and await self.activities.is_draft_requested(self.task_id)
 
-    async def store_checkpoint(self, *, is_requested: bool) -> None:
+    async def store_checkpoint(self, edits: EditedFiles | None) -> None:
         if self.checkpoint is None or find_full_disk(self.folders):
             return
-        if await self.checkpoint(is_requested) and is_requested:
+        is_requested = await self.is_draft_requested()
+        if await self.checkpoint(edits, is_requested) and is_requested:
             await self.activities.confirm_draft(self.task_id)

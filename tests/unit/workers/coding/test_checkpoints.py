@@ -2,7 +2,9 @@
 
 import asyncio
 import random
+from functools import partial
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -12,7 +14,15 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.proposals import GIT_HEAD, AgentSession, LeftOut, StoredResult, Terms
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.coding.rounds.checkpoints import MAX_SKIPPED, Checkpoints
+from codeconvoy.workers.coding.rounds.checkpoints import (
+    CHECKPOINT_SECONDS,
+    EDITED_SECONDS,
+    MAX_SKIPPED,
+    Checkpoints,
+)
+from codeconvoy.workers.coding.rounds.editing import EditRound
+from codeconvoy.workers.coding.turns.run_reporter import RunReporter
+from codeconvoy.workers.coding.turns.turn import MAX_LOOK_SECONDS
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.runtime.projection import draft_parts
 from codeconvoy.workers.runtime.projection.draft_parts import join_draft
@@ -64,13 +74,15 @@ def store(checkpoints, *drafts):
 
 def test_an_agent_that_starts_over_gets_a_checkpoint_only_on_request():
     log = ResultsLog()
-    checkpoints = Checkpoints(replace(contexts.edit().task, deadline_seconds=0), log.write, is_periodic=False)
+    checkpoints = Checkpoints(
+        replace(contexts.edit().task, deadline_seconds=0), log.write, is_periodic=lambda: False
+    )
 
     async def collect():
         return draft_of(b"", a=b"1")
 
-    assert not asyncio.run(checkpoints.store_if_due(collect))
-    assert asyncio.run(checkpoints.store_if_due(collect, True))
+    assert not asyncio.run(checkpoints.store_if_due(collect, {}, False))
+    assert asyncio.run(checkpoints.store_if_due(collect, {}, True))
     assert log.draft() == draft_of(b"", a=b"1")
 
 
@@ -82,12 +94,12 @@ def test_a_checkpoint_is_stored_early_on_request_and_a_failure_is_not_confirmed(
     async def collect():
         return draft
 
-    assert not asyncio.run(checkpoints.store_if_due(collect))
+    assert not asyncio.run(checkpoints.store_if_due(collect, {}, False))
     assert not log.values
-    assert asyncio.run(checkpoints.store_if_due(collect, True))
+    assert asyncio.run(checkpoints.store_if_due(collect, {}, True))
     assert log.draft() == draft
     draft, log.failure = draft_of(b"talk", a=b"2"), OSError()
-    assert not asyncio.run(checkpoints.store_if_due(collect, True))
+    assert not asyncio.run(checkpoints.store_if_due(collect, {}, True))
 
 
 @pytest.mark.extended
@@ -169,17 +181,73 @@ def test_a_failed_write_stops_no_agent_and_breaks_no_later_checkpoint():
     checkpoints = log.checkpoints(deadline_seconds=0)
     store(checkpoints, draft_of(text))
     log.failure = Unavailable("Kafka", "written, but not acknowledged", "Wait")
-    asyncio.run(checkpoints.store_if_due(lambda: asyncio.sleep(0, draft_of(text + b"1"))))
+    asyncio.run(checkpoints.store_if_due(lambda: asyncio.sleep(0, draft_of(text + b"1")), {}, False))
     assert len(log.values) == 2
     log.failure = None
     store(checkpoints, draft_of(text + b"12"))
     assert log.draft() == draft_of(text + b"12")
 
 
-def test_nothing_is_collected_before_the_interval_has_passed():
-    log = ResultsLog()
-    asyncio.run(log.checkpoints().store_if_due(lambda: asyncio.sleep(0, draft_of(b"one"))))
-    assert not log.values
+class WatchedAgent:
+    """An agent whose checkpoints are due by the clock."""
+
+    def __init__(self, clock):
+        self.clock = clock
+        self.log = ResultsLog()
+        self.files = {}
+        self.collections = 0
+        activities = AsyncMock(**{"is_draft_requested.return_value": False})
+        self.reporter = RunReporter(
+            "t", activities, (), partial(self.log.checkpoints().store_if_due, self.collect)
+        )
+
+    async def collect(self):
+        self.collections += 1
+        return draft_of(b"talk", **self.files)
+
+    def look_after(self, seconds):
+        self.clock.advance(seconds)
+        asyncio.run(self.reporter.store_checkpoint(dict(self.files)))
+
+
+def test_an_edit_is_stored_within_half_a_minute_at_the_slowest_looks(clock):
+    agent = WatchedAgent(clock)
+    for content in (b"1", b"2"):
+        agent.files["a"] = content
+        agent.look_after(MAX_LOOK_SECONDS)
+        assert not agent.log.values or agent.log.draft() != draft_of(b"talk", a=content)
+        agent.look_after(MAX_LOOK_SECONDS)
+        assert agent.log.draft() == draft_of(b"talk", a=content)
+
+
+def test_an_idle_agent_costs_no_record_and_rarely_a_collection(clock):
+    agent = WatchedAgent(clock)
+    agent.look_after(CHECKPOINT_SECONDS / 2)
+    assert not agent.collections
+    agent.files["a"] = b"1"
+    agent.look_after(0)
+    for _ in range(10):
+        agent.look_after(CHECKPOINT_SECONDS / 2)
+    assert (len(agent.log.values), agent.collections) == (1, 1 + 5)
+
+
+def test_edits_that_could_not_be_stored_are_soon_tried_again(clock):
+    agent = WatchedAgent(clock)
+    agent.files["a"] = b"1"
+    agent.log.failure = OSError()
+    for tries in (1, 2):
+        agent.look_after(EDITED_SECONDS)
+        agent.look_after(0)
+        assert agent.collections == tries
+
+
+def test_the_last_edits_of_a_turn_are_stored_once_during_a_long_check(clock):
+    agent = WatchedAgent(clock)
+    agent.files["a"] = b"1"
+    for _ in range(3):
+        clock.advance(EDITED_SECONDS)
+        asyncio.run(agent.reporter.show_check(("make test",), 0))
+    assert (agent.log.draft(), agent.collections) == (draft_of(b"talk", a=b"1"), 1)
 
 
 def checkpoint_after_overwrite(root, content):
@@ -197,6 +265,15 @@ def checkpoint_after_overwrite(root, content):
     agent.former = asyncio.run(work.collect_draft())
     assert (work.checkout.path / "two.py").read_bytes() == content, "the agent may be running"
     return agent, work
+
+
+@pytest.mark.parametrize(
+    ("has_started", "starts_over", "is_stored"),
+    [(True, False, True), (False, False, False), (True, True, False)],
+)
+def test_only_a_turn_that_can_be_continued_gets_checkpoints(has_started, starts_over, is_stored):
+    run = SimpleNamespace(has_started=has_started, program=SimpleNamespace(starts_over=starts_over))
+    assert EditRound._is_resumable(SimpleNamespace(run=run)) is is_stored
 
 
 def test_a_continued_checkpoint_keeps_the_work_of_others(tmp_path):

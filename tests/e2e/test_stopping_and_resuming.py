@@ -2,10 +2,12 @@
 
 import json
 import os
+import re
 import signal
 from contextlib import suppress
 from pathlib import Path
 
+import psutil
 import pytest
 
 from codeconvoy.orchestrator.fleet.file_locks import is_locked
@@ -142,6 +144,23 @@ def test_ctrl_c_publishes_and_the_printed_command_continues(newcomer, mirror):
     assert "Clean" in audit.end().stdout
     assert not user.has_fleet()
     assert len(mirror.requests) == len(mirror.files)
+
+
+@pytest.mark.parametrize("numbers", [[signal.SIGTERM], [signal.SIGHUP, signal.SIGTERM]])
+def test_a_shutdown_loses_no_edit_and_the_printed_command_continues(user, numbers):
+    running = user.start_two_goals()
+    command = psutil.Process(running.pid)
+    for process in (command, *command.children(recursive=True)):
+        with suppress(psutil.NoSuchProcess):
+            for number in numbers:
+                process.send_signal(number)
+    stopped = running.end()
+    assert stopped.returncode - 128 in numbers
+    assert not re.search("Error|Restarting", stopped.stderr)
+    until(lambda: not user.has_fleet(), "the fleet has stopped")
+
+    user.run(*stopped.stderr.rpartition("convoy ")[2].split())
+    assert user.published() == {"one.txt", "two.txt"}
 
 
 def test_the_job_of_a_killed_command_resumes_only_after_an_announcement(user):

@@ -237,6 +237,24 @@ def test_an_interrupt_reaches_all_processes_of_the_program(
     asyncio.run(check())
 
 
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
+def test_a_program_that_a_shutdown_has_stopped_has_not_failed(world: CheckoutWorld, number: int) -> None:
+    async def check() -> None:
+        async with agent(world) as one:
+            session = await one.start("echo waits; sleep 600")
+            await anext(session.lines())
+            os.kill(session.pid, number)
+            with pytest.raises(Unavailable, match="shutdown"):
+                await session.wait()
+            session = await one.start("echo waits; sleep 600")
+            await anext(session.lines())
+            assert await session.kill() == await session.wait() == 128 + signal.SIGKILL
+            session = await one.start(f"kill -{number} $$")
+            assert await session.wait() == 128 + number
+
+    asyncio.run(check())
+
+
 def test_files_that_were_opened_one_by_one_are_told_from_searches(tmp_path: Path) -> None:
     files = {**FILES, **{f"many/{number}.py": b"x\n" for number in range(30)}}
     world = CheckoutWorld(tmp_path, files)

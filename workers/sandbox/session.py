@@ -8,6 +8,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 
 import psutil
 
+from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.sandbox.launcher.process_usage import descendants
 
 MAX_LINE_BYTES = 32 * 1024**2
@@ -145,9 +146,15 @@ class Session:
         """Wait until the program has ended. Returns its exit status, or 128 + N if signal N ended it.
 
         Read `lines` first: a program blocks if its output is not read.
+
+        Raises:
+            Unavailable: the launcher was stopped from outside, so the status is no verdict on the work.
         """
-        await self._process.wait()
-        return await self._finish()
+        launcher_status = await self._process.wait()
+        status = await self._finish()
+        if -launcher_status in (signal.SIGTERM, signal.SIGHUP):
+            raise Unavailable("Sandbox", "a signal has stopped it, as at a shutdown", "It is retried")
+        return status
 
     async def kill(self) -> int:
         """Kill all processes of the program, and wait until they have ended. Returns its exit status."""

@@ -58,7 +58,7 @@ def note_beside(log: Path) -> Path:
 
 
 def end_left_over(log: Path, seconds: float = STOP_SECONDS) -> None:
-    """End the daemon that writes this log and whose parent is gone: SIGTERM, then SIGKILL after `seconds`.
+    """End the daemon that writes this log and whose parent is gone: SIGINT, then SIGKILL after `seconds`.
 
     A daemon of this process is ended as well, since the caller is about to start its successor. Another
     process that has got the same pid is left alone. Notes are written atomically, so an unreadable one is
@@ -107,8 +107,8 @@ def _read_note(path: Path) -> _Note | None:
 
 
 def _end(name: str, process: psutil.Process, seconds: float) -> None:
-    """SIGTERM to a left-over daemon and all that it started, SIGKILL when it has not ended in time."""
-    for number in (signal.SIGTERM, signal.SIGKILL):
+    """SIGINT to a left-over daemon and all that it started, SIGKILL when it has not ended in time."""
+    for number in (signal.SIGINT, signal.SIGKILL):
         if not _has_ended(process):
             try:
                 os.killpg(process.pid, number)
@@ -116,7 +116,7 @@ def _end(name: str, process: psutil.Process, seconds: float) -> None:
                 return
             except PermissionError as error:
                 reason = f"process {process.pid}, which an earlier start left over, is another user's"
-                raise Unavailable(name, reason, f"Stop it: sudo kill {process.pid}") from error
+                raise Unavailable(name, reason, f"Stop it: sudo kill -INT {process.pid}") from error
         deadline = time.monotonic() + seconds
         while not _has_ended(process):
             if time.monotonic() > deadline:
@@ -133,6 +133,14 @@ def _has_ended(process: psutil.Process) -> bool:
         return not process.is_running() or process.status() == psutil.STATUS_ZOMBIE
     except psutil.NoSuchProcess:
         return True
+
+
+def _shield_from_shutdown() -> None:
+    """Let only SIGINT stop a daemon. A shutdown signals all processes, and drafts are yet to be stored."""
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.SIG_IGN)  # for Java, which would unblock it
+        signal.pthread_sigmask(signal.SIG_BLOCK, [number])  # for Redis, which sets a handler anyway
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # a script's background commands ignore it
 
 
 def describe_exit(status: int, last_words: Callable[[], str]) -> str:
@@ -191,6 +199,7 @@ class Daemon:
                 stdout=log,
                 stderr=subprocess.STDOUT,
                 start_new_session=True,
+                preexec_fn=_shield_from_shutdown,
             )
         self.wait_until_ready(lambda: True)  # only for its note: this process may be killed at any moment
 
@@ -240,8 +249,8 @@ class Daemon:
             return f"its log can't be read: {error.strerror}"
 
     def stop(self, seconds: float = STOP_SECONDS) -> bool:
-        """Send SIGTERM, and SIGKILL after `seconds`. Return whether the daemon has ended in time."""
-        self._signal(signal.SIGTERM)
+        """Send SIGINT, and SIGKILL after `seconds`. Return whether the daemon has ended in time."""
+        self._signal(signal.SIGINT)
         if self._process is not None:
             try:
                 self._process.wait(seconds)

@@ -58,7 +58,7 @@ from codeconvoy.orchestrator.hosting.local.spares import Spare
 from codeconvoy.orchestrator.hosting.local.supervisor import Child, Service, State, Supervisor
 from codeconvoy.orchestrator.hosting.local.upkeep_needs import UpkeepNeeds
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
-from codeconvoy.orchestrator.hosting.processes.stop_signals import on_signals, terminating
+from codeconvoy.orchestrator.hosting.processes.stop_signals import handling_signals, terminating
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import GIT_ROLE
@@ -111,6 +111,7 @@ class LocalFleet:
         self.supervisor = Supervisor(services, child_environment(settings, connection), changed=changed)
         self.stopping = asyncio.Event()
         self.drained = asyncio.Event()
+        self._was_stopped = False
         self._skip_grace = asyncio.Event()
         self._fingerprint = fingerprint or {}
         self._identity: str | None = None
@@ -142,8 +143,9 @@ class LocalFleet:
 
     def stop(self) -> None:
         """Begin to drain the processes. A second call kills them."""
-        if self.stopping.is_set():
+        if self._was_stopped:
             self._skip_grace.set()
+        self._was_stopped = True
         self.stopping.set()
 
     def stay_for_visitor(self) -> None:
@@ -158,7 +160,9 @@ class LocalFleet:
             BadInput: a topic's partition count differs from the settings.
             Unavailable: the broker can't be reached.
         """
-        with on_signals(self.stop, signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+        # systemd sends SIGHUP together with SIGTERM, so that is no second request.
+        stops = {signal.SIGTERM: self.stop, signal.SIGINT: self.stop, signal.SIGHUP: self.stopping.set}
+        with handling_signals(stops):
             supervising = asyncio.create_task(self.supervisor.run(self.stopping, self._skip_grace))
             supervising.add_done_callback(lambda _: self.stopping.set())  # it may have failed
             supervising.add_done_callback(lambda _: self.drained.set())

@@ -127,6 +127,7 @@ class Supervisor:
         self._keepers: dict[str, asyncio.Task[None]] = {}
         self._keeper_failed = asyncio.Event()
         self._state_changed = asyncio.Event()
+        self._stop = asyncio.Event()
 
     def add(self, service: Service, environment: Mapping[str, str], spare: Spare | None = None) -> Child:
         """Start one more service, with an environment of its own. Call it before the drain."""
@@ -155,6 +156,7 @@ class Supervisor:
 
     async def run(self, stop: asyncio.Event, skip_grace: asyncio.Event) -> None:
         """Start everything, keep it running until `stop`, then drain; `skip_grace` cuts the drain short."""
+        self._stop = stop
         for child in self.children:
             self._start_keeper(child, self._environment)
         keepers = self._keepers
@@ -179,7 +181,8 @@ class Supervisor:
             with closing(ReservedPort()) as port:
                 child.port = port.number
                 status = await self._run_once(child, environment)
-            if child.draining.is_set():
+            # At a shutdown, a process gets its signal before its stage drains.
+            if child.draining.is_set() or self._stop.is_set():
                 break
             was_stable = time.monotonic() - began >= self._times.stable
             child.ends_in_a_row = 1 if was_stable else child.ends_in_a_row + 1

@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.cli.common import print_note
 from codeconvoy.orchestrator.ui.cli.connecting import terminal_control
 from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted
+from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 
@@ -63,7 +64,10 @@ async def attend(fleet: Fleet, submitting: Awaitable[str], watch: Watch, then: I
 
 
 async def cancel_and_wait(fleet: Fleet, job_id: str) -> bool:
-    return await terminal_control().steering(fleet).interrupt(job_id)
+    try:
+        return await terminal_control().steering(fleet).interrupt(job_id)
+    except (RedisError, Unavailable):  # the fleet has stopped first, as at a shutdown
+        return False
 
 
 @contextmanager

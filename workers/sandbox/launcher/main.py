@@ -170,7 +170,11 @@ def _watch(plan: LaunchPlan, child: int, watch: _Watch) -> int:
     while True:
         caught = signal.sigtimedwait(_SIGNALS, watch.pause)
         number = caught.si_signo if caught is not None else 0
-        if number == signal.SIGTERM:
+        if caught is not None and number == signal.SIGTERM:
+            if caught.si_pid != plan.worker:  # as at a shutdown; `Session.wait` has to see the signal
+                _end_all()
+                signal.pthread_sigmask(signal.SIG_UNBLOCK, [number])
+                signal.raise_signal(number)
             return 128 + signal.SIGKILL
         if number in INTERRUPTS:
             _interrupt(plan, child, INTERRUPTS[number])

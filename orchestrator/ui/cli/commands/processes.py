@@ -7,7 +7,7 @@ import os
 import resource
 import signal
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
@@ -156,9 +156,9 @@ def host(
 def run_process(
     wanted: Sequence[tuple[str, str]], instance: str | None, metrics_port: int | None, supervised: bool
 ) -> None:
-    """Run components in one process until SIGTERM or SIGINT, then drain them.
+    """Run components in one process until a signal stops it, then drain them.
 
-    After SIGTERM, running tasks get the grace period. After SIGINT they get a few seconds at most.
+    After SIGTERM, running tasks get the grace period. After SIGINT or SIGHUP they get a few seconds at most.
 
     Args:
         wanted: the kind and the role of each component.
@@ -189,7 +189,10 @@ def run_process(
 
         if supervised:
             call_at_end_of_input(asyncio.get_running_loop(), drain_quickly)
-        with handling_signals({signal.SIGTERM: drain, signal.SIGINT: drain_quickly}):
+        calls: dict[int, Callable[[], None]] = {signal.SIGTERM: drain, signal.SIGINT: drain_quickly}
+        if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # it is ignored under nohup
+            calls[signal.SIGHUP] = drain_quickly
+        with handling_signals(calls):
             await _serve(settings, wanted, name, port, stop, skip_grace)
 
     try:

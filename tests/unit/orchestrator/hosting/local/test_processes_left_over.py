@@ -22,7 +22,7 @@ from tests.support.waits import WAIT_SECONDS
 SLEEPS = ("sleep", "600")
 IGNORES = """
 import pathlib, signal, sys, time
-signal.signal(signal.SIGTERM, signal.SIG_IGN)
+signal.signal(signal.SIGINT, signal.SIG_IGN)
 pathlib.Path(sys.argv[1]).write_text("ready")
 time.sleep(600)
 """
@@ -171,6 +171,19 @@ def test_a_process_with_another_command_line_is_left_alone(
         # It was the command line that had saved it.
         assert not runs(old)
         assert runs(new)
+
+
+def test_a_daemon_outlasts_a_shutdown_until_its_owner_stops_it(log: Path) -> None:
+    daemon = Daemon("Sleeper", SLEEPS, log)
+    before = signal.signal(signal.SIGINT, signal.SIG_IGN)  # as in a script's background command
+    try:
+        daemon.launch()
+    finally:
+        signal.signal(signal.SIGINT, before)
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        os.kill(daemon.pid, number)
+    assert daemon.stop(WAIT_SECONDS)
+    assert "SIGINT" in daemon.describe_end()
 
 
 def test_what_ignores_to_be_told_is_killed(log: Path, left_over: LeftOver, tmp_path: Path) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import signal
 import sys
 import time
 from collections.abc import Callable, Sequence
@@ -91,6 +92,32 @@ def gone(pid: int) -> bool:
     except ProcessLookupError:
         return True
     return False
+
+
+@pytest.mark.extended
+def test_a_process_that_ends_before_its_stage_drains_is_not_restarted(tmp_path: Path) -> None:
+    ready = tmp_path / "ready"
+    slow = service(tmp_path, "slow", IGNORES, str(ready))
+    supervisor = Supervisor(
+        [slow, service(tmp_path, "core", "import time; time.sleep(600)", stage=1)], os.environ
+    )
+    core = child(supervisor, "core")
+
+    async def run() -> None:
+        stop = asyncio.Event()
+        hurried = asyncio.Event()
+        running = asyncio.create_task(supervisor.run(stop, hurried))
+        try:
+            await until(lambda: ready.exists() and core.pid is not None)
+            stop.set()
+            os.kill(core.pid, signal.SIGTERM)
+            await until(lambda: core.state is State.STOPPED or core.restarts > 0)
+        finally:
+            hurried.set()
+            await running
+
+    asyncio.run(run())
+    assert not core.restarts
 
 
 def test_a_healthy_process_is_probed_less_often_than_one_that_starts(tmp_path: Path) -> None:

@@ -84,6 +84,8 @@ class GroupTotals(msgspec.Struct, frozen=True, kw_only=True):
     marks: dict[str, FinishMark] = {}
     """The counted jobs whose own logs don't show that, by id."""
     has_tickets: bool = False
+    piloted: tuple[str, ...] = ()
+    """Digests of the erased targets that had work while the pilot was not approved."""
 
 
 class UnusableTargets(msgspec.Struct, frozen=True, kw_only=True):

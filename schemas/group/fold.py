@@ -66,7 +66,7 @@ def keep_budget(record: GroupRecord) -> GroupRecord:
     if limits is None or not (totals.has_tickets or (limits.usd and totals.spent.usd)):
         return GroupRecord()
     budget = GroupSpec(name=limits.name, usd=limits.usd, asked_usd=limits.asked_usd)
-    return GroupRecord(limits=budget, stated_at=BEFORE_ANY_JOB, totals=replace(totals, marks={}))
+    return GroupRecord(limits=budget, stated_at=BEFORE_ANY_JOB, totals=replace(totals, marks={}, piloted=()))
 
 
 def compute_revision(record: GroupRecord) -> str:

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import NamedTuple
 
+from codeconvoy.schemas import ids
 from codeconvoy.schemas.group.budget import is_funded_again
 from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup, MemberPull, rule_digest
 from codeconvoy.schemas.group.states import TargetState
@@ -391,8 +392,10 @@ class _Room:
         works_alone = job.is_by_fleet or bool(job.ticket)
         has_to_follow = works_alone and any(other.target == job.target for other in self._working)
         reserved = self._due if is_new else 0  # work that has begun comes first
-        if is_new and 0 < group.pilot <= len(self.begun):
-            return Limit.PILOT
+        if is_new and group.pilot:  # an erased target keeps its place in the pilot, and may begin there again
+            piloted = {*group.record.totals.piloted, *map(ids.derived, self.begun)}
+            if len(piloted - {ids.derived(job.target)}) >= group.pilot:
+                return Limit.PILOT
         if len(self._working) + reserved >= group.spec.max_targets or has_to_follow:
             return Limit.TARGETS
         if is_new and not self._can_afford(job):

@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence, Set
 
 from msgspec.structs import replace
 
+from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import total
 from codeconvoy.schemas.group.life import TargetStep
 from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup
@@ -99,11 +100,13 @@ def _count(
             revision=job.revision,
             submitted_at=job.submitted_at if is_erasure else None,
         )
+    piloted = {ids.derived(job.target) for job in jobs if group.pilot and job.has_work}
     totals = GroupTotals(
         number=number,
         spent=total(before.spent, (job.ledger.total for job in jobs if group.mark_of(job) is None)),
         counts=dict(counts),
         marks=marks,
         has_tickets=before.has_tickets or any(job.ticket for job in jobs),
+        piloted=tuple(sorted(piloted.union(before.piloted))),
     )
     return GroupRecorded(record=replace(group.record, totals=totals))

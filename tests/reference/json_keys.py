@@ -1277,6 +1277,7 @@ class Group(Shape, source=GroupView):
     merged = "The number of merged targets."
     problems = "The problems on the bases that were counted, without dropped targets; null if none was."
     earlier_tickets = "The number of finished tickets that are no longer in `targets`, by state."
+    awaits_approval = "Whether the pilot has succeeded, and the other targets wait for its approval."
 
 
 class GroupTarget(Shape, source=TargetRow):

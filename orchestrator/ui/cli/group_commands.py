@@ -204,12 +204,12 @@ class GroupCommands:
         self._end(self.steer(self._view))
 
     def watch(self, kind: FleetKind) -> None:
-        """Follow the group until it needs a person. Exit with 1 unless all targets are finished."""
+        """Follow the group until it needs a person. Exit with 1 unless it, or its pilot, is finished."""
         self._judge(self._await_rest(kind))
 
     def _judge(self, view: GroupView) -> None:
         self._end(view)
-        if not view.is_finished:
+        if not (view.is_finished or view.awaits_approval):
             raise typer.Exit(1)
 
     def _await_rest(self, kind: FleetKind) -> GroupView:

@@ -34,4 +34,12 @@ FATES = {
 
 
 def open_job_lines(jobs: Iterable[JobState]) -> list[str]:
-    return [Interrupted.UNFINISHED.describe(job.job_id) for job in jobs if not job.ended]
+    """Return how to go on with the jobs that a stopped fleet leaves open, with one line for each group."""
+    return list(dict.fromkeys(_describe_open(job) for job in jobs if not job.ended))
+
+
+def _describe_open(job: JobState) -> str:
+    if group := job.membership.group:  # `convoy cancel` would drop the job's target
+        status = f"{current_audience().program} status {group.name}"
+        return f"Group {group.name} is paused, and goes on when its workers run again. See: {status}"
+    return Interrupted.UNFINISHED.describe(job.job_id)

@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.client.tickets.fleet_log import FleetTickets
 from codeconvoy.orchestrator.client.tickets.forges import OpenForges
 from codeconvoy.orchestrator.client.tickets.intake import Intake, PollReport
 from codeconvoy.orchestrator.client.tickets.plan import plan_intake
-from codeconvoy.orchestrator.fleet.addresses import is_deployed
+from codeconvoy.orchestrator.fleet.addresses import is_deployed, is_on_demand, read_connection
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
@@ -31,7 +31,7 @@ from codeconvoy.orchestrator.ui.cli.connecting import stored_fleet, terminal_con
 from codeconvoy.orchestrator.ui.cli.intake_monitor import IntakeMonitor, find_checked_jobs
 from codeconvoy.orchestrator.ui.cli.run_group import group_limits
 from codeconvoy.schemas.budget import dollars
-from codeconvoy.schemas.errors import BadInput, ConvoyError
+from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.group.command import ci_of
 from codeconvoy.schemas.group.record import NAME
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
@@ -192,7 +192,9 @@ class TicketsCommand:
             f"For the table: {self._status_command}"
         )
         jobs = fleet.jobs()
-        while True:
+        settings = self._control.settings
+        own_fleet = read_connection(settings.data) if is_on_demand(settings) else None
+        while own_fleet is None or own_fleet == read_connection(settings.data):  # a new one has other ports
             checked_jobs = set[str]()
             try:
                 report = await intake.poll()
@@ -206,6 +208,7 @@ class TicketsCommand:
             self._print_problems(report)
             monitor.record(report, checked_jobs)
             await asyncio.sleep(interval)
+        raise Unavailable("fleet", "it has stopped", "To continue the tickets, run this command again")
 
     def _print_news(self, name: str, line: str) -> None:
         if self._news.get(name) != line:

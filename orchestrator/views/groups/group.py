@@ -71,12 +71,12 @@ class GroupView(msgspec.Struct, frozen=True, kw_only=True):
     warning: str
     targets: list[TargetRow]
     is_finished: bool = False
-    """All is done that was asked for. With a pilot, the other targets are meant to wait."""
     merged: int = 0
     problems: int | None = None
     earlier_tickets: dict[str, int] = {}
     """The number of finished tickets that have no row, by state."""
     before_next: str = ""
+    awaits_approval: bool = False
 
     @property
     def summary(self) -> str:
@@ -156,6 +156,8 @@ def view_group(
     ]
     unread = (pull for pull in statuses.values() if pull.stage is PullStage.UNKNOWN and pull.reported_at)
     merged = [step for step in steps.values() if step.state is TargetState.MERGED]
+    is_success = rows.keys() == steps.keys() and all(step.is_success for step in steps.values())
+    is_held = any(step.limit is Limit.PILOT for step in steps.values())
     return GroupView(
         group=group.spec.name,
         owner=group.owner,
@@ -166,7 +168,8 @@ def view_group(
         before_next=advice.before,
         warning=next((f"the state of {pull.url} can't be read: {pull.detail}" for pull in unread), ""),
         targets=sorted(rows.values(), key=_position),
-        is_finished=rows.keys() == steps.keys() and all(step.is_success for step in steps.values()),
+        is_finished=is_success and not is_held,
+        awaits_approval=is_success and is_held,
         merged=len(merged) + group.earlier_tickets.get(TargetState.MERGED, 0),
         earlier_tickets=group.earlier_tickets,
         problems=sum(counts) if counts else None,

@@ -28,7 +28,7 @@ def down() -> None:
     """Stop the fleet of this directory, as Ctrl-C would.
 
     A fleet on demand first cancels its jobs, which publish what is ready. The jobs of `convoy up` stay
-    open. In both cases, `convoy retry` continues them.
+    open. In both cases, `convoy retry` continues them. Groups and tickets only pause until the next start.
 
     ```sh
     convoy down
@@ -66,11 +66,13 @@ async def _read_open_jobs(fleet: Fleet) -> Sequence[JobState]:
 
 async def _cancel_jobs(fleet: Fleet, roles: Collection[str]) -> list[str]:
     """Cancel the jobs that workers of these roles work on. Return how each can be continued."""
-    ids = [job.job_id for job in jobs_of_roles(await _read_open_jobs(fleet), roles)]
+    jobs = list(jobs_of_roles(await _read_open_jobs(fleet), roles))
+    # The jobs of a group stay open: a cancelled ticket would be reported as failed, and wait for a retry.
+    ids = [job.job_id for job in jobs if job.membership.group is None]
     if ids:
         print_note("Stopping the agents, and publishing what is ready…")
     ends = await asyncio.gather(*(cancel_and_wait(fleet, job_id) for job_id in ids))
-    notices = []
+    notices = open_job_lines(job for job in jobs if job.membership.group)
     for job_id, has_ended in zip(ids, ends, strict=True):
         notice = Interrupted.IS_KEPT if has_ended else Interrupted.UNFINISHED
         notices.append(notice.describe(job_id))

@@ -37,9 +37,12 @@ def test_a_finished_pilot_is_a_success_and_keeps_no_fleet_running():
     assert not needs_command(plan_group(JobGroup([waiting]), {}))
     assert not needs_command(plan_group(JobGroup([pilot, waiting]), {}))
     failed = JobGroup([replace(pilot, status=JobStatus.FAILED), waiting])
-    assert not view_group(failed, {}).is_finished
+    assert not view_group(failed, {}).awaits_approval
     group = JobGroup([replace(pilot, status=JobStatus.SUCCEEDED), waiting])
-    assert view_group(group, {}).is_finished
+    view = view_group(group, {})
+    assert (view.is_finished, view.awaits_approval) == (False, True)
+    view = view_group(JobGroup(group.members[:1]), {})
+    assert (view.is_finished, view.awaits_approval) == (True, False)
 
     async def follow():
         async with asyncio.timeout(WAIT_SECONDS):

@@ -4,8 +4,10 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.schemas.budget import NANO, Amounts, Ledger
+from codeconvoy.schemas.group.fold import keep_budget
 from codeconvoy.schemas.group.life import AdmitJob, Limit, needs_command, plan_group
 from codeconvoy.schemas.group.record import GroupMember, JobGroup, MemberPull
+from codeconvoy.schemas.group.totals import plan_erasure
 from codeconvoy.schemas.group_records import TargetRequest, WantedVersion
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec
@@ -60,6 +62,31 @@ def plan(others, last=None, **limits):
 def test_work_that_has_begun_comes_first_within_the_limits(limits, others, limit):
     step = plan(others, **limits)["last"]
     assert (step.limit or step.action, step.is_success) == (limit or AdmitJob("last"), limit is Limit.PILOT)
+
+
+@pytest.mark.parametrize(
+    ("pilot", "erased", "limit"),
+    [
+        (1, [DONE], Limit.PILOT),
+        (1, [cost(1) | {"status": JobStatus.FAILED}], Limit.PILOT),
+        (2, [DONE, DONE], Limit.PILOT),
+        (2, [DONE], None),
+        (1, [{"status": JobStatus.FAILED}], None),
+        (1, [DONE | SAME], None),
+        (1, [DONE | {"is_approved": True}], None),
+    ],
+)
+def test_an_erased_target_keeps_its_place_in_the_pilot(pilot, erased, limit):
+    spec = GroupSpec(name="types", pilot=pilot)
+    jobs = [{"job_id": str(number), "target": str(number)} | job for number, job in enumerate(erased)]
+    group = JobGroup([GroupMember(group=spec, **job) for job in (*jobs, WAITS | SAME | {"job_id": "last"})])
+    for job in jobs:
+        for _ in range(2):  # the first `forget` is killed
+            record = plan_erasure(group, plan_group(group, PULLS), {job["job_id"]}).record
+            group = JobGroup(group.members, record)
+        group = JobGroup(group.members[1:], record)
+    assert plan_group(group, PULLS)["last"].limit is limit
+    assert not keep_budget(replace(record, totals=replace(record.totals, has_tickets=True))).totals.piloted
 
 
 @pytest.mark.parametrize(

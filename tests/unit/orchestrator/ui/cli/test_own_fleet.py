@@ -3,15 +3,17 @@
 import asyncio
 import shutil
 import signal
-from contextlib import nullcontext
+from contextlib import ExitStack, nullcontext
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 import typer
+from msgspec.structs import replace
 from redis.exceptions import ConnectionError as RedisConnectionError
 
 from codeconvoy.orchestrator.client import steering
+from codeconvoy.orchestrator.client.tickets.intake import PollReport
 from codeconvoy.orchestrator.fleet.addresses import ON_DEMAND_LOCK, Connection, connection_file
 from codeconvoy.orchestrator.fleet.file_locks import lock
 from codeconvoy.orchestrator.fleet.settings import load_settings
@@ -22,14 +24,18 @@ from codeconvoy.orchestrator.hosting.local.job_fleet import (
     fleet_for_job,
     resumed_jobs,
 )
-from codeconvoy.orchestrator.job_file.loading import spec_of_goals
+from codeconvoy.orchestrator.job_file.loading import roles_asked, spec_of_goals
+from codeconvoy.orchestrator.ui.cli.commands import down
 from codeconvoy.orchestrator.ui.cli.interrupts import attend, interruptible
-from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted
+from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, open_job_lines
+from codeconvoy.orchestrator.ui.cli.run_tickets import TicketsCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import GroupSpec
 from tests.support.samples.git_repos import git
 from tests.support.servers.ports import CLOSED
+from tests.support.worlds.job_world import JobWorld, spec
 
 CONNECTION = Connection(kafka=CLOSED, redis=f"redis://{CLOSED}", prefix="p", partitions=1)
 
@@ -155,6 +161,38 @@ def test_a_signal_cancels_the_job_and_names_the_command_that_continues(monkeypat
         interrupt(monkeypatch, number, signal.SIGHUP)
     assert raised.value.exit_code == 128 + number
     assert "until you run: convoy retry j-1" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("error", [RedisConnectionError(), Unavailable("Redis", "it is gone", "Start it")])
+def test_a_job_whose_fleet_stops_first_names_the_command_that_continues(monkeypatch, capsys, error):
+    monkeypatch.setattr(steering.Steering, "interrupt", AsyncMock(side_effect=error))
+    with pytest.raises(typer.Exit):
+        interrupt(monkeypatch, signal.SIGHUP, signal.SIGHUP)
+    assert "Or continue it: convoy retry j-1" in capsys.readouterr().err
+
+
+def test_down_cancels_no_job_of_a_group_and_does_not_advise_that(monkeypatch):
+    alone = JobWorld(spec()).state
+    members = [replace(JobWorld(spec(group=GroupSpec(name="backlog"))).state, job_id=key) for key in "12"]
+    jobs = AsyncMock(**{"recent.return_value": [alone, *members]})
+    monkeypatch.setattr(down, "cancel_and_wait", cancel := AsyncMock(return_value=True))
+    paused, kept = asyncio.run(down._cancel_jobs(Mock(jobs=lambda: jobs), roles_asked(alone.spec)))
+    assert [call.args[1] for call in cancel.call_args_list] == [alone.job_id]
+    assert paused.endswith("convoy status backlog")
+    assert kept.endswith(f"convoy retry {alone.job_id}")
+    assert open_job_lines([*members, alone]) == [paused, Interrupted.UNFINISHED.describe(alone.job_id)]
+
+
+def test_an_intake_ends_with_its_fleet_on_demand(settings):
+    command = MagicMock(_control=Mock(settings=settings))
+    with ExitStack() as fleet:
+        fleet.enter_context(connection_file(settings.data, CONNECTION))
+        assert lock(fleet.enter_context((settings.data / ON_DEMAND_LOCK).open("wb")))
+        intake = Mock(repositories=(), poll=AsyncMock(side_effect=[PollReport(), PollReport()]))
+        monitor = Mock(record=lambda *_: intake.poll.call_count == 2 and fleet.close())
+        with pytest.raises(Unavailable, match="run this command again"):
+            asyncio.run(TicketsCommand._keep_polling(command, Mock(), intake, 0, monitor, has_metrics=False))
+    assert intake.poll.call_count == 2
 
 
 def test_a_second_ctrl_c_ends_the_wait(monkeypatch, capsys):

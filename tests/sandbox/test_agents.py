@@ -243,7 +243,8 @@ def test_a_program_that_a_shutdown_has_stopped_has_not_failed(world: CheckoutWor
         async with agent(world) as one:
             session = await one.start("echo waits; sleep 600")
             await anext(session.lines())
-            os.kill(session.pid, number)
+            outsider = await asyncio.create_subprocess_shell(f"kill -{number} {session.pid}")
+            await outsider.wait()
             with pytest.raises(Unavailable, match="shutdown"):
                 await session.wait()
             session = await one.start("echo waits; sleep 600")

@@ -31,7 +31,7 @@ def on_signals(call: Callable[[], object], *numbers: signal.Signals) -> Abstract
 
 
 @contextmanager
-def handling_signals(calls: Mapping[int, Callable[[], object]]) -> Iterator[None]:
+def handling_signals(calls: Mapping[signal.Signals, Callable[[], object]]) -> Iterator[None]:
     """Handle each signal with its call, on the event loop. If one came, they are ignored after the block.
 
     Not by `loop.add_signal_handler`: when its loop closes, the next signal kills a process that has drained.
@@ -49,7 +49,7 @@ def handling_signals(calls: Mapping[int, Callable[[], object]]) -> Iterator[None
             return
         being_noted.add(number)
         try:
-            loop.call_soon_threadsafe(calls[number])
+            loop.call_soon_threadsafe(calls[signal.Signals(number)])
         finally:
             being_noted.discard(number)
 

@@ -181,7 +181,7 @@ def run_process(
     async def run() -> None:
         stop = asyncio.Event()
         skip_grace = asyncio.Event()
-        drain = partial(begin_graceful_drain, stop, settings.grace_seconds)
+        drain: Callable[[], None] = partial(begin_graceful_drain, stop, settings.grace_seconds)
 
         def drain_quickly() -> None:
             skip_grace.set()
@@ -189,7 +189,7 @@ def run_process(
 
         if supervised:
             call_at_end_of_input(asyncio.get_running_loop(), drain_quickly)
-        calls: dict[int, Callable[[], None]] = {signal.SIGTERM: drain, signal.SIGINT: drain_quickly}
+        calls = {signal.SIGTERM: drain, signal.SIGINT: drain_quickly}
         if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # it is ignored under nohup
             calls[signal.SIGHUP] = drain_quickly
         with handling_signals(calls):

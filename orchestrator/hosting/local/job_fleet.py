@@ -310,7 +310,7 @@ def resumed_jobs(
         if set(roles).isdisjoint(starting):
             absent = " or ".join(role for role in roles if role in on_demand)
             when = f"if an earlier goal or a pull request needs role {absent}"
-        if (job.waits_for_group or job.membership.cause) and (group := job.membership.group):
+        if group := job.membership.group:  # `convoy cancel` would drop the job's target
             yield f"Group {group.name} goes on {when}: convoy status {group.name}"
         elif job.ends_as is None and not job.purpose.is_upkeep:
             yield (

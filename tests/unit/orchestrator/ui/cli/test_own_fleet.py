@@ -114,6 +114,13 @@ def test_only_jobs_that_will_spend_again_are_announced(tmp_path):
     assert line.endswith("needs role aider, and may cost money.\nCancel it: convoy cancel of-another-role")
 
 
+def test_a_job_at_work_for_a_group_is_announced_without_the_advice_to_cancel():
+    job = JobWorld(spec(group=GroupSpec(name="backlog"))).state
+    job = replace(job, membership=replace(job.membership, is_waiting=False))
+    [line] = resumed_jobs([job], roles_asked(job.spec))
+    assert line.endswith("convoy status backlog")
+
+
 def test_a_job_is_announced_if_only_one_of_its_roles_has_no_worker_yet(tmp_path):
     git(tmp_path, "init")
     job = JobState(job_id="open", spec=spec_of_goals(tmp_path, ["a", "b"], ["codex", "aider"]))

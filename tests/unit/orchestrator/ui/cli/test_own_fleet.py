@@ -24,6 +24,7 @@ from codeconvoy.orchestrator.hosting.local.job_fleet import (
     fleet_for_job,
     resumed_jobs,
 )
+from codeconvoy.orchestrator.hosting.local.life_cycle import LocalFleet
 from codeconvoy.orchestrator.job_file.loading import roles_asked, spec_of_goals
 from codeconvoy.orchestrator.ui.cli.commands import down
 from codeconvoy.orchestrator.ui.cli.interrupts import attend, interruptible
@@ -188,6 +189,15 @@ def test_down_cancels_no_job_of_a_group_and_does_not_advise_that(monkeypatch):
     assert paused.endswith("convoy status backlog")
     assert kept.endswith(f"convoy retry {alone.job_id}")
     assert open_job_lines([*members, alone]) == [paused, Interrupted.UNFINISHED.describe(alone.job_id)]
+
+
+def test_only_a_second_request_to_stop_cuts_the_drain_short(settings):
+    fleet = LocalFleet(settings, CONNECTION)
+    fleet.stopping.set()  # as by SIGHUP
+    fleet.stop()
+    assert not fleet._skip_grace.is_set()
+    fleet.stop()
+    assert fleet._skip_grace.is_set()
 
 
 def test_an_intake_ends_with_its_fleet_on_demand(settings):

@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.job_file.loading import roles_called
 from codeconvoy.orchestrator.service.spread import partition_for, turns_in
 from codeconvoy.orchestrator.service.submissions import submitted_job, with_queue_time
 from codeconvoy.orchestrator.service.updates import updates_between
+from codeconvoy.orchestrator.views.titles import goal_title, short_goal
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.budget import Ceilings
@@ -32,7 +33,7 @@ from codeconvoy.schemas.job_facts import (
     Submission,
 )
 from codeconvoy.schemas.job_spec import MAX_PRIORITY, JobSpec
-from codeconvoy.schemas.proposals import ProposalRecord, Void
+from codeconvoy.schemas.proposals import FilesClaimed, ProposalRecord, Void
 from codeconvoy.schemas.submissions import answer_to
 from codeconvoy.schemas.topics import Topics, is_group_key
 from codeconvoy.workers.roles.pools import NO_POOLS, PoolMap
@@ -180,6 +181,10 @@ class Orchestrator(JobConsumer[JobState]):
 
     def _proposed(self, job: JobState, command: Propose, now: int) -> Outgoing:
         assert job.spec is not None, "a job without a spec has no tasks"
+        payload = command.payload
+        if isinstance(payload, FilesClaimed):  # no fold parses a title
+            state = job.tasks[command.task_id]
+            payload = msgspec.structs.replace(payload, title=short_goal(state.name or goal_title(state.task)))
         record = ProposalRecord(
             workspace=job.spec.workspace,
             job_id=job.job_id,
@@ -187,7 +192,7 @@ class Orchestrator(JobConsumer[JobState]):
             round=command.round,
             source=NAME,
             timestamp=now,
-            payload=command.payload,
+            payload=payload,
         )
         return Outgoing(self._topics.proposals, record.workspace, self._codec.encode(record))
 

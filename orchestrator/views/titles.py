@@ -5,9 +5,10 @@ from collections.abc import Callable, Iterable
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.schemas.excerpts import first_names
-from codeconvoy.schemas.job.branch.carrying import own_units
+from codeconvoy.schemas.job.branch.carrying import describe_lacking, own_units
 from codeconvoy.schemas.job.life_cycle.ending import count_carried, count_of_done, describe_failed_units
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, Unit
+from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_settings import listed_tasks
@@ -15,6 +16,7 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.proposals import BRANCH_CHANGE
 from codeconvoy.schemas.results import Overlap, PullRequestLink
 from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.titles import title_of
 
 MAX_GOAL_CHARS = 60
 _TITLES_SHOWN = 3
@@ -47,11 +49,13 @@ def reason_of(job: JobState, count: str | None = None) -> str:
 
     `count` replaces the count that was recorded at the job's end, which an undo or a retry outdates.
     """
-    if job.closing.remarks is None:
-        return job.reason
-    if job.purpose.is_update and job.status is not JobStatus.SUCCEEDED:
-        return job.reason  # its goals may not have reached the result branch
-    return "; ".join((_summary_of_goals(job, count), *job.closing.remarks)).lstrip(",; ")
+    reason = job.reason
+    # The goals of a failed update may not have reached the result branch.
+    if job.closing.remarks is not None and (job.status is JobStatus.SUCCEEDED or not job.purpose.is_update):
+        reason = "; ".join((_summary_of_goals(job, count), *job.closing.remarks)).lstrip(",; ")
+    if job.spec is not None and (recorded := describe_lacking(Step(job))):
+        return reason.replace(recorded, describe_lacking(Step(job), title_of))
+    return reason
 
 
 def _summary_of_goals(job: JobState, count: str | None) -> str:
@@ -59,14 +63,14 @@ def _summary_of_goals(job: JobState, count: str | None) -> str:
         # The recorded words sound as if the user's branch had changed.
         return f"{counted(count_carried(job), 'goal')} updated on the result branch to fit {job.spec.ref}"
 
-    def title_of(unit: Unit) -> str:
+    def name_of(unit: Unit) -> str:
         if not unit.authors:
             return unit.unit_id
         return f"“{subject_of(job.tasks[unit.authors[0]].task)}”"
 
     if count is None:
         count = count_of_done(own_units(job))
-    return count + describe_failed_units(job, title_of)
+    return count + describe_failed_units(job, name_of)
 
 
 def reply_command(state: TaskState) -> str:
@@ -85,7 +89,7 @@ def subject_of(task: Task) -> str:
     """Return what a task is about: its file, or the start of its goal. Empty for git and the check."""
     subjects = _SUBJECTS_WITH_PATH if task.path else _SUBJECTS
     subject = subjects.get(kind_of(task.work).label, "{path}")
-    return subject.format(path=task.subject, goal=short_goal(task.goal))
+    return subject.format(path=task.subject, goal=short_goal(title_of(task.goal)))
 
 
 def goal_of(spec: JobSpec) -> str:
@@ -98,8 +102,15 @@ def goal_of(spec: JobSpec) -> str:
     return spec.goal or of_task
 
 
-def short_goal(goal: str) -> str:
-    line = first_line(goal)
+def first_goal_of(spec: JobSpec) -> str:
+    """Return the goal that gives a job its title. The goal of a job with several is all of them, joined."""
+    goals = [task.goal for task in listed_tasks(spec) if task.goal]
+    goal = goal_of(spec)
+    return goals[0] if goals and goal == "\n".join(goals) else goal
+
+
+def short_goal(title: str) -> str:
+    line = first_line(title)
     if len(line) <= MAX_GOAL_CHARS:
         return line
     return f"{line[: MAX_GOAL_CHARS - 1]}…"
@@ -113,7 +124,7 @@ def quoted_titles(titles: Iterable[str]) -> str:
 def goal_title(task: Task) -> str:
     """Return the title of an author's goal, also if its task only carries it."""
     path = task.carried.author.path if task.carried else task.path
-    return path or first_line(task.goal)
+    return path or title_of(task.goal)
 
 
 def describe_overlap(overlap: Overlap) -> str:
@@ -137,7 +148,7 @@ def first_line(text: str) -> str:
 def task_title(state: TaskState) -> str:
     """Return the heading of a task. Unlike its subject, that is never empty or cut."""
     task = state.task
-    goal = first_line(state.task.goal)
+    goal = title_of(task.goal)
     label = kind_of(task.work).label
     if (title := _TITLES.get(label)) is None:
         return subject_of(task) or label.capitalize()
@@ -152,7 +163,7 @@ def repository_title(repository: str) -> str:
     return name.rpartition("/")[2]
 
 
-def job_title(job: JobState, title_of: Callable[[str], str] = first_line) -> str:
+def job_title(job: JobState, name_of: Callable[[str], str] = title_of) -> str:
     if job.spec is None:
         return job.job_id
     goals = [task.goal for task in listed_tasks(job.spec) if task.goal]
@@ -160,17 +171,17 @@ def job_title(job: JobState, title_of: Callable[[str], str] = first_line) -> str
         others = len(set(goals)) - 1
     else:
         others = len(goals) - 1 if job.spec.goal in ("", "\n".join(goals)) else 0
-    return _with_others(title_of(goal_of(job.spec)) or job.job_id, others)
+    return _with_others(name_of(first_goal_of(job.spec)) or job.job_id, others)
 
 
-def result_title(job: JobState, title_of: Callable[[str], str]) -> str:
+def result_title(job: JobState, name_of: Callable[[str], str]) -> str:
     """Return the title of a job's result. If the job has carried goals, it names those and its own."""
     units = [unit for unit in job.units.values() if unit.authors and unit.stage is Stage.DONE]
     tasks = [job.tasks[unit.authors[0]].task for unit in units]
     goals = list(dict.fromkeys(task.goal for task in tasks if task.goal))
     if not (goals and any(task.carried for task in tasks)):
-        return job_title(job, title_of)
-    return _with_others(title_of(goals[0]), len(goals) - 1)
+        return job_title(job, name_of)
+    return _with_others(name_of(goals[0]), len(goals) - 1)
 
 
 def _with_others(title: str, others: int) -> str:

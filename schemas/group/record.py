@@ -32,6 +32,7 @@ from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, JobSpec
 from codeconvoy.schemas.pull_request.record import REASON_CHARS
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.ticket_records import IssueProgress, IssueReading, TicketIssue
+from codeconvoy.schemas.titles import title_of
 from codeconvoy.schemas.topics import group_key
 
 LABEL = "group"
@@ -252,7 +253,7 @@ def member_of(job: JobState) -> GroupMember | None:
         member = msgspec.structs.replace(
             member,
             ticket=job.spec.ticket,
-            title=_title_of(job.spec),
+            title=title_of(goal_of(job.spec))[:_TITLE_CHARS],
             budget_usd=None if job.spec.goals and not job.spec.budget.usd else job.spec.budget.usd,
             revision=f"{_revision(job)} {membership.stated_at}",
         )
@@ -282,10 +283,6 @@ def member_of(job: JobState) -> GroupMember | None:
 
 def rule_digest(text: str) -> str:
     return ids.derived("rule", text)[:12]
-
-
-def _title_of(spec: JobSpec) -> str:
-    return goal_of(spec).lstrip()[:_TITLE_CHARS].partition("\n")[0]
 
 
 def _goal_ids(job: JobState, *, is_done: bool) -> Iterator[str]:

@@ -279,7 +279,7 @@ class GoalWithReport(Report):
     """The report of one goal of a job."""
 
     goal_id: str = "The id that the goal keeps for life."
-    title: str = "The goal's first line, or its file."
+    title: str = "The goal's first line of prose as plain text, or its file."
 
 
 class Answer(Shape):
@@ -593,7 +593,7 @@ class Goal(Shape):
     """A goal as it is now, after later jobs and on your branch."""
 
     id: str = "The id that the goal keeps for life; empty until its first task exists."
-    title: str = "Its first line, or its file."
+    title: str = "Its first line of prose as plain text, or its file."
     state: ResultState = "What it means for your branch."
     detail: str = "The state in words for people."
     report: Report | None = "Its agent's report, if there is one."

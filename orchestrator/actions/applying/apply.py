@@ -53,7 +53,7 @@ from codeconvoy.schemas.job_facts import RefusalCause
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.clones import find_clone
-from codeconvoy.workers.git.commit_text import title_of
+from codeconvoy.workers.git.commit_text import subject_from
 from codeconvoy.workers.git.divergence import Divergence
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.partial_clones import FETCH_REMEDY, fetch_history
@@ -275,7 +275,7 @@ class PendingApply:
         merge = self.target.work_out(plan.commit, plan.base)
         verdict = self._approve(merge, what, options, can_update=plan.can_update)
         outcome, conflicts = self._commit(merge)
-        joined = {job.job_id: job_title(job, short_goal) for job in self.changes.joined}
+        joined = {job.job_id: short_goal(job_title(job)) for job in self.changes.joined}
         others = (f"job {job_id[:SHORT_ID]} (“{title}”)" for job_id, title in joined.items())
         extras = (f"With it came {extra}" for extra in (*others, *plan.extras))
         applied = self._finish(
@@ -362,7 +362,7 @@ class PendingApply:
     def _title(self) -> str:
         joined = {job.job_id for job in self.changes.joined}
         title = self.title or result_title(
-            next(job for job in self.changes.jobs if job.job_id not in joined), title_of
+            next(job for job in self.changes.jobs if job.job_id not in joined), subject_from
         )
         if self.plan.dropped and self.plan.contributing and not (self.title or self._only_undoes):
             # The job may be named after a goal that must leave no trace.
@@ -585,7 +585,7 @@ async def prepare_changes(
     if view is None or not changes.own:
         raise BadInput("job", f"{short} has changed nothing", f"See how it has ended: convoy watch {short}")
     ledger = ResultLedger(view, changes.changes)
-    check_settled(ledger, short)
+    check_settled(ledger, short, changes.jobs)
     if any(is_undo(change) for change in ledger.changes[ledger.published :]) and ledger.view.published:
         reason = f"the branch of {short} still has work that was dropped"
         raise BadInput("job", reason, f"Publish the drop first: convoy publish {short}")

@@ -21,6 +21,7 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.votes import PERSON
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
+from codeconvoy.workers.git.commit_text import subject_from
 from codeconvoy.workers.runtime.projection.task_records import latest_draft
 
 
@@ -81,7 +82,7 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
         result=Worked(overlaps=overlaps),
         agent_id=user,
         role=PERSON,
-        summary=f"{draft.summary or task.goal.strip().partition(chr(10))[0]} (rescued by {user})",
+        summary=f"{draft.summary or subject_from(task.goal)} (rescued by {user})",
         usage=None,
     )
     # Its job may have ended, so it belongs to none.

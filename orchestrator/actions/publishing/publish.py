@@ -63,7 +63,8 @@ async def publish_work_of(
     if pull_request and (problem := next(presentation_problems(pull_request), None)):
         raise problem
     if pull_request and (view := await fleet.workspaces().view(job.spec.workspace)):
-        check_settled(ResultLedger(view, await fleet.workspaces().changes(view.name)), job.job_id[:SHORT_ID])
+        ledger = ResultLedger(view, await fleet.workspaces().changes(view.name))
+        check_settled(ledger, job.job_id[:SHORT_ID], [job])
     group = job.spec.group.name if job.spec.group else ""
     outcome = await publish(fleet, job.spec.workspace, job.change, pull_request, group=group)
     if pull_request:  # its record and its group know only what is on the logs of their jobs

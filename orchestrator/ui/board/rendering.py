@@ -32,6 +32,7 @@ from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.reasons import short_form
+from codeconvoy.schemas.titles import title_of
 from codeconvoy.workers.redact import Redact
 
 MAX_RENDERED_CHARS = 20_000
@@ -142,7 +143,7 @@ class Renderer:
             ),
             *(ago, text.short_duration, text.terminal_text, text.money),
             *(counted, dollars, budget_parts, cost_of, short_form, describe_findings, kind_of),
-            *(titles.first_line, titles.task_title, titles.job_title, titles.reason_of),
+            *(titles.first_line, title_of, titles.task_title, titles.job_title, titles.reason_of),
             most_urgent,
             open_command,
             urls.group_url,

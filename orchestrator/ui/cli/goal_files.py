@@ -13,13 +13,13 @@ from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, parse
 from codeconvoy.orchestrator.ui.cli.common import print_note
 from codeconvoy.schemas.decoding import decode_text
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.titles import FRONT_MATTER
 from codeconvoy.workers.operating_system import advise_on_missing_file
 
 STDIN = "-"
 MAX_GOAL_BYTES = 100_000
 _SUFFIXES = (".md", ".markdown", ".txt", ".rst", ".adoc")
 _REPOSITORY = re.compile(r'(?m)^repository:|"repository" *:')
-_FRONT_MATTER = re.compile(r"\A---\n[\w-]+:.*?\n---\n", re.DOTALL)
 
 
 def is_goal_file(argument: str) -> bool:
@@ -86,7 +86,7 @@ def decode_goal(content: bytes, source: str) -> str:
         raise BadInput("GOAL", f"{source} is a job file, not a goal", "Give its path: convoy run job.yaml")
     if not text:
         raise BadInput("GOAL", f"{source} is empty", "Write the goal into it")
-    if front_matter := _FRONT_MATTER.match(text):
+    if front_matter := FRONT_MATTER.match(text):
         text = f"{text[front_matter.end() :]}\n\n{front_matter[0]}".strip()
     if "\n" in text and "\n\n" not in text:
         print_note(f"Note: all lines of {source} are one goal. For several goals, give several arguments")

@@ -45,6 +45,7 @@ from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.job_spec import GroupSpec
 from codeconvoy.schemas.named_checks import shell_line
 from codeconvoy.schemas.options.option import flag_of
+from codeconvoy.schemas.titles import title_of
 
 GOALS_AT_ONCE = 8
 _PLACEHOLDER = "unnamed"
@@ -146,6 +147,6 @@ def _show_plan(jobs: Mapping[str, Preview], group: str, output: Output) -> None:
         print_json({"group": group, "targets": listed})
         return
     specs = (job.spec for job in jobs.values())
-    rows = [(spec.ticket, spec.first_agent, short_line(goal_of(spec))) for spec in specs]
+    rows = [(spec.ticket, spec.first_agent, short_line(title_of(goal_of(spec)))) for spec in specs]
     lines = aligned([("ticket", "agent", "goal"), *rows])
     stdout().print("\n".join((*lines, "Nothing was submitted.")), soft_wrap=True)

@@ -24,6 +24,7 @@ from codeconvoy.schemas.excerpts import both_ends, group_paths
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.next_step import NextStep, StepKind
 from codeconvoy.schemas.reports import AgentReport
+from codeconvoy.schemas.titles import title_of
 from codeconvoy.workers.redact import Redact
 
 # In bytes, which follow tokens more closely than characters do. Claude Code takes 25,000 tokens.
@@ -176,7 +177,7 @@ class ToolResults:
             "split_votes": [
                 {
                     "task": decision.task_id[:SHORT_ID],
-                    "about": self._text(decision.path or decision.goal),
+                    "about": self._text(decision.path or title_of(decision.goal)),
                     "votes": [
                         self._text(str(vote)) for vote in _first(decision.ballots, "votes of a task", cut)
                     ],

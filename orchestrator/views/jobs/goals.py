@@ -25,6 +25,7 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_settings import listed_tasks
 from codeconvoy.schemas.reasons import TakenOver, short_form
 from codeconvoy.schemas.reports import INCOMPLETE, AgentReport
+from codeconvoy.schemas.titles import title_of
 
 NOT_PUBLISHED = "finished, but not on the result branch"
 BLOCKED = "blocked, needs you"
@@ -321,7 +322,7 @@ def uncarried_goals(job: JobState, shown: Collection[str]) -> dict[str, GoalView
     for change in job.following.pending:
         if change.continues and change.goal_key not in shown:  # a person's commit continues nothing
             author = change.author
-            title = author.path or first_line(author.goal)
+            title = author.path or title_of(author.goal)
             goals.setdefault(change.goal_key, waiting.view(title, author.role))
     return goals
 
@@ -396,7 +397,7 @@ def _announced(job: JobState, shown: Collection[str]) -> list[GoalView]:
         standing = _Standing(GoalState.DONE, "planned")
     return [
         replace(
-            standing.view(task.path or first_line(task.goal or job.spec.goal), task.role),
+            standing.view(task.path or title_of(task.goal or job.spec.goal), task.role),
             will_continue=continued.get(index, ""),
         )
         for index, task in enumerate(job.planned.tasks if job.planned else listed_tasks(job.spec))
@@ -410,7 +411,7 @@ def _goal(unit: Unit, tasks: Sequence[TaskView]) -> GoalView:
     helpers = [task for task in tasks if task.state.task.task_id not in author_ids]
     first = authors[0].state.task if authors else None
     first_goal = first.goal if first else ""
-    title = f"Tests for {unit.path}" if unit.is_test else unit.path or first_line(first_goal)
+    title = f"Tests for {unit.path}" if unit.is_test else unit.path or title_of(first_goal)
     is_open = any(task.state.status.is_open for task in tasks)
     standing = _open_standing(authors, helpers) if is_open else _final_standing(unit, authors)
     if first is not None and (carried := first.carried) is not None:
@@ -540,4 +541,4 @@ def _describe_landing(authors: Sequence[TaskView], files: str) -> str:
         if other.change < own.change and not set(other.changed).isdisjoint(own.changed)
     )
     other = max(earlier, key=lambda one: one.change, default=None)
-    return f"merged with {other.name or short_goal(other.task.goal) if other else 'other work'}"
+    return f"merged with {other.name or short_goal(title_of(other.task.goal)) if other else 'other work'}"

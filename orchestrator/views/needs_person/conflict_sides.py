@@ -11,6 +11,7 @@ from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.views.needs_person.conflicts import OpenConflict
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.proposals import NOT_QUEUED, ProposalRecord, Proposed
+from codeconvoy.schemas.titles import title_of
 from codeconvoy.workers.merge.three_way import Clash, MergedTree
 from codeconvoy.workers.merge.validate import objections
 from codeconvoy.workers.source_code.charset import as_utf_8
@@ -83,7 +84,7 @@ async def _latest_proposal(log: LogReader, conflict: OpenConflict) -> ProposalRe
 
 def purpose_of(opened: LoadedConflict) -> str:
     """Return a proposal's summary in one line, or else its goal: many coding agents report none."""
-    return (opened.proposed.summary or opened.proposed.terms.goal.strip()).partition("\n")[0]
+    return opened.proposed.summary.partition("\n")[0] or title_of(opened.proposed.terms.goal)
 
 
 def deleted_by(opened: LoadedConflict, clash: Clash) -> Side | None:

@@ -14,7 +14,6 @@ from codeconvoy.orchestrator.views.results.undone import (
     UNDONE,
     undone_files,
 )
-from codeconvoy.orchestrator.views.titles import first_line
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.findings import describe_findings
@@ -29,6 +28,7 @@ from codeconvoy.schemas.pull_request.record import PullRecord, pull_job_of
 from codeconvoy.schemas.pull_request.retest import STATUS_NAME
 from codeconvoy.schemas.reports import INCOMPLETE, MAX_CAVEAT_CHARS
 from codeconvoy.schemas.results import Checked, Effect, Published
+from codeconvoy.schemas.titles import title_of
 from codeconvoy.workers.git.forge.markdown import block, bounded, inline, prose_line
 from codeconvoy.workers.git.references import defuse
 from codeconvoy.workers.runtime.projection.protocol import Change
@@ -72,7 +72,7 @@ class WorkspaceReport:
 
     def title(self) -> str:
         first = _spec_of(self.jobs[0])
-        plan = first_line(first.goal) if first.planner else ""
+        plan = title_of(first.goal) if first.planner else ""
         undone_at = max((change.timestamp for change in self.changes if is_undo(change)), default=0)
         return defuse(choose_title(self._proposed, plan, undone_at) or self.published.branch)
 
@@ -121,7 +121,7 @@ class WorkspaceReport:
         if has_several:
             mark = "##" if any(texts) else "-"
             pairs = zip(self._proposed, texts, strict=True)
-            texts = [f"{mark} {_heading_of(goal)}\n\n{text}".strip() for goal, text in pairs]
+            texts = [f"{mark} {_subject_of(goal.goal)}\n\n{text}".strip() for goal, text in pairs]
         return bounded([*parts, *filter(None, texts)], _DESCRIPTIONS_CHARS, "\n\n")
 
     def _how_to_ask(self) -> str:
@@ -213,7 +213,7 @@ class WorkspaceReport:
 
     def _review_lines(self) -> list[str]:
         return [
-            f"- {inline(state.task.path or first_line(state.task.goal), TITLE_CHARS)}: "
+            f"- {inline(state.task.path or title_of(state.task.goal), TITLE_CHARS)}: "
             + inline(str(ballot), _LINE_CHARS)
             for job in self.jobs
             for state in _in_order(job)
@@ -288,13 +288,9 @@ def _spec_of(job: JobState) -> JobSpec:
     return job.spec
 
 
-def _subject_of(goal: GoalView, title: str = "") -> str:
+def _subject_of(goal: GoalView) -> str:
     path = goal.authors[0].state.task.path
-    return inline(": ".join(filter(None, (path, title or goal.title))), _LINE_CHARS)
-
-
-def _heading_of(proposed: ProposedGoal) -> str:
-    return _subject_of(proposed.goal, proposed.title)
+    return inline(": ".join(filter(None, (path, goal.title))), _LINE_CHARS)
 
 
 def _is_complete(goal: GoalView) -> bool:
@@ -324,7 +320,7 @@ def _in_order(job: JobState) -> list[TaskState]:
 def _listed_goals(view: JobView) -> list[GoalView]:
     """Return a goal for each author, since a follow-up may continue one alone. A campaign is one goal."""
     goals = [
-        replace(goal, title=first_line(task.goal), role=task.role, authors=(author,))
+        replace(goal, title=title_of(task.goal), role=task.role, authors=(author,))
         for goal in goals_of(view)
         for author in goal.authors
         if kind_of((task := author.state.task).work).takes_messages
@@ -335,7 +331,7 @@ def _listed_goals(view: JobView) -> list[GoalView]:
     if not (goals and campaign.is_counted):
         return []
     state = GoalState.STOPPED if campaign.left else GoalState.LANDED
-    title = first_line(_spec_of(view.job).goal)
+    title = title_of(_spec_of(view.job).goal)
     reason = campaign.progress
     if view.status == DROPPED:
         state = GoalState.UNDONE

@@ -25,6 +25,7 @@ from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.next_step import decide_step
+from codeconvoy.schemas.titles import title_of
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.git.rebase.operation import MergeTerms
 from codeconvoy.workers.git.rebase.versions import Version, replay_without
@@ -125,7 +126,7 @@ class JobChanges:
     def not_carried(self) -> str:
         """A phrase on the kept goals that are still in an older result; empty if there are none."""
         if has_work_left(self.latest):
-            return describe_lacking(Step(self.latest))
+            return describe_lacking(Step(self.latest), title_of)
         return ""
 
     def _describe_unfinished(self, job: JobState) -> str:

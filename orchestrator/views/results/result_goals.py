@@ -18,7 +18,6 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import has_merged
 from codeconvoy.orchestrator.views.results.left_work import is_fruitless_follow_up
 from codeconvoy.orchestrator.views.results.undone import DROPPED, UNDONE
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
-from codeconvoy.orchestrator.views.titles import MAX_GOAL_CHARS
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.group_records import StartCause
@@ -55,8 +54,6 @@ class InboxGoal:
     """Some of its work counts as applied only because a commit of the user resembles it."""
     authors: Sequence[TaskView] = ()
     """Its authors' tasks in all of `jobs`, except those whose changes were undone."""
-    commit_title: str = ""
-    """The title that its agent has given to its first change; empty if it has none."""
 
     @property
     def goal_id(self) -> str:
@@ -65,13 +62,6 @@ class InboxGoal:
     @property
     def title(self) -> str:
         return self.view.title
-
-    @property
-    def heading(self) -> str:
-        """The user's own words if they are as short as a title, and else the agent's title."""
-        if len(self.title) > MAX_GOAL_CHARS and self.commit_title:
-            return self.commit_title
-        return self.title
 
     @property
     def state(self) -> ResultState:
@@ -181,15 +171,7 @@ def _settle(
     is_presumed = any(
         one.number in workspace.applied.presumed and workspace.kept_paths(one) for one in changes
     )
-    followed = InboxGoal(
-        goal,
-        view.job,
-        jobs,
-        workspace.view.name,
-        is_presumed=is_presumed,
-        authors=authors,
-        commit_title=_find_commit_title(attempts, workspaces),
-    )
+    followed = InboxGoal(goal, view.job, jobs, workspace.view.name, is_presumed=is_presumed, authors=authors)
     if goal.state.is_open:
         return followed
     if not any(map(workspace.kept_paths, changes)):
@@ -212,16 +194,6 @@ def _settle(
         return followed
     before = _on_branch(attempts, finished[-1], workspace, changes, branch)
     return _after_stop(followed, before, branch)
-
-
-def _find_commit_title(attempts: Sequence[_Attempt], workspaces: Mapping[str, ResultLedger]) -> str:
-    """Return the title of a goal's first change. Later ones describe only a repair or a follow-up."""
-    for task in (author.state.task for _, attempt in attempts for author in attempt.authors):
-        if task.path:  # the goals of a job on files differ only in their paths
-            return ""
-        if (workspace := workspaces.get(task.workspace)) and (changes := workspace.by_task.get(task.task_id)):
-            return changes[0].summary
-    return ""
 
 
 def _kept_authors(attempts: Sequence[_Attempt]) -> list[TaskView]:

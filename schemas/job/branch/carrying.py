@@ -12,7 +12,7 @@ git worker tries their net change before the author is called. The same holds fo
 resolved together.
 """
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from itertools import takewhile
 
 from msgspec.structs import replace
@@ -317,9 +317,9 @@ def has_all_goals(job: JobState) -> bool:
     return not (lacking_goals(job) or job.following.unlisted)
 
 
-def describe_lacking(step: Step) -> str:
-    """Name the kept goals that the result lacks; empty if it has all of them."""
-    names = [_name_of(change) for change in lacking_goals(step)]
+def describe_lacking(step: Step, title_of: Callable[[str], str] = str.strip) -> str:
+    """Name the kept goals that the result lacks; empty if it has all of them. Only views pass `title_of`."""
+    names = [_name_of(change, title_of) for change in lacking_goals(step)]
     if unlisted := step.job.following.unlisted:
         names.append(f"{unlisted:,} further changes")
     if not names:
@@ -335,8 +335,8 @@ def describe_lacking(step: Step) -> str:
     return ". ".join(filter(None, (lacking, reason.rstrip("."), "Try again: convoy update")))
 
 
-def _name_of(change: CarriedChange) -> str:
-    title = change.author.path or change.author.goal.strip().partition("\n")[0][:_TITLE_CHARS]
+def _name_of(change: CarriedChange, title_of: Callable[[str], str]) -> str:
+    title = change.author.path or title_of(change.author.goal).partition("\n")[0][:_TITLE_CHARS]
     if change.continues:
         return f"{change.goal_key[:8]} “{title}”"
     return f"“{title}”"

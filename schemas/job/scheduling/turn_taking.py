@@ -33,7 +33,6 @@ REPEAT_SECONDS = 60
 """The seconds after which a waiting job asks again, since a record may have been lost."""
 RESERVES_AFTER = 2
 """A task that was overtaken this often reserves its files."""
-_TITLE_CHARS = 100
 _BEING_LANDED = (TaskStatus.MERGING, TaskStatus.QUEUED)
 """A turn does not expire in these statuses: the next rework would be overtaken for certain."""
 _OUTDATED = (
@@ -193,8 +192,7 @@ def _ask_again(step: Step) -> None:
 def _ask(step: Step, state: TaskState, *, is_repeat: bool = False) -> None:
     task = state.task
     claim = state.claim
-    title = (state.name or task.path or task.goal.strip())[:_TITLE_CHARS]
-    claimed = FilesClaimed(paths=claim.paths, tests=claim.tests, title=title, is_repeat=is_repeat)
+    claimed = FilesClaimed(paths=claim.paths, tests=claim.tests, is_repeat=is_repeat)
     if state.status is TaskStatus.MERGING:
         claimed = replace(claimed, kind=ClaimKind.MERGE, paths=())
     elif claim.overtaken >= RESERVES_AFTER:

@@ -45,7 +45,7 @@ from codeconvoy.workers.coding.wording.messages import (
 from codeconvoy.workers.gate.evidence import CheckRun, Doubt, Evidence
 from codeconvoy.workers.gate.rejections import rejection_of
 from codeconvoy.workers.gate.search import SendBack
-from codeconvoy.workers.git.commit_text import title_of
+from codeconvoy.workers.git.commit_text import subject_from
 from codeconvoy.workers.sandbox.downloads import FailedRequest
 from tests.support.agents import contexts
 from tests.support.agents.agent_rounds import Agent, follow, offered, sync
@@ -107,7 +107,7 @@ class Author:
             "docs/prompts.md": docs(*self.landed),
             "src/core.py": b"LIMIT = %d\n" % len(text),
         }
-        self.agent.world.edit(files, summary=title_of(GOALS[name]))
+        self.agent.world.edit(files, summary=subject_from(GOALS[name]))
 
     def land_in_core(self):
         self.agent.world.edit({"src/core.py": b"LIMIT = 5\n"}, summary="Raise the limit")
@@ -412,7 +412,7 @@ def test_the_commit_keeps_the_agent_s_message_through_a_rework(author, message):
 
 @pytest.mark.parametrize("name", GOALS)
 def test_commit_from_a_goal(name, message):
-    message(f"commits/goal_{name}", title_of(GOALS[name]))
+    message(f"commits/goal_{name}", subject_from(GOALS[name]))
 
 
 def model_prompt(context, kind=RoleKind.EDIT):
@@ -424,7 +424,7 @@ def model_rework(now, **work):
         shown={PATH: contexts.seen(termui(), PATH)},
         made={PATH: contexts.seen(termui("strip"), PATH)},
         has_landed=False,
-        moved={PATH: (Intent("generator", title_of(GOALS["attempts"])),)},
+        moved={PATH: (Intent("generator", subject_from(GOALS["attempts"])),)},
     )
     return model_prompt(
         contexts.context(EditWork(**work), file=contexts.seen(now, PATH), former=former, round_=2)
@@ -446,7 +446,7 @@ def test_failed_gate_of_a_model(failure, message):
 def test_merge_by_a_model(message):
     context = contexts.merging(termui(), (termui("attempts"), termui("strip")), PATH)
     intents = tuple(
-        (Intent("generator", title_of(GOALS[name]), GOALS[name]),) for name in ("attempts", "strip")
+        (Intent("generator", subject_from(GOALS[name]), GOALS[name]),) for name in ("attempts", "strip")
     )
     context = replace_fields(context, merge=replace_fields(context.merge, intents=intents))
     text = model_prompt(context, RoleKind.MERGE)

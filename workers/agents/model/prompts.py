@@ -38,7 +38,7 @@ from codeconvoy.workers.agents.prompt_parts import (
     weakening_parts,
 )
 from codeconvoy.workers.agents.validators import writable
-from codeconvoy.workers.git.commit_text import title_of
+from codeconvoy.workers.git.commit_text import subject_from
 from codeconvoy.workers.llm.prompt import Prompt
 from codeconvoy.workers.llm.provider import DEFAULT_MAX_OUTPUT_TOKENS, Message
 from codeconvoy.workers.llm.providers.context_window import context_window
@@ -311,7 +311,7 @@ def _merge(context: Context, work: MergeWork, merge: Merge) -> list[str]:
 
 
 def _format_intent(intent: Intent) -> str:
-    return f"- {title_of(intent.summary or intent.goal) or intent.role}"
+    return f"- {subject_from(intent.summary or intent.goal) or intent.role}"
 
 
 def _region(partial: PartialMerge, charset: Charset, region: Region) -> list[str]:

@@ -15,7 +15,7 @@ from codeconvoy.workers.agents.model.delimiters import id_for
 from codeconvoy.workers.agents.model.edit_format import propose
 from codeconvoy.workers.agents.model.fences import delimiter_id, diff_part, feedback_parts, file_part
 from codeconvoy.workers.agents.validators import writable
-from codeconvoy.workers.git.commit_text import title_of
+from codeconvoy.workers.git.commit_text import subject_from
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.source_code.text import EMPTY, Text, decode
 
@@ -70,7 +70,9 @@ def again_parts(context: Context, former: EarlierWork) -> list[str]:
             then = former.made.get(file.path, then)
         has_moved = then is not None and then.content != file.content
         if has_moved:
-            titles = (title_of(intent.summary) or intent.role for intent in former.moved.get(file.path, ()))
+            titles = (
+                subject_from(intent.summary) or intent.role for intent in former.moved.get(file.path, ())
+            )
             named = "; ".join(dict.fromkeys(titles))
             attribution = f" ({named})" if named else ""
             parts.append(diff_part(f"Changed since in {file.path}{attribution}", then, file))

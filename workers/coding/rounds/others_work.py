@@ -20,7 +20,7 @@ from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.wording.undo_notice import UndoNotice, write_notice
-from codeconvoy.workers.git.commit_text import title_of
+from codeconvoy.workers.git.commit_text import subject_from
 from codeconvoy.workers.merge.concurrent.fate import Fate, trace_changes
 from codeconvoy.workers.merge.concurrent.restoration import Undoing, list_undoings, restore
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, make_notice
@@ -286,7 +286,7 @@ def _contents(edits: Edits) -> Mapping[str, bytes]:
 
 
 def change_title(change: Change) -> str:
-    title = title_of(change.summary or change.message) or change.role
+    title = subject_from(change.summary or change.message) or change.role
     if change.commit:  # the change holds all commits up to this one
         return f"The user's commits up to {change.commit[:12]}: {title}"
     return title

@@ -11,7 +11,7 @@ from codeconvoy.workers.agents.prompt_parts import KEEP_TESTS
 from codeconvoy.workers.coding.wording.message_form import describe_form
 from codeconvoy.workers.coding.wording.messages import listed, scope_of
 from codeconvoy.workers.coding.wording.pull_request_form import description_request
-from codeconvoy.workers.git.commit_text import purpose_of, title_of
+from codeconvoy.workers.git.commit_text import purpose_of, subject_from
 from codeconvoy.workers.git.trailers import one_line
 from codeconvoy.workers.sandbox.services.ready_made import variables_of
 from codeconvoy.workers.sandbox.toolchains.browsers import PLAYWRIGHT_FOLDER
@@ -102,7 +102,7 @@ def _introduce_other_goals(briefing: Briefing, *, calls_model: bool) -> str:
 
 
 def _outline(goal: str) -> str:
-    title = title_of(goal)
+    title = subject_from(goal)
     purpose = purpose_of(goal)
     if not purpose or purpose.startswith(title.removesuffix("…")):  # the title is cut from that sentence
         return _as_line(purpose or title)

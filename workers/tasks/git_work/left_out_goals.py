@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Sequence
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.git.commit_text import title_of
+from codeconvoy.workers.git.commit_text import subject_from
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source, ref_tip
 from codeconvoy.workers.result.carrying import carried_files
@@ -88,4 +88,4 @@ async def _describe_pending(
 def _titles_by_goal(changes: Iterable[Change], jobs: Sequence[JobState]) -> dict[str, str]:
     authors = authors_of_changes(jobs)
     tasks = (authors[change.task_id].task for change in changes if change.task_id in authors)
-    return {task.goal_id: title_of(task.goal) or task.path for task in tasks}
+    return {task.goal_id: subject_from(task.goal) or task.path for task in tasks}

@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision
 from codeconvoy.orchestrator.views.titles import short_goal
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
+from codeconvoy.schemas.titles import title_of
 
 Comment = Annotated[
     str, typer.Argument(help="Your reason, which is stored with the vote.", show_default=False)
@@ -78,7 +79,7 @@ def _decide(task: str | None, approved: bool, comment: str, output: Output) -> N
     elif output is Output.JSON:
         print_json({"job_id": decided.job_id, "task_id": decided.task_id, "approved": approved})
     else:
-        subject = plain(decided.path or short_goal(decided.goal))
+        subject = plain(decided.path or short_goal(title_of(decided.goal)))
         verdict = "Approved" if approved else "Rejected"
         stdout().print(f"{verdict}: {subject}", soft_wrap=True)
 

@@ -25,11 +25,12 @@ from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
 from codeconvoy.orchestrator.views.jobs.as_json import goal_json, job_json
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_views
-from codeconvoy.orchestrator.views.titles import goal_of, short_goal
+from codeconvoy.orchestrator.views.titles import first_goal_of, short_goal
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import parse_label
+from codeconvoy.schemas.titles import title_of
 from codeconvoy.workers.job_projection.job_search import with_families
 from codeconvoy.workers.job_projection.protocol import RECENT_JOBS
 from codeconvoy.workers.runtime.projection.job_index import JobSummary
@@ -164,7 +165,7 @@ def _row(view: JobView, goals: Sequence[GoalView], id_length: int) -> tuple[str,
         fitted(progress(goals) or "–", _MAX_COUNT_WIDTH).rstrip(),
         clock(view.elapsed_seconds(now_ms())),
         dollars(view.usd) if view.usd else "–",
-        one_line(short_goal(goal_of(job.spec))) if job.spec else "",
+        one_line(short_goal(title_of(first_goal_of(job.spec)))) if job.spec else "",
     )
 
 

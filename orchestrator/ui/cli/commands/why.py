@@ -19,10 +19,11 @@ from codeconvoy.orchestrator.views.history.branches import change_on_branch
 from codeconvoy.orchestrator.views.history.conversations import ModelCall, turns_of
 from codeconvoy.orchestrator.views.history.history import Causes, causes_of, change_at, locate
 from codeconvoy.orchestrator.views.jobs.cost import cost_of
-from codeconvoy.orchestrator.views.titles import describe_overlap, goal_of
+from codeconvoy.orchestrator.views.titles import describe_overlap, job_title
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Event
+from codeconvoy.schemas.titles import title_of
 from codeconvoy.workers.runtime.projection.protocol import Change
 
 
@@ -74,7 +75,7 @@ def why_lines(causes: Causes, turns: Sequence[ModelCall] = ()) -> list[str]:
     change = causes.change
     proposed = causes.proposed
     usage = causes.proposed.usage if causes.proposed else None
-    goal = f": {first_line(causes.task.task.goal)}" if causes.task else ""
+    goal = f": {title_of(causes.task.task.goal)}" if causes.task else ""
     rows: list[tuple[str, str]] = [
         ("change", f"{change.number}, {when(change.timestamp)}: {first_line(change.summary)}"),
         ("written by", f"{change.role} ({change.agent_id}), who had seen change {change.snapshot}"),
@@ -93,7 +94,7 @@ def why_lines(causes: Causes, turns: Sequence[ModelCall] = ()) -> list[str]:
     ]
     rows.append(("task", f"{change.task_id}, round {causes.round}{goal}"))
     if causes.job is not None and causes.job.spec is not None:
-        rows.append(("job", f"{change.job_id}  {causes.job_status}: {first_line(goal_of(causes.job.spec))}"))
+        rows.append(("job", f"{change.job_id}  {causes.job_status}: {job_title(causes.job)}"))
     if proposed is not None and proposed.reads:
         rows.append(("had read", ", ".join(proposed.reads)))
     if usage is not None:

@@ -33,13 +33,13 @@ from codeconvoy.schemas.results import Checked, Found, Planned
 from codeconvoy.schemas.workspace.claims import find_blocker
 
 _RESOLVING = {
-    Strategy.THREE_WAY: "git merges it",
-    Strategy.STRUCTURAL: "it is merged by structure",
-    Strategy.SEMANTIC: "the merger merges it",
-    Strategy.REWORK: "its author does it again",
+    Strategy.THREE_WAY: "trying to merge it with git",
+    Strategy.STRUCTURAL: "trying to merge it by structure",
+    Strategy.SEMANTIC: "the merger tries to merge it",
+    Strategy.REWORK: "it goes back to its author",
     Strategy.HUMAN: "it waits for a person, see `convoy conflicts list`",
-    Strategy.LAST_WRITER_WINS: "the later edit is taken",
-    Strategy.FIRST_WRITER_WINS: "the earlier edit is taken",
+    Strategy.LAST_WRITER_WINS: "trying to take the later edit",
+    Strategy.FIRST_WRITER_WINS: "trying to keep the earlier edit",
 }
 
 

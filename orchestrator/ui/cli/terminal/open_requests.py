@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.views.titles import reply_command, short_goal, subj
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.reasons import short_form
+from codeconvoy.schemas.titles import title_of
 
 _INDENT = "  "
 _LEAST_LINES = 3
@@ -67,7 +68,7 @@ def request_of_question(state: TaskState) -> Request:
 
 def request_of_decision(decision: OpenDecision) -> Request:
     task = decision.task_id[:SHORT_ID]
-    subject = decision.path or short_goal(decision.goal)
+    subject = decision.path or short_goal(title_of(decision.goal))
     earlier = [f"earlier, {decision.rejection}"] if decision.rejection else []
     reply = [f"the author replied: {decision.reply}"] if decision.reply else []
     show = f"convoy task show {task}"

@@ -11,6 +11,7 @@ from codeconvoy.orchestrator.views.titles import reply_command
 from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.titles import title_of
 
 
 def unique_length(ids: Sequence[str]) -> int:
@@ -23,7 +24,7 @@ def unique_length(ids: Sequence[str]) -> int:
 def spec_line(task: TaskSpec, job_goal: str = "") -> str:
     name = f"[{task.id}] " if task.id else ""
     needs = f", needs {', '.join(task.needs)}" if task.needs else ""
-    return plain(f"{name}{task.path or short_line(task.goal or job_goal)}: {task.role}{needs}")
+    return plain(f"{name}{task.path or short_line(title_of(task.goal or job_goal))}: {task.role}{needs}")
 
 
 def question_lines(state: TaskState) -> Iterator[str]:
@@ -40,9 +41,8 @@ def task_lines(
     state = view.state
     task = view.state.task
     reason = state.reason or view.trouble or view.waiting
-    goal = task.goal.partition("\n")[0]
     calls = f"{len(turns)} kept" if turns else "none kept: none was made, or they have expired"
-    yield f"task    {task.task_id}, round {view.agent_round}: {goal}"
+    yield f"task    {task.task_id}, round {view.agent_round}: {title_of(task.goal)}"
     if task.continues:
         yield f"goal    {task.goal_id}"
     yield f"for     {task.role} {task.path}"

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from codeconvoy.workers.git.commit_text import MAX_TITLE_CHARS, message_from, tidy, title_of
+from codeconvoy.workers.git.commit_text import MAX_TITLE_CHARS, message_from, subject_from, tidy
 
 
 @pytest.mark.parametrize(
@@ -29,7 +29,7 @@ from codeconvoy.workers.git.commit_text import MAX_TITLE_CHARS, message_from, ti
     ],
 )
 def test_a_title_is_plain(goal, title):
-    assert title_of(goal) == title
+    assert subject_from(goal) == title
 
 
 def test_a_body_is_the_beginning_of_the_goal_in_whole_sentences():
@@ -42,7 +42,7 @@ def test_a_body_is_the_beginning_of_the_goal_in_whole_sentences():
 
 @given(st.text("ab A.:/#*`-()\n", max_size=300))
 def test_no_title_is_too_long(text):
-    assert len(title_of(text)) <= MAX_TITLE_CHARS >= len(tidy(text).partition("\n")[0])
+    assert len(subject_from(text)) <= MAX_TITLE_CHARS >= len(tidy(text).partition("\n")[0])
 
 
 def test_a_body_that_its_author_has_wrapped_keeps_its_lines():

@@ -17,7 +17,7 @@ from codeconvoy.schemas.reports import fit_reports
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.workers.checks.runs.causes import find_cause
-from codeconvoy.workers.git.commit_text import title_of
+from codeconvoy.workers.git.commit_text import subject_from
 from codeconvoy.workers.git.new_commits import (
     DROPPED,
     POSTPONED,
@@ -153,7 +153,8 @@ def _find_waiting(
 
 
 def _describe_waiting(change: CarriedChange) -> str:
-    return f"Not included, since its agent waits for you: “{title_of(change.author.goal)}”. {_advise(change)}"
+    title = subject_from(change.author.goal)
+    return f"Not included, since its agent waits for you: “{title}”. {_advise(change)}"
 
 
 def _advise(waiting: CarriedChange) -> str:
@@ -171,7 +172,7 @@ def _check_publishable(
         return
     if any(retried.is_carrying for retried in spec.retry.tasks):
         return  # several goals may wait, and the user answers one at a time
-    title = title_of(first.author.goal)
+    title = subject_from(first.author.goal)
     reason = f"{view.base.branch} takes no work while the agent that updates “{title}” waits for you"
     raise BadInput("branch", reason, _advise(first))
 

@@ -19,7 +19,7 @@ from codeconvoy.schemas.proposals import MAX_EDITS, Edit, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork, Task
 from codeconvoy.workers.git.attributes import names_above
-from codeconvoy.workers.git.commit_text import title_of
+from codeconvoy.workers.git.commit_text import subject_from
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.rebase.operation import MergeTerms
@@ -191,7 +191,8 @@ async def _describe_later(access: WorkspaceAccess, changes: Sequence[Change]) ->
 def _name_of(change: Change, author: TaskState | None) -> str:
     if change.commit:
         return f"in the commits up to {change.commit[:12]}"
-    title = f"“{title_of(change.message or change.summary) or change.role}”"
+    text = author.task.goal if author and not author.task.path else change.message or change.summary
+    title = f"“{subject_from(text) or change.role}”"
     goal_id = author.task.goal_id if author else change.task_id
     return f"{goal_id[:8]} {title}" if change.job_id else title
 

@@ -177,14 +177,14 @@ def test_the_diff_of_a_working_goal_has_its_edits(jobs, monkeypatch):
 
 
 @pytest.mark.extended
-def test_a_long_goal_gets_the_title_of_its_first_commit(jobs, monkeypatch):
+def test_a_long_goal_keeps_its_title_whatever_its_commits_are_called(jobs, monkeypatch):
     title = AsyncMock(return_value="Align the header")
     monkeypatch.setattr("tests.support.worlds.goal_jobs._Coder._request", title)
     prompt = "The header looks wrong on a phone, as you can see in the attached screenshot"
     job = jobs.run(prompt, "short")
     title.return_value = "Correct a typo"
     jobs.tell(goal_ids(job)[prompt], "One more thing")
-    assert re.findall(r'aria-label="Diff of (.*?)"', read(jobs, job)[0]) == ["Align the header", "short"]
+    assert re.findall(r'aria-label="Diff of (.*?)"', read(jobs, job)[0]) == [prompt, "short"]
 
 
 @pytest.mark.parametrize(

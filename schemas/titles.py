@@ -1,0 +1,117 @@
+"""Derives the one title of a goal: its first line of prose, as plain text.
+
+The job's and the workspace's folds must not use it, since a later parser could change how an old log folds.
+"""
+
+import re
+from collections.abc import Iterator
+from functools import cache, lru_cache
+from itertools import pairwise
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from markdown_it import MarkdownIt
+    from markdown_it.tree import SyntaxTreeNode
+
+FRONT_MATTER = re.compile(r"\A---\n[\w-]+:.*?\n---\n", re.DOTALL)
+_CODE_OR_COMMENT = re.compile(r"(`[^`\n]*`)|<!--(?:(?!<!--).)*?-->", re.DOTALL)
+"""The parser's own rule misses `<!--- … --->`, which many templates have."""
+_COMMAND = re.compile(r"/(?:[\w-]+:)*([\w-]+)(?:\s+|$)")
+_LABELS = "goal|task|title|subject|summary|description|objective"
+_PREFIX = re.compile(rf"(?i)(?:\[[ x]\] )?(?:(?:{_LABELS}): *)?")
+_FORM_LINE = re.compile(
+    rf"(?i)[\W\d]*(?:(?:bug |issue |problem |feature )?(?:{_LABELS}|report|request|statement)|bug|issue"
+    r"|problem|feature|overview|context|background|motivation|proposal|user story|checklist|prerequisites|note"
+    r"|describe the (?:bug|issue|problem|feature|change|solution you.d like)|what happened|current behaviou?r"
+    r"|is your feature request related to .*|is there an existing issue .*|no response|x\] I .*|)\W*"
+)
+"""Matches a line of an issue's template, which only heads the real text."""
+_ONLY_TAGS_OR_PICTURES = re.compile(r"(?:\s*(?:</?\w[^<>]*>|\[?!\[[^\]]*\]\([^)]*\)(?:\]\([^)]*\))?))+")
+_LINK_TARGET = re.compile(r"https?:|[.#]|[\w.-]*(?:/|\.md|\.png|\.jpe?g)")
+"""Any other target is code, such as that of `handlers[i](event)`."""
+_PYTHON_NAMES = re.compile(r"__(?:[a-z_]+|[A-Z_]+)__|_[a-z]\w* .* \w+_")
+"""Matches `__init__` and `_id to id_`, which Markdown takes for emphasis."""
+
+
+@lru_cache(maxsize=4_096)
+def title_of(goal: str) -> str:
+    """Return a goal's title. It is not shortened, and must be escaped wherever text could be markup.
+
+    Don't pass a title again: what was quoted as code would now count as Markdown.
+    """
+    unfenced = re.sub(r"(?m)^ *(?:```|~~~).*", "", goal)
+    lines = (line for text in (goal, unfenced) for _, line in prose_lines(text))
+    return next(lines, "") or plain_line(goal.strip().partition("\n")[0]).lstrip("# ")
+
+
+def prose_lines(text: str) -> Iterator[tuple[str, str]]:
+    """Yield each unwrapped line of prose, with its mark if it begins an item of a list.
+
+    Code blocks, tables, labels and the headings below the first line are left out.
+    """
+    text = FRONT_MATTER.sub("", text.replace("\r\n", "\n").removeprefix("\ufeff").lstrip())
+    text = _spell_out_command(_CODE_OR_COMMENT.sub(r"\1", text).strip())
+    links: dict[str, object] = {}
+    mark = ""
+    has_begun = False
+    for opening, token in pairwise(_load_parser().parse(text, links)):
+        if opening.type == "list_item_open":
+            mark = f"{opening.info}{opening.markup} "
+        if opening.type == "paragraph_open" or (opening.type == "heading_open" and not has_begun):
+            for line in _unwrap(token.content, links):
+                yield mark, line
+                mark = ""
+                has_begun = True
+
+
+def plain_line(line: str, links: dict[str, object] | None = None) -> str:
+    """Return a text on one line, without the marks of emphasis, links and inline code."""
+    from markdown_it.tree import SyntaxTreeNode
+
+    parser = _load_parser()
+    tokens = parser.inline.parse(" ".join(line.split()), parser, links or {}, [])
+    return " ".join(_text_of(SyntaxTreeNode(tokens)).split())
+
+
+@cache
+def _load_parser() -> "MarkdownIt":
+    from markdown_it import MarkdownIt  # slow to import
+
+    # HTML, entities and indented lines stay text. Inline markup is parsed only in the lines that are needed.
+    parser = MarkdownIt("js-default").disable(["code", "entity", "inline"])
+    parser.validateLink = lambda url: bool(_LINK_TARGET.match(url))  # type: ignore[method-assign]
+    return parser
+
+
+def _spell_out_command(text: str) -> str:
+    """Turn `/fix-issue 12` into `Fix issue 12`, and `/implement Add the tags` into `Add the tags`."""
+    if not (command := _COMMAND.match(text)):
+        return text
+    arguments = text[command.end() :]
+    if arguments[:1].isupper() and len(arguments.partition("\n")[0].split()) > 2:
+        return arguments
+    return f"{re.sub('[-_]', ' ', command[1]).capitalize()} {arguments}"
+
+
+def _unwrap(paragraph: str, links: dict[str, object]) -> Iterator[str]:
+    lines = (line.strip() for line in paragraph.split("\n"))
+    prose = [line for line in lines if not _FORM_LINE.fullmatch(line.strip("_"))]
+    for source in re.split(r"\n(?![a-z`](?!\w*:))", "\n".join(prose)):  # a wrapped line begins in lower case
+        line = _PREFIX.sub("", plain_line(source, links), count=1)
+        if line and not _ONLY_TAGS_OR_PICTURES.fullmatch(source):
+            yield line
+
+
+def _text_of(node: "SyntaxTreeNode") -> str:
+    if node.type == "s":  # struck through
+        return ""
+    if node.type == "text_special" and node.content not in "*_`#[]<>":  # the `\.` of a pattern
+        return node.markup
+    text = "".join(map(_text_of, node.children)) or (node.token.content if node.token else "")
+    if node.type not in ("em", "strong"):
+        return text
+    marked = f"{node.markup}{text}{node.markup}"
+    before = node.previous_sibling.content if node.previous_sibling else ""
+    if re.search(r"[\w/.)]$", before) or text.startswith(("/", ".", ",")) or _PYTHON_NAMES.fullmatch(marked):
+        return marked  # it is code, such as `2*3*4`, or `src/*.py and tests/*.py`
+    return text

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from markdown_it import MarkdownIt
-    from markdown_it.tree import SyntaxTreeNode
 
 FRONT_MATTER = re.compile(r"\A---\n[\w-]+:.*?\n---\n", re.DOTALL)
 _CODE_OR_COMMENT = re.compile(r"(`[^`\n]*`)|<!--(?:(?!<!--).)*?-->", re.DOTALL)
@@ -20,17 +19,20 @@ _COMMAND = re.compile(r"/(?:[\w-]+:)*([\w-]+)(?:\s+|$)")
 _LABELS = "goal|task|title|subject|summary|description|objective"
 _PREFIX = re.compile(rf"(?i)(?:\[[ x]\] )?(?:(?:{_LABELS}): *)?")
 _FORM_LINE = re.compile(
-    rf"(?i)[\W\d]*(?:(?:bug |issue |problem |feature )?(?:{_LABELS}|report|request|statement)|bug|issue"
-    r"|problem|feature|overview|context|background|motivation|proposal|user story|checklist|prerequisites|note"
-    r"|describe the (?:bug|issue|problem|feature|change|solution you.d like)|what happened|current behaviou?r"
-    r"|is your feature request related to .*|is there an existing issue .*|no response|x\] I .*|)\W*"
+    rf"(?i)[\W\d]*+(?:(?:bug |issue |problem |feature )?(?:{_LABELS}|report|request|statement)|bug|issue|note"
+    r"|problem|feature|overview|context|background|motivation|proposal|user story|(?:preflight )?checklist"
+    r"|describe the (?:bug|issue|problem|feature|change|solution you.d like)|what happened|what .*\byou\b.*\?"
+    r"|(?:current|actual|expected) (?:behaviou?r|result)|is your feature request related to .*|prerequisites?"
+    r"|is there an existing issue .*|no response|x\] I .*|)\W*+"
 )
 """Matches a line of an issue's template, which only heads the real text."""
 _ONLY_TAGS_OR_PICTURES = re.compile(r"(?:\s*(?:</?\w[^<>]*>|\[?!\[[^\]]*\]\([^)]*\)(?:\]\([^)]*\))?))+")
 _LINK_TARGET = re.compile(r"https?:|[.#]|[\w.-]*(?:/|\.md|\.png|\.jpe?g)")
 """Any other target is code, such as that of `handlers[i](event)`."""
-_PYTHON_NAMES = re.compile(r"__(?:[a-z_]+|[A-Z_]+)__|_[a-z]\w* .* \w+_")
-"""Matches `__init__` and `_id to id_`, which Markdown takes for emphasis."""
+_CODE = re.compile(r"__(?:[a-z_]+|[A-Z_]+)__|_[a-z]\w* .* \w+_|\*[.,].*|.*/\*+")
+"""Matches what Markdown takes for emphasis in `__init__`, `_id to id_`, `*.test.*` and `**/build/**`."""
+_LINE_END = re.compile(r"\n(?<!.{50}\n)|\n(?![a-z`](?!\w*:))")
+"""A long line that goes on in lower case was only wrapped."""
 
 
 @lru_cache(maxsize=4_096)
@@ -66,11 +68,24 @@ def prose_lines(text: str) -> Iterator[tuple[str, str]]:
 
 def plain_line(line: str, links: dict[str, object] | None = None) -> str:
     """Return a text on one line, without the marks of emphasis, links and inline code."""
-    from markdown_it.tree import SyntaxTreeNode
-
     parser = _load_parser()
-    tokens = parser.inline.parse(" ".join(line.split()), parser, links or {}, [])
-    return " ".join(_text_of(SyntaxTreeNode(tokens)).split())
+    spans = [""]  # the text of each open span, the outermost first
+    for token in parser.inline.parse(" ".join(line.split()), parser, links or {}, []):
+        if token.nesting > 0:
+            spans.append("")
+        elif token.nesting < 0:
+            text = spans.pop()
+            marked = f"{token.markup}{text}{token.markup}"
+            is_in_word = re.match(r"(?a)[\w/.)]", spans[-1][-1:])  # as in `2*3*4`
+            if token.tag in ("em", "strong") and (is_in_word or _CODE.fullmatch(marked)):
+                spans[-1] += marked
+            elif token.tag != "s":  # struck through
+                spans[-1] += text
+        elif token.info == "escape" and token.content not in "*_`#[]<>":  # such as the `\.` of a pattern
+            spans[-1] += token.markup
+        else:
+            spans[-1] += token.content
+    return " ".join(spans[0].split())
 
 
 @cache
@@ -96,22 +111,7 @@ def _spell_out_command(text: str) -> str:
 def _unwrap(paragraph: str, links: dict[str, object]) -> Iterator[str]:
     lines = (line.strip() for line in paragraph.split("\n"))
     prose = [line for line in lines if not _FORM_LINE.fullmatch(line.strip("_"))]
-    for source in re.split(r"\n(?![a-z`](?!\w*:))", "\n".join(prose)):  # a wrapped line begins in lower case
+    for source in _LINE_END.split("\n".join(prose)):
         line = _PREFIX.sub("", plain_line(source, links), count=1)
         if line and not _ONLY_TAGS_OR_PICTURES.fullmatch(source):
             yield line
-
-
-def _text_of(node: "SyntaxTreeNode") -> str:
-    if node.type == "s":  # struck through
-        return ""
-    if node.type == "text_special" and node.content not in "*_`#[]<>":  # the `\.` of a pattern
-        return node.markup
-    text = "".join(map(_text_of, node.children)) or (node.token.content if node.token else "")
-    if node.type not in ("em", "strong"):
-        return text
-    marked = f"{node.markup}{text}{node.markup}"
-    before = node.previous_sibling.content if node.previous_sibling else ""
-    if re.search(r"[\w/.)]$", before) or text.startswith(("/", ".", ",")) or _PYTHON_NAMES.fullmatch(marked):
-        return marked  # it is code, such as `2*3*4`, or `src/*.py and tests/*.py`
-    return text

@@ -149,10 +149,6 @@ def has_live_view(output: Output = Output.TEXT, *, is_verbose: bool = False) -> 
     return output is Output.TEXT and not is_verbose and is_attended() and stdout().is_interactive
 
 
-def first_line(text: str) -> str:
-    return text.partition("\n")[0]
-
-
 def when(milliseconds: int) -> str:
     return datetime.fromtimestamp(milliseconds / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
 

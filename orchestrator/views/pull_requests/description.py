@@ -103,7 +103,7 @@ class WorkspaceReport:
             elif goal.is_incomplete:
                 lines.append(f"**Incomplete**, according to its agent: {_subject_of(goal)}")
         for proposed in self._proposed:
-            prefix = f"{_heading_of(proposed)}: " if self._proposed[1:] else ""
+            prefix = f"{_subject_of(proposed.goal)}: " if self._proposed[1:] else ""
             for caveat in proposed.goal.caveats:
                 lines.append(prefix + prose_line(caveat, MAX_CAVEAT_CHARS))
         if lines:

@@ -58,7 +58,8 @@ The cart is empty after a login
         "| Q | A |\n|---|---|\n| Bug? | no |\n\nAdd paging",
         "```\nTraceback\n```\nAdd paging",
         "```markdown\n# Add paging\n```",
-        "    Add\n    paging",
+        "<!-- x -->\n\n    Add paging\n    of orders",
+        "## What are you trying to do?\nAdd paging",
         "/add paging\nFor orders",
     ],
 )
@@ -82,7 +83,7 @@ def test_a_filled_in_template_is_named_by_its_first_answer(goal):
         "Port it to C#",
         "Compute 2 * 3 and 2*3*4",
         "Lint src/*.py and tests/*.py",
-        "Ignore **/*.pyc and **/*.log",
+        "Ignore **/*.pyc, **/build/** and *.test.*",
         r"Match \d+\.\d+ and &amp;",
         "Call handlers[i](event)",
         "[Bug]: crash",
@@ -105,6 +106,9 @@ def test_text_that_only_resembles_markup_stays(goal):
     ("goal", "title"),
     [
         (r"Keep `<!-- x -->`, `*a*` and \*b\*", "Keep <!-- x -->, *a* and *b*"),
+        ("Load **.env**", "Load .env"),
+        (f"{'word ' * 9}words\nends\nNext", f"{'word ' * 9}words ends"),
+        ("*" * 2_000 + "A" + "*" * 2_000, "A"),
         ("/health returns an error", "Health returns an error"),
         ("See <https://example.org/a_b_>", "See https://example.org/a_b_"),
         ("## Summary\n\n## Problem", "Summary"),

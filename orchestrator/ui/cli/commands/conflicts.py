@@ -17,7 +17,6 @@ from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
-    first_line,
     not_empty,
     print_json,
     print_table,
@@ -34,6 +33,7 @@ from codeconvoy.orchestrator.views.needs_person.conflict_sides import (
     side_diffs,
 )
 from codeconvoy.orchestrator.views.needs_person.conflicts import OpenConflict, find_conflict, open_conflicts
+from codeconvoy.orchestrator.views.titles import first_line
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.merge.sides import Sides

@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.cli.arguments import AtOption, WorkspaceOption
-from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, first_line, print_json, stdout, when
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, when
 from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.orchestrator.ui.cli.terminal.file_events import about
 from codeconvoy.orchestrator.ui.cli.terminal.model_calls import turn_json, turn_lines
@@ -19,7 +19,7 @@ from codeconvoy.orchestrator.views.history.branches import change_on_branch
 from codeconvoy.orchestrator.views.history.conversations import ModelCall, turns_of
 from codeconvoy.orchestrator.views.history.history import Causes, causes_of, change_at, locate
 from codeconvoy.orchestrator.views.jobs.cost import cost_of
-from codeconvoy.orchestrator.views.titles import describe_overlap, job_title
+from codeconvoy.orchestrator.views.titles import describe_overlap, first_line, job_title
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Event

@@ -1,7 +1,8 @@
 """Formats the events of a file."""
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.ui.cli.common import first_line, when
+from codeconvoy.orchestrator.ui.cli.common import when
+from codeconvoy.orchestrator.views.titles import first_line
 from codeconvoy.schemas.events import (
     ConflictDetected,
     ConflictResolved,

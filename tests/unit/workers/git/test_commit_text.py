@@ -15,7 +15,10 @@ from codeconvoy.workers.git.commit_text import MAX_TITLE_CHARS, message_from, su
         ("## Goal\n\nAdd [tags](https://example.org/1) to notes:\n- short ones", "Add tags to notes"),
         ("**Task:** Add tags", "Add tags"),
         ("- [ ] Add tags\n- [ ] Test them", "Add tags"),
-        ("Add tags\nto notes", "Add tags to notes"),
+        (
+            "Add tags to the notes that users have written since\nlast year",
+            "Add tags to the notes that users have written since last year",
+        ),
         ("/fix-issue 123", "Fix issue 123"),
         ("/team:implement Add tags to notes", "Add tags to notes"),
         ("/etc/hosts is read twice", "/etc/hosts is read twice"),

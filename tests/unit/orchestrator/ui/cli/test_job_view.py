@@ -83,7 +83,7 @@ def test_conflicts_and_further_rounds_are_shown_with_their_reason() -> None:
     looks.append(world.state)
     shown = [list(verbose_events(JobView(before), JobView(after))) for before, after in pairwise(looks)]
     assert shown == [
-        ["conflict on a.py: git merges it"],
+        ["conflict on a.py: trying to merge it with git"],
         ["generator a.py: round 2: both changed f", "conflict on a.py: it goes back to its author"],
     ]
     world.writes(world.one(EditWork))

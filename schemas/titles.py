@@ -51,7 +51,8 @@ def prose_lines(text: str) -> Iterator[tuple[str, str]]:
 
     Code blocks, tables, labels and the headings below the first line are left out.
     """
-    text = FRONT_MATTER.sub("", text.replace("\r\n", "\n").removeprefix("\ufeff").lstrip())
+    text = text.replace("\r\n", "\n").replace("\r", " ").removeprefix("\ufeff")
+    text = FRONT_MATTER.sub("", text.lstrip())
     text = _spell_out_command(_CODE_OR_COMMENT.sub(r"\1", text).strip())
     links: dict[str, object] = {}
     mark = ""

@@ -75,6 +75,8 @@ def test_a_carried_goal_is_reworked_after_another_jobs_turn(jobs, monkeypatch, o
     html = Renderer(str, is_read_only=False).page(visit(jobs, task, job_page.show))
     assert "waits for its turn on names, after “Add tax” of job other" in html
     assert jobs.rounds == []
+    claims = jobs.wait(jobs.fleet.workspaces().view(task.workspace)).claims
+    assert [claim.title for claim in claims] == ["Add tax", "bob"]
 
     jobs.wait(write_as_rival(jobs, task, FilesReleased()))
     jobs.wait(jobs.memory.end_of(job_id))

@@ -4,6 +4,7 @@ from codeconvoy.orchestrator.views.jobs.goals import GoalState, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.tasks.agent_phrases import describe_answer, describe_step, without_mark
 from codeconvoy.orchestrator.views.tasks.timeline import Timeline
+from codeconvoy.orchestrator.views.titles import goal_title, job_title, subject_of, task_title
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_facts import RoundAnswered
@@ -133,3 +134,18 @@ def test_a_queued_change_shows_why_the_gate_has_put_it_off_and_no_earlier_delay(
     assert standings(world) == [(GoalState.LANDING, "waits for the check")]
     world.delay(paging, "it makes the check slower")
     assert standings(world) == [(GoalState.LANDING, "it makes the check slower")]
+
+
+def test_a_goal_and_its_task_and_its_job_have_one_title():
+    world = world_of("<!-- Why? -->\n## Title\nKeep `*a*` in __init__.py", goal="")
+    assert [goal.title for goal in goals_of(JobView(world.state))] == ["Keep *a* in __init__.py"]
+    world.imports()
+    (task,) = world.waiting()
+    titles = {job_title(world.state), goal_title(task), subject_of(task)}
+    assert titles == {task_title(world.state.tasks[task.task_id])} == {"Keep *a* in __init__.py"}
+
+
+def test_a_further_goal_does_not_continue_the_title_of_a_job():
+    goals = ("add paging to the list of orders, with twenty orders a page", "show the tax")
+    world = world_of(*goals, goal="\n".join(goals))
+    assert job_title(world.state) == f"{goals[0]}, and 1 more goal"

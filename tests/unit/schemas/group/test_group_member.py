@@ -152,8 +152,8 @@ def test_goals_are_listed_if_follow_ups_can_complete_the_work(own, unlisted, unf
 
 @pytest.mark.parametrize(("goals", "usd", "budget"), [((), 0, 0), (("goal",), 0, None), (("goal",), 5, 5)])
 def test_a_ticket_has_a_title_and_a_budget_unless_the_project_may_still_set_that(goals, usd, budget):
-    job = member(spec(ticket="7", goal="\nTitle\nBody", goals=goals, budget=Budget(usd=usd)))
-    assert (job.target, job.ticket, job.title, job.budget_usd) == ("/repo#7", "7", "Title", budget)
+    job = member(spec(ticket="7", goal="\n# Add **tax**\nBody", goals=goals, budget=Budget(usd=usd)))
+    assert (job.target, job.ticket, job.title, job.budget_usd) == ("/repo#7", "7", "Add tax", budget)
 
 
 def test_a_new_wish_brings_a_ticket_back():

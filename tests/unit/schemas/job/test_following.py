@@ -237,3 +237,13 @@ def test_commits_get_the_title_of_their_pull_request(submit, title):
     world = JobWorld(spec(**GOAL, pull_request=PullRequestSpec(title="Paging")), submit)
     answer_import(world)
     assert world.one(EditWork)[0].commit_title == title
+
+
+def test_views_name_a_lacking_goal_by_its_title_and_the_log_keeps_its_words(world):
+    goal = "**Title**: Add tax"
+    answer_import(world, change(goal, 1, "a"))
+    for _ in ("git", "its author"):
+        world.answer(waiting(world)[goal], AnswerKind.VOID, reason="it conflicts in a")
+    world.answer(waiting(world)["own"], result=Worked())
+    world.ends(JobStatus.PARTIAL, f"“{goal}”")
+    assert "“Add tax”" in reason_of(world.state)

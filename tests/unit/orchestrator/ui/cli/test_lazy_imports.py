@@ -21,7 +21,7 @@ main()
 @pytest.mark.parametrize(
     ("module", "unused"),
     [
-        ("commands.jobs", {AGENTS, "pygit2", "httpx2", "yaml"}),
+        ("commands.jobs", {AGENTS, "pygit2", "httpx2", "yaml", "markdown_it"}),
         ("commands.tasks", {AGENTS, "pygit2", "httpx2"}),
         ("commands.why", {AGENTS, "httpx2"}),
         ("commands.up", {AGENTS, "pygit2", "httpx2", "prometheus_client"}),
@@ -35,6 +35,7 @@ main()
                 "yaml",
                 "confluent_kafka",
                 "filelock",
+                "markdown_it",
                 "pathspec",
                 "codeconvoy.workers.agents.contract",
                 "codeconvoy.workers.ecosystems.catalog",

@@ -73,18 +73,18 @@ def test_the_text_follows_fixes_further_goals_and_a_dropped_one(jobs, github):
     tax = goal_ids(jobs.run("tax", pull_request=PullRequestSpec()))["tax"]
     assert shown(github) == (
         "Charge a fee (and 1 more)",
-        "**Caveats:** - Charge a fee: A `guess` ## Charge a fee #### Why Five, @\u200bann. "
-        "**Later changes:** - round ## feat: add a tax The law wants it. **Tested:** By hand.",
+        "**Caveats:** - fee: A `guess` ## fee #### Why Five, @\u200bann. "
+        "**Later changes:** - round ## tax The law wants it. **Tested:** By hand.",
     )
 
     jobs.tell(fee, "raise")
     jobs.tell(tax, "retitle")
     title, text = shown(github)
     assert title == "feat: add a fee and a tax"
-    assert "## Charge a fee Seven. ## feat: add a tax" in text
+    assert "## fee Seven. ## tax" in text
 
     jobs.undo(fee)
-    assert shown(github) == ("feat: add a tax", "The law wants it. **Tested:** By hand.")
+    assert shown(github) == ("tax", "The law wants it. **Tested:** By hand.")
 
 
 def test_work_without_any_description_is_named_before_its_fixes(jobs, github):

@@ -201,7 +201,7 @@ def test_from_two_issues_to_a_squash_and_on_to_the_next_pull_request(world, proj
 
     pull = project.pull(job)
     assert (pull["html_url"], pull["draft"]) == (job["pull_request"]["url"], False)
-    assert pull["title"] == "Rename line 2 (and 1 more)"
+    assert pull["title"] == "Rename the second line (and 1 more)"
     assert re.findall(r"Closes #(\d+)", pull["body"]) == [first, second]
     for part in ("- [x] Rename line 18 (script)", "### Reviews", "The check passed", CHECK, "### Cost"):
         assert part in pull["body"]

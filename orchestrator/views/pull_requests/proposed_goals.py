@@ -13,7 +13,7 @@ from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.proposals import SCRIPT_AUTHOR
 from codeconvoy.schemas.reports import MAX_DESCRIPTION_CHARS, MAX_TEXT_CHARS, AgentReport, Section
 from codeconvoy.workers.agents.last_message import read_last_message
-from codeconvoy.workers.git.commit_text import is_trailer, subject_from
+from codeconvoy.workers.git.commit_text import is_trailer
 from codeconvoy.workers.git.forge.markdown import block, bounded, inline, prose
 from codeconvoy.workers.git.trailers import one_line
 from codeconvoy.workers.runtime.projection.protocol import Change
@@ -59,11 +59,12 @@ class ProposedGoal:
 
     @property
     def title(self) -> str:
-        """The title of a pull request with this goal alone: its agent's, or else the goal's own."""
+        """The title of a pull request with this goal alone. Like a commit, it follows the project's style."""
         first = self.goal.authors[0].state.task
         if self._finder or first.path:  # the job's other tasks have the same goal
             return self.goal.title
-        return next((text.title for text in self.texts[:1] if text.title), subject_from(first.goal))
+        titles = [text.title for text in self.texts[:1]] + [change.summary for change in self.changes[:1]]
+        return next(filter(None, titles), self.goal.title)
 
     @property
     def script(self) -> str:

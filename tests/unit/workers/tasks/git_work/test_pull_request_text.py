@@ -84,7 +84,7 @@ def test_the_text_follows_fixes_further_goals_and_a_dropped_one(jobs, github):
     assert "## fee Seven. ## tax" in text
 
     jobs.undo(fee)
-    assert shown(github) == ("tax", "The law wants it. **Tested:** By hand.")
+    assert shown(github) == ("feat: add a tax", "The law wants it. **Tested:** By hand.")
 
 
 def test_work_without_any_description_is_named_before_its_fixes(jobs, github):

@@ -217,7 +217,7 @@ def test_a_bad_job_is_refused_before_the_broker_is_asked(job: Path) -> None:
         (["Add type hints"], {}, "no agent is named. Run `convoy init` first"),
         (["job.yaml", "other.yaml"], {}, "one job file is expected"),
         (["Add type hints"], {"agent": ["codex"], "workspace": "a b"}, "workspace: 'a b'"),
-        (["job.yaml"], {"agent": ["codex"]}, "'job.yaml' is a file, not a goal.*Leave out --agent"),
+        (["job.yaml"], {"agent": ["codex"]}, "'job.yaml' is a file, not a goal.*leave out --agent"),
         (["Add type hints", " "], {"agent": ["codex"]}, "one of the goals is empty"),
         (["help"], {"agent": ["codex"]}, "convoy help run"),
         (["Add hints"], {"agent": ["codx"]}, "^--agent: unknown role 'codx'. Did you mean codex"),

@@ -142,6 +142,7 @@ def git(
     config: Mapping[str, str] | None = None,
     with_errors: bool = False,
     directory: Path | None = None,
+    may_prompt: bool = False,
 ) -> str:
     """Run `git` on a bare repository of our own (None: on none) and give its standard output.
 
@@ -154,6 +155,7 @@ def git(
         config: settings for this command, as for `git -c`.
         with_errors: append its standard error, which has the lines that a remote has sent.
         directory: a user's working tree to run it in. Its repository is used if `repository` is None.
+        may_prompt: keep the user's terminal, on which a signing program asks for a passphrase.
 
     Raises:
         GitFailed: it ended with another status than 0.
@@ -180,11 +182,14 @@ def git(
     if directory is not None:
         command += ["-C", str(directory)]
     environment |= {**_HARMLESS, **(further or {})}
+    if may_prompt and "SSH_ASKPASS" not in environment:
+        # With a display and a pipe as its input, ssh-keygen would start a dialog that may not be installed.
+        environment.setdefault("SSH_ASKPASS_REQUIRE", "never")
 
     def run_control(control: Sequence[str], variables: Mapping[str, str]) -> TracedRun:
         return _run(command, control, {**environment, **variables}, LS_REMOTE_SECONDS, is_control=True)
 
-    run = _run(command, arguments, environment, deadline, given)
+    run = _run(command, arguments, environment, deadline, given, own_session=not may_prompt)
     done = run.result
     if done.status != 0:
         failed = _failure(run)
@@ -206,9 +211,10 @@ def _run(
     given: bytes = b"",
     *,
     is_control: bool = False,
+    own_session: bool = True,
 ) -> TracedRun:
     # With a session of its own, no helper (ssh, remote-https) is left behind.
-    run = partial(run_program, [*command, *arguments], deadline, given=given, own_session=True)
+    run = partial(run_program, [*command, *arguments], deadline, given=given, own_session=own_session)
     try:
         if arguments[0] not in _CONNECTING:
             return TracedRun(run(environment=environment))

@@ -122,6 +122,8 @@ class ApplyOptions:
     """None: the user has chosen to skip the check."""
     leaves_conflicts: bool = True
     """A merge with conflicts is left in the working tree, as a script expects. Otherwise it is refused."""
+    may_prompt: bool = False
+    """A user at the terminal can enter the passphrase of their signing key."""
 
 
 _DEFAULTS = ApplyOptions()
@@ -477,6 +479,7 @@ class PendingApply:
             raise ResultRefused(refused.field, refused.reason, remedy, cause) from refused
 
     def _judge(self, merge: TrialMerge, what: str, options: ApplyOptions) -> Sequence[str]:
+        self.target.may_prompt = options.may_prompt  # each commit follows a verdict
         if merge.tree is None:
             if options.leaves_conflicts:
                 return ()
@@ -523,7 +526,7 @@ class PendingApply:
                     "Keep the `Convoy-` lines of the prepared message, or the goals stay pending",
                 )
             if self.plan.can_update:
-                advice += f". After that, the agents can resolve them: convoy update {self._short}"
+                advice += f". Then agents can resolve them, also in moved code: convoy update {self._short}"
             elif self.divergence.command:
                 advice += f". After that, you can {self._sync_advice}"
             files = first_names(conflicts, NAMED)

@@ -108,6 +108,8 @@ class MergeTarget:
         self.repo = source.repo
         self.head = source.commit
         """The commit into which the next merge is made."""
+        self.may_prompt = False
+        """A user at the terminal can enter the passphrase of their signing key."""
         self._checked_out = source.commit
         self._unwritten: list[TrialMerge] | None = None
         self.branch = "" if source.opened.head_is_detached else source.opened.head.shorthand
@@ -436,8 +438,17 @@ class MergeTarget:
         further: Mapping[str, str] | None = None,
         config: Mapping[str, str] | None = None,
     ) -> str:
+        may_prompt = self.may_prompt and arguments[0] == "commit-tree"
         try:
-            return git(None, arguments, directory=self.root, given=given, further=further, config=config)
+            return git(
+                None,
+                arguments,
+                directory=self.root,
+                given=given,
+                further=further,
+                config=config,
+                may_prompt=may_prompt,
+            )
         except GitFailed as failed:
             raise BadInput(
                 "repository", f"`git {arguments[0]}` has failed: {failed.reason.rstrip('.')}", remedy

@@ -17,7 +17,7 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli import report
 from codeconvoy.orchestrator.ui.cli.command_text import printed_log
-from codeconvoy.orchestrator.ui.cli.common import Output, print_json, print_note, stdout
+from codeconvoy.orchestrator.ui.cli.common import Output, is_attended, print_json, print_note, stdout
 from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fleet
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.schemas.errors import BadInput
@@ -26,7 +26,7 @@ from codeconvoy.schemas.errors import BadInput
 def terminal_options(*, can_ask: bool) -> ApplyOptions:
     """Return the options with which the check prints its output. Only a script gets conflict markers."""
     check = ApplyCheck(partial(check_here, load_settings(), printed_log()), print_note)
-    return ApplyOptions(check, leaves_conflicts=not can_ask)
+    return ApplyOptions(check, leaves_conflicts=not can_ask, may_prompt=is_attended())
 
 
 def offer_update(refused: MergeRefused) -> NoReturn:

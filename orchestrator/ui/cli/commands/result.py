@@ -193,7 +193,9 @@ def apply_job(
     if adapt and no_check:
         raise BadInput("--adapt", "only the check shows whether a goal fits alone", "Leave out --no-check")
     can_ask = output is Output.TEXT and is_attended()
-    options = ApplyOptions(check=None) if no_check else terminal_options(can_ask=can_ask or adapt)
+    options = terminal_options(can_ask=can_ask or adapt)
+    if no_check:
+        options = replace(options, check=None, leaves_conflicts=True)
     try:
         with stored_fleet():  # the merge is recorded afterwards
             if adapt:

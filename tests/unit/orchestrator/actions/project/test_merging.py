@@ -1,10 +1,12 @@
 """A merge into the user's working tree runs no file of an agent, and works with any kind of index."""
 
 import os
+import select
 import shlex
 import shutil
 import signal
 import subprocess
+import sys
 import time
 from pathlib import Path
 
@@ -17,6 +19,7 @@ from codeconvoy.orchestrator.actions.project.worktrees import Worktree, Worktree
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.git.command import ConfigEntry
 from tests.support.samples.git_repos import commit, git, repository
+from tests.support.waits import WAIT_SECONDS
 
 ALL_WAYS = pytest.mark.parametrize("way", ["merge", "squash", "pick", "rebase"])
 EVENTS = (
@@ -150,6 +153,47 @@ def test_a_failed_signature_advises_to_unlock_the_key(tmp_path):
     result.configure({"commit.gpgSign": "true", "gpg.program": "false"})
     with pytest.raises(BadInput, match="ssh-add"):
         result.apply()
+
+
+SIGNED_MERGE = """
+import fcntl, sys, termios
+from pathlib import Path
+from codeconvoy.orchestrator.actions.project.merging import MergeTarget
+
+fcntl.ioctl(0, termios.TIOCSCTTY, 0)
+target = MergeTarget(Path.cwd(), Path.cwd().parent / "cache")
+target.may_prompt = sys.argv[1] == "True"
+target.merge(target.work_out(sys.argv[2], None), "Apply")
+"""
+
+
+@pytest.mark.ssh
+@pytest.mark.extended
+@pytest.mark.parametrize("may_prompt", [True, False])
+def test_the_passphrase_of_a_signing_key_is_asked_only_of_a_user(tmp_path, may_prompt):
+    result = Result(tmp_path)
+    key = str(tmp_path / "key")
+    subprocess.run(["ssh-keygen", "-qt", "ed25519", "-a", "1", "-N", "open sesame", "-f", key], check=True)
+    result.configure({"commit.gpgSign": "true", "gpg.format": "ssh", "user.signingKey": key})
+    keyboard, terminal = os.openpty()
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("SSH_")}
+    with subprocess.Popen(
+        [sys.executable, "-c", SIGNED_MERGE, str(may_prompt), result.commit],
+        cwd=result.repo,
+        env=environment | {"DISPLAY": ":none"},
+        stdin=terminal,
+        stderr=subprocess.PIPE,
+        start_new_session=True,
+    ) as process:
+        if may_prompt:
+            assert select.select([keyboard], [], [], WAIT_SECONDS)[0]
+            assert b"passphrase" in os.read(keyboard, 1000)
+            os.write(keyboard, b"open sesame\n")
+        _, errors = process.communicate(timeout=WAIT_SECONDS)
+    os.close(keyboard)
+    os.close(terminal)
+    assert ("SSH SIGNATURE" in git(result.repo, "cat-file", "commit", "HEAD")) == may_prompt, errors
+    assert (b"ssh-add" in errors) != may_prompt
 
 
 @pytest.fixture

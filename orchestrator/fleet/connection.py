@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.fleet.addresses import find_connection, is_on_deman
 from codeconvoy.orchestrator.fleet.fleet import Fleet, wrong_partitions
 from codeconvoy.orchestrator.fleet.fleet_version import mismatch, own_version, read_version
 from codeconvoy.orchestrator.fleet.old_format import refuse_old_format
+from codeconvoy.orchestrator.fleet.places import read_places
 from codeconvoy.orchestrator.fleet.redis_client import check_redis, open_redis, redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.telemetry import tracing
@@ -23,6 +24,7 @@ from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.git.moved_project import following_moves
 from codeconvoy.workers.git.user_context import USER_DIRECTORY
 from codeconvoy.workers.git.user_directory import working_in
 from codeconvoy.workers.llm.prompt_retention import Keep
@@ -193,6 +195,7 @@ async def connect(
             working_in(
                 USER_DIRECTORY.get() if process == CLIENT else None, is_own_machine=settings.own_machine
             ),
+            following_moves(lambda: read_places(settings.data)),
             tracing(settings, process, instance or f"{socket.gethostname()}-{os.getpid()}") as tracer,
         ):
             yield replace(fleet, tracing=tracer)

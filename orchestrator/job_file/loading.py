@@ -5,6 +5,7 @@ in the words of the file.
 """
 
 import math
+import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -48,6 +49,7 @@ from codeconvoy.schemas.project_setup import ProjectSettings
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
 from codeconvoy.workers.checks.check_setup import check_prepare_inputs, check_reporting
+from codeconvoy.workers.git.linked_worktrees import present_worktree
 from codeconvoy.workers.git.publish import check_branch
 from codeconvoy.workers.git.source import Local, check_ref, locate
 from codeconvoy.workers.project_settings.protect_checks import protect_problems
@@ -80,10 +82,14 @@ def absolute(spec: JobSpec, directory: Path) -> JobSpec:
     """The spec with a local repository as an absolute path: a worker runs somewhere else.
 
     Raises:
-        BadInput: the repository is neither a path nor a URL.
+        BadInput: the repository is neither a path nor a URL, or this fleet would take it for its own project.
     """
     where = locate(spec.repository)
     if isinstance(where, Local):
+        named = os.path.realpath(directory / spec.repository)
+        if present_worktree(named) != named and os.path.exists(named):
+            reason = f"this project was moved or copied from {named}, so its fleet can't work there"
+            raise BadInput("repository", reason, "Run the job in that folder, or name this project")
         return msgspec.structs.replace(spec, repository=str((directory / where.path).resolve()))
     return spec
 

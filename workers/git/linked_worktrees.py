@@ -7,6 +7,7 @@ from pathlib import Path
 from codeconvoy.schemas.branch_identity import BranchIdentity
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.command import GitFailed, git
+from codeconvoy.workers.git.moved_project import all_paths, has_moved
 
 
 def common_directory(path: Path | str) -> Path:
@@ -35,12 +36,32 @@ def all_worktrees(worktree: Path) -> list[Path]:
 
 
 def existing_worktree(repository: str, identity: BranchIdentity | None) -> str:
-    """Return the repository that a job has named, or its main worktree if that worktree was removed."""
+    """Return where the repository of a job is now, or its main worktree if the job's worktree was removed."""
+    repository = present_worktree(repository)
     if identity is None or not os.path.isabs(repository):
         return repository
     if os.path.exists(_git_directory(Path(repository)) / "HEAD"):
         return repository
-    return identity.main_worktree
+    return present_worktree(identity.main_worktree)
+
+
+def present_worktree(path: str) -> str:
+    """Return the path of a worktree after its project was moved or copied."""
+    if not (os.path.isabs(path) and has_moved()):
+        return path
+    path = all_paths(path)[-1]
+    linked = str(main_worktree(Path(path)))
+    main = all_paths(linked)[-1]
+    # After a copy, linked worktrees still belong to the original, so the copy's main worktree stands in.
+    return path if main == linked else main
+
+
+def relink_worktree(worktree: Path) -> None:
+    """Link a worktree to the project with which it has come. `git worktree repair` may edit the original."""
+    own = Path(all_paths(_git_directory(worktree))[-1])
+    if own != _git_directory(worktree) and own.is_dir():
+        (own / "gitdir").write_bytes(bytes(worktree / ".git") + b"\n")
+        (worktree / ".git").write_bytes(b"gitdir: " + bytes(own) + b"\n")
 
 
 def _git_directory(worktree: Path) -> Path:

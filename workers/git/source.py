@@ -32,7 +32,7 @@ from codeconvoy.schemas.errors import (
 from codeconvoy.workers.git.command import DEADLINE_SECONDS, GitFailed, RefListing, git, init_bare
 from codeconvoy.workers.git.history_cache import is_partial
 from codeconvoy.workers.git.host_reply import HostReply
-from codeconvoy.workers.git.linked_worktrees import common_directory
+from codeconvoy.workers.git.linked_worktrees import common_directory, present_worktree
 from codeconvoy.workers.git.listings import forget_listings, share_listing, shared_listing
 from codeconvoy.workers.git.remote_refs import MIRRORED, remote_refs
 from codeconvoy.workers.git.user_context import find_route
@@ -95,7 +95,7 @@ class Source:
 
 
 def locate(repository: str) -> Local | Remote:
-    """Classify a repository as a local path or a URL, without opening it.
+    """Classify a repository as a local path or a URL, without opening it. A path follows a `moved_project`.
 
     Raises:
         BadInput: it is neither, or not safe to hand to git.
@@ -118,11 +118,11 @@ def locate(repository: str) -> Local | Remote:
                 remedy = "Give its path on the machine of the git workers, such as /mnt/c/code"
                 raise BadInput("repository", f"{repository!r} is a Windows path", remedy)
             return Remote(repository)
-        return Local(Path(os.path.expanduser(repository)))
+        return Local(Path(present_worktree(os.path.expanduser(repository))))
     parts = _split_url(repository)
     if scheme.lower() == "file":
         # Taken as a path: a fetch or push between local repositories would run the target's hooks.
-        return Local(Path(unquote(parts.path)))
+        return Local(Path(present_worktree(unquote(parts.path))))
     if scheme.lower() not in _SCHEMES:
         raise BadInput("repository", f"{scheme}:// is not a supported scheme", _use_schemes())
     if not parts.hostname or parts.hostname.startswith("-"):

@@ -3,6 +3,7 @@
 1. All worktrees of a repository are one repository, which is named by its main worktree.
 2. A renamed branch is the same branch. A new branch with the old name is another one, and so is a copy.
 3. Work on a detached HEAD belongs to its commit and its worktree.
+4. A repository that was moved or copied with its fleet is the same repository: `moved_project`.
 
 A workspace records the renames that were past when it got its ref. The first other rename away from that name
 is therefore one of its own branch, whatever the clocks show. The git worker records that as `WorkspaceMoved`,
@@ -24,6 +25,7 @@ from typing import TypeVar
 import pygit2
 from msgspec.structs import replace
 
+from codeconvoy.schemas import ids
 from codeconvoy.schemas.branch_identity import BranchIdentity
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
@@ -36,6 +38,7 @@ from codeconvoy.workers.git.linked_worktrees import (
     existing_worktree,
     main_worktree,
 )
+from codeconvoy.workers.git.moved_project import all_paths
 from codeconvoy.workers.git.reflogs import read_reflog
 from codeconvoy.workers.git.renamed_branches import Rename, read_renames
 from codeconvoy.workers.git.source import Local, locate
@@ -101,7 +104,8 @@ class RepositoryIdentity:
     def spellings(self, ref: str) -> list[tuple[str, str]]:
         """Return the repositories and refs by which jobs may have named a branch. This worktree is last."""
         paths = all_worktrees(self._path) if self._path is not None and self.is_branch(ref) else []
-        others = [str(path) for path in paths if str(path) != self._spelled]
+        names = dict.fromkeys(name for path in (*map(str, paths), self._spelled) for name in all_paths(path))
+        others = [name for name in names if name != self._spelled]
         return list(product((*others, self._spelled), ("HEAD", *self.names_of(ref))))
 
     def home_of(self, ref: str) -> str:
@@ -114,7 +118,9 @@ class RepositoryIdentity:
         """Return the worktree in which a branch is checked out."""
         for path in all_worktrees(self._path) if self._path else ():
             repo = _open(path)
-            if repo is not None and not repo.is_bare and repo.references["HEAD"].target == _full_name(ref):
+            if repo is None or repo.is_bare or str(main_worktree(path)) != self.name:
+                continue  # a copy of a repository also lists the worktrees of the original
+            if repo.references["HEAD"].target == _full_name(ref):
                 return path
         return None
 
@@ -198,6 +204,13 @@ def repository_name(repository: str, identity: BranchIdentity | None = None) -> 
     return RepositoryIdentity(existing_worktree(repository, identity)).name
 
 
+def opened_worktree_name(repository: str, ref: str) -> str:
+    """Name the worktree for a branch's results, as in `main-5f0c81`. A fleet may serve many repositories."""
+    branch = ref.removeprefix(_HEADS)
+    digest = ids.sha256(ascii((all_paths(repository)[0], branch)).encode())
+    return "-".join((*re.findall(r"[A-Za-z0-9]+", branch[:40]), digest[:6]))
+
+
 def last_workspaces(repo: pygit2.Repository) -> list[str]:
     """Return the last workspace of each series that has a result branch, whatever became of its ref."""
     matches = map(_RESULT_BRANCH.fullmatch, repo.raw_listall_branches())
@@ -211,8 +224,8 @@ async def series_of_ref(
     """Return the first names of all series that may have a workspace of a ref, the nearest last."""
     spellings = await asyncio.to_thread(repository.spellings, ref)
     moved: list[str] = []
-    for name in repository.names_of(ref):
-        moved += await workspaces.moved_series(repository.name, name)
+    for path, name in product(dict.fromkeys(all_paths(repository.name)), repository.names_of(ref)):
+        moved += await workspaces.moved_series(path, name)
     derived = [workspace_for(*spelling) for spelling in spellings]
     return [first for first in (*moved, spelled) if first not in derived] + derived
 

@@ -7,7 +7,6 @@ back. Whatever differs from that commit is the user's work.
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from hashlib import sha256
 from pathlib import Path
 
 import pygit2
@@ -24,7 +23,7 @@ from codeconvoy.workers.git.command import read_config
 from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.trees import changed_files, files_of
 from codeconvoy.workers.git.trial_merges import merge_trees
-from codeconvoy.workers.result.identity import repository_name
+from codeconvoy.workers.result.identity import opened_worktree_name, repository_name
 
 _NAMED = 10
 _HELD_BACK = "Hold back the hooks and settings that agents have changed"
@@ -249,10 +248,7 @@ class Worktree:
 
 
 def result_worktree_name(base: Base) -> str:
-    """Return a name such as `main-5f0c81`. A fleet may serve several repositories with the same branches."""
-    branch = base.ref.removeprefix("refs/heads/")
-    digest = sha256(ascii((repository_name(base.repository, base.identity), branch)).encode()).hexdigest()
-    return "-".join((*re.findall(r"[A-Za-z0-9]+", branch[:40]), digest[:6]))
+    return opened_worktree_name(repository_name(base.repository, base.identity), base.ref)
 
 
 def _held_back(repo: pygit2.Repository, version: WorktreeVersion) -> list[str]:

@@ -12,10 +12,12 @@ import psutil
 
 from codeconvoy.orchestrator.fleet.addresses import is_on_demand
 from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
-from codeconvoy.orchestrator.fleet.settings import DATA_NAME, Settings
+from codeconvoy.orchestrator.fleet.places import read_places, record_place
+from codeconvoy.orchestrator.fleet.settings import DATA_NAME, WORKTREES, Settings
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.command import GitFailed, git
-from codeconvoy.workers.git.linked_worktrees import common_directory
+from codeconvoy.workers.git.linked_worktrees import common_directory, relink_worktree
+from codeconvoy.workers.git.moved_project import following_moves
 
 logger = logging.getLogger(__name__)
 
@@ -51,6 +53,8 @@ def create_data(data: Path) -> None:
                 file.write(_IGNORE_ALL)
         is_ours = is_fleets_own(data)
         (data / LOGS).mkdir(mode=0o700, exist_ok=True)
+        if record_place(data):
+            _cut_former_ties(data.resolve())
     for folder in (data,) if is_ours else (data / name for name in (*HISTORY, LOGS)):
         make_private(folder)
     if (
@@ -62,6 +66,17 @@ def create_data(data: Path) -> None:
             _protect_from_git_clean(data.absolute())
         except (OSError, GitFailed, BadInput, Unavailable) as error:  # the fleet works without the precaution
             logger.info("%s is not protected against `git clean`: %s", data, error)
+
+
+def _cut_former_ties(data: Path) -> None:
+    """Keep a moved or copied fleet from using the worktrees and the servers of its former place."""
+    places = read_places(data)
+    with following_moves(lambda: places):
+        for link in data.glob(f"{WORKTREES}/*/.git"):
+            relink_worktree(link.parent)
+    if any(is_up(place / DATA_NAME) for place in places if place != data.parent):
+        for name in HISTORY:
+            (data / name / f"{name}.pid").unlink(missing_ok=True)
 
 
 def _protect_from_git_clean(data: Path) -> None:

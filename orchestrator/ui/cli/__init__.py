@@ -21,6 +21,7 @@ from codeconvoy.orchestrator.ui.cli.command_table import COMMANDS
 from codeconvoy.orchestrator.ui.cli.forwarding import forward_to_container
 from codeconvoy.orchestrator.ui.cli.root_command import RootCommand
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
+from codeconvoy.workers.git.moved_project import following_moves
 from codeconvoy.workers.git.user_directory import working_in
 
 EXIT_CODES: tuple[tuple[type[ConvoyError], int], ...] = ((BadInput, 2), (Unavailable, 3), (ConvoyError, 1))
@@ -118,6 +119,13 @@ def set_up_output() -> None:
             stream.reconfigure(errors="backslashreplace")
 
 
+def _read_places() -> list[Path]:
+    from codeconvoy.orchestrator.fleet.places import read_places  # `convoy merge` must start quickly
+    from codeconvoy.orchestrator.fleet.settings import load_settings
+
+    return read_places(load_settings().data)
+
+
 def main() -> None:
     """Run a command. Errors that are expected become a message and an exit code, never a traceback; what
     a traceback of any other shows holds no secrets."""
@@ -127,7 +135,7 @@ def main() -> None:
             sys.exit(status)
         with loading_modules():
             app = make_app(commands_for(sys.argv[1:]))
-        with working_in(Path()):
+        with working_in(Path()), following_moves(_read_places):
             app()
     except ConvoyError as error:
         sys.exit(report(error))

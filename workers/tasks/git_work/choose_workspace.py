@@ -23,6 +23,7 @@ from codeconvoy.schemas.proposals import WorkspaceAdopted
 from codeconvoy.schemas.tasks import ImportWork, PublishWork, Task
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.moved_project import all_paths
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.result.directories import latest_by_directory
@@ -328,9 +329,8 @@ async def _find_candidates(
     home = await asyncio.to_thread(repository.home_of, asked.ref)
     stem = workspace_for(home, asked.included or asked.ref)
     spelled = stem if work.is_again or asked.included else task.workspace
-    firsts = (
-        [stem] if asked.included else await series_of_ref(access.workspaces, repository, asked.ref, spelled)
-    )
+    stems = [workspace_for(path, asked.included) for path in all_paths(home) if asked.included]
+    firsts = stems or await series_of_ref(access.workspaces, repository, asked.ref, spelled)
     series_of = partial(WorkspaceSeries, access.workspaces, source, finder, asked.ref)
     shared = {first: series_of(first) for first in firsts}
     for series in shared.values():

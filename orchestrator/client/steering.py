@@ -42,6 +42,7 @@ from codeconvoy.orchestrator.views.lookup import (
 )
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.orchestrator.views.results.remote_results import fetch_quietly
+from codeconvoy.orchestrator.views.results.whole_result import read_whole_result
 from codeconvoy.schemas.attachments import Attachment, without_contents
 from codeconvoy.schemas.commands import GoalCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -169,9 +170,13 @@ class Steering:
         """
         from codeconvoy.orchestrator.actions.by_hand.take_over import open_job, open_task  # needs Linux
 
-        job, state = await find_job_or_task(self.fleet.jobs(), wanted)
         data = self.settings.data
         create_data(find_worktrees(data).parent)
+        if wanted is None:
+            whole = await read_whole_result(self.fleet, here)
+            opened = await open_job(self.fleet, whole.parts[-1].changes.latest, data, here)
+            return replace(opened, notes=(*opened.notes, *whole.notes))
+        job, state = await find_job_or_task(self.fleet.jobs(), wanted)
         if state is None:
             return await open_job(self.fleet, job, data, here)
         author = await self._latest_author(job, state)

@@ -74,7 +74,7 @@ class GoalRefused(BadInput):
         order = f"It was made on top of {earlier}, which you can apply first. " if earlier else ""
         adapt = f"To have the agents adapt it, which calls their model: convoy apply {self.goal_id} --adapt"
         if not can_adapt:
-            adapt = "The goals of a pull request or a named branch keep their order. For all: convoy apply"
+            adapt = "Goals of a pull request or a named branch keep their order. For all: convoy apply JOB"
         remedy = f"Nothing was changed. {order}{adapt}"
         button = (
             "To have the agents adapt it, choose Put first"

@@ -48,7 +48,7 @@ async def after_refusal(fleet: Fleet, parts: Sequence[PendingApply], error: BadI
     try:
         async with asyncio.timeout(RECORD_SECONDS):
             if inbox := await read_inbox_of(fleet, last.changes.latest, last.target.root):
-                await _record(fleet, inbox.job.job_id, fact)
+                await _record(fleet, inbox.part_with(last.changes.latest).job.job_id, fact)
     except (TimeoutError, Unavailable, RedisError) as failure:  # the refusal itself matters more
         logger.warning("`convoy status` may not show this refusal yet: %s", str(failure) or "no answer")
 

@@ -24,6 +24,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.orchestrator.views.results.branch_result import has_own_pull
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import JobChanges
 from codeconvoy.orchestrator.views.results.remote_results import fetch_quietly
@@ -50,7 +51,12 @@ async def prepare_wanted(
         BadInput, Unavailable: as for `prepare_apply`.
     """
     if wanted is None:
-        return await prepare_whole(fleet, partial(read_whole_result, fleet, directory), directory, squash)
+        parts = await prepare_whole(fleet, partial(read_whole_result, fleet, directory), directory, squash)
+        changes = parts[-1].changes
+        if has_own_pull(changes.latest, changes.workspace) and not parts[-1].plan.is_applied:
+            remedy = f"Merge it there, or name it: convoy apply {changes.latest.job_id[:SHORT_ID]}"
+            raise BadInput("result", "the latest job's work has its own pull request", remedy)
+        return parts
     job, state = await find_job_or_task(fleet.jobs(), wanted)
     if state is None:
         return [await _prepare_job(fleet, job, directory, squash)]
@@ -170,7 +176,7 @@ async def _prepare_alone(
     fleet: Fleet, inbox: BranchInbox, goal: InboxGoal, directory: Path, squash: bool
 ) -> PendingApply:
     """Plan the merge of the whole result, and reduce it to the commits of one goal."""
-    whole = await whole_result_of(fleet, inbox)
+    whole = await whole_result_of(fleet, inbox, goal.jobs[-1])
     if (part := next((part for part in whole.parts if goal in part.goals), None)) is None:
         raise BadInput("result", f"“{goal.title}” is still to be carried", "Run `convoy update` first")
     ledger = inbox.workspaces[goal.workspace]

@@ -144,6 +144,7 @@ class ToolResults:
         return {
             "branch": self._text(inbox.branch),
             "count": progress([goal.view for goal in inbox.goals], for_programs=True),
+            **({"left_out": self._text(inbox.left_out, TEXT_BYTES)} if inbox.left_out else {}),
             "goals": [
                 {
                     "id": goal.goal_id[:SHORT_ID],

@@ -232,6 +232,7 @@ def inbox_json(inbox: "BranchInbox") -> dict[str, Any]:
         "goals": [goal_json(goal.view) | {"job_id": goal.jobs[-1].job_id} for goal in inbox.goals],
         "pull_requests": inbox.pulls,
         "problem": inbox.problem,
+        "left_out": inbox.left_out,
         "next": inbox.next_step.command,
         "before_next": inbox.next_step.before,
         "next_step": inbox.next_step,

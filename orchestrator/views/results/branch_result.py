@@ -1,9 +1,10 @@
 """The goals of one result, as its jobs, its workspaces and the user's branch show them. Pure."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
+from typing import Self
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.jobs.goals import (
@@ -17,7 +18,7 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
 from codeconvoy.orchestrator.views.results.left_work import has_work_left
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.results.undone import DROPPED
-from codeconvoy.orchestrator.views.titles import first_line, reason_of
+from codeconvoy.orchestrator.views.titles import first_line, quoted_titles, reason_of
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.steering.follow_up import is_replaceable
 from codeconvoy.schemas.job_facts import ApplyRefused, RefusalCause
@@ -28,7 +29,7 @@ from codeconvoy.workers.result.edited_copies import describe_presumed
 from codeconvoy.workers.result.goals import authors_of_changes, find_goal_task_ids, latest_tasks
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.resets import last_reset
-from codeconvoy.workers.runtime.projection.protocol import Change
+from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +41,12 @@ class Drop:
     """False while the workspace's files still have them."""
     obstacle: str
     """Why the goal can't be restored, as a phrase that follows its name; empty if it can."""
+
+
+def has_own_pull(job: JobState, workspace: WorkspaceView | None) -> bool:
+    """Return whether a job's work is in a pull request. A ticket's or a group's counts before it is open."""
+    link = workspace.published.pull_request if workspace and workspace.published else None
+    return bool(link and link.url) or bool(job.spec and job.spec.group and job.spec.pull_request)
 
 
 @dataclass(frozen=True)
@@ -136,11 +143,46 @@ class BranchResult:
     def to_apply(self) -> Sequence[InboxGoal]:
         return [goal for goal in self.goals if goal.awaits_apply]
 
+    def pull_workspace(self, job: JobState) -> str:
+        """Return the workspace of a job if its work has a pull request of its own; else empty."""
+        name = job.spec.workspace if job.spec else ""
+        ledger = self.workspaces.get(name) if job.imported else None
+        return name if has_own_pull(job, ledger.view if ledger else None) else ""
+
+    def part_with(self, job: JobState) -> Self:
+        """Return the work that is applied with a job: that of its pull request, or else all that has none."""
+        last = next((goal.jobs[-1] for goal in self.history if goal.jobs[0].job_id == job.job_id), job)
+        name = self.pull_workspace(last)
+        history = [goal for goal in self.history if self.pull_workspace(goal.jobs[-1]) == name]
+        job_ids = {member.job_id for goal in history for member in goal.jobs}
+        views = [
+            one for one in self.views if one.job.job_id in job_ids or self.pull_workspace(one.job) == name
+        ]
+        if len(views) == len(self.views):
+            return self
+        return replace(self, views=views, history=history)
+
+    @cached_property
+    def main_part(self) -> Self:
+        """The work that `apply` brings without an id. If none is ready, it is the whole result."""
+        ready = (goal.jobs[-1] for goal in self.to_apply)
+        job = next((job for job in ready if not self.pull_workspace(job)), None)
+        return self.part_with(job) if job else self
+
+    @property
+    def left_out(self) -> str:
+        """A sentence on the goals that `apply` brings only if they are named; empty if there are none."""
+        if not (goals := [goal for goal in self.to_apply if self.pull_workspace(goal.jobs[-1])]):
+            return ""
+        titles = quoted_titles(goal.title for goal in goals)
+        example = f"convoy apply {goals[-1].jobs[-1].job_id[:SHORT_ID]}"
+        return f"Work with its own pull request is applied only if named: {titles}. For example: {example}"
+
     @cached_property
     def result_job(self) -> JobState:
         """The job that stands for the result: the latest one that is open or has work to apply."""
         waiting = {goal.jobs[-1].job_id for goal in self.to_apply}
-        jobs = [view.job for view in reversed(self.views)]
+        jobs = [view.job for view in reversed(self.main_part.views)]
         return next((job for job in jobs if not job.ended or job.job_id in waiting), self.job)
 
     @property
@@ -257,8 +299,8 @@ class BranchResult:
 
     @property
     def job_to_update(self) -> JobState:
-        if self.to_update:
-            return self.to_update[0].jobs[-1]
+        if outdated := self.main_part.to_update:
+            return outdated[0].jobs[-1]
         return self.result_job
 
     def _needs_update(self, goal: InboxGoal) -> bool:

@@ -38,7 +38,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.next_step import NextStep, ResultFacts, decide_step
 from codeconvoy.workers.git.divergence import Divergence
 from codeconvoy.workers.job_projection.job_search import jobs_around
-from codeconvoy.workers.result.identity import BranchFinder
+from codeconvoy.workers.result.identity import BranchFinder, repository_name
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 
@@ -48,7 +48,7 @@ class BranchInbox(BranchResult):
 
     @cached_property
     def facts(self) -> ResultFacts:
-        return facts_of(self)
+        return facts_of(self.main_part)
 
     @cached_property
     def next_step(self) -> NextStep:
@@ -137,13 +137,14 @@ async def read_inboxes(
         by_branch.setdefault(branch_of(open_repository(worktree), ref), []).append(view)
 
     bases = {name: workspace.view.base for name, workspace in workspaces.items()}
+    current = here.meant_branch(by_branch) if here else None
     inboxes = []
     for branch, views in by_branch.items():
         owners = result_owners([view.job for view in views], bases)
         meant = current_owner() if current_owner() in owners.values() else ""
         for owner in dict.fromkeys(owners.values()):
             owned = [view for view in reversed(views) if owners[view.job.job_id] == owner]
-            inbox = await asyncio.to_thread(_assemble, branch, owned, workspaces, here, fleet.cache)
+            inbox = await asyncio.to_thread(_assemble, branch, owned, workspaces, current, fleet.cache)
             is_own = owner == meant
             inboxes.append(replace(inbox, owner=owner, is_own=is_own, is_current=is_own and inbox.is_current))
     return sorted(inboxes, key=lambda inbox: -inbox.job.submitted_at)
@@ -153,7 +154,7 @@ def _assemble(
     branch: UserBranch,
     views: Sequence[JobView],
     known: Mapping[str, ResultLedger],
-    here: UserRepository | None,
+    current: UserBranch | None,
     cache: Path,
 ) -> BranchInbox:
     """Compare the workspaces of a branch's jobs with the branch, and follow their goals."""
@@ -164,8 +165,8 @@ def _assemble(
     history = follow_goals(views, workspaces, branch.name)
     worktree = repository.identity.worktree_on(branch.name)
     is_checked_out = worktree is not None or branch == repository.current_branch()
-    is_current = is_checked_out if here is None else branch == here.current_branch()
-    is_elsewhere = here is not None and here.identity.name == branch.repository and not is_current
+    is_current = is_checked_out if current is None else branch == current
+    is_elsewhere = current and repository_name(current.repository) == branch.repository and not is_current
     return BranchInbox(
         repository=str(worktree or branch.repository),
         branch=branch.name,

@@ -6,7 +6,7 @@ Only repositories on this machine are asked. The user's clone stands for the URL
 import asyncio
 import os
 import threading
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import product, zip_longest
@@ -16,7 +16,7 @@ import pygit2
 from cachetools import LRUCache, cached
 
 from codeconvoy.orchestrator.fleet.client_records import current_owner
-from codeconvoy.orchestrator.fleet.settings import find_root, load_settings
+from codeconvoy.orchestrator.fleet.settings import find_outer_root, find_root, load_settings
 from codeconvoy.orchestrator.views.owners import own_jobs
 from codeconvoy.orchestrator.views.results.remote_results import read_result_tips
 from codeconvoy.schemas.errors import BadInput
@@ -27,7 +27,12 @@ from codeconvoy.workers.git.outgoing import is_uncommitted_work
 from codeconvoy.workers.git.source import Local, locate
 from codeconvoy.workers.job_projection.job_search import with_workspaces
 from codeconvoy.workers.job_projection.protocol import Jobs
-from codeconvoy.workers.result.identity import BranchFinder, RepositoryIdentity, last_workspaces
+from codeconvoy.workers.result.identity import (
+    BranchFinder,
+    RepositoryIdentity,
+    last_workspaces,
+    opened_worktree_name,
+)
 from codeconvoy.workers.result.observing import GitObservation, Reflogs, ResultBranch, observe
 from codeconvoy.workers.runtime.projection.job_index import by_ref, by_workspace
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
@@ -84,6 +89,19 @@ class UserRepository:
         if self._repo is None or self._repo.head_is_unborn or self._repo.head_is_detached:
             return UserBranch(self._name, "HEAD")
         return UserBranch(self.identity.name, self._repo.head.shorthand)
+
+    def meant_branch(self, with_jobs: Container[UserBranch] = ()) -> UserBranch:
+        """Return the branch that commands here mean. A worktree of `convoy open` stands for its result's."""
+        current = self.current_branch()
+        if self._repo is None or not self._repo.head_is_detached or current in with_jobs:
+            return current
+        worktree = Path(self._name)
+        if (outer := find_outer_root(worktree)) == worktree:
+            return current
+        for name in self._repo.branches.local:
+            if opened_worktree_name(self.identity.name, name) == worktree.name:
+                return UserBranch(self.identity.name, name)
+        return UserRepository(str(outer)).current_branch()  # it has the draft of a task
 
     def has_branch(self, name: str) -> bool:
         return self._commit(f"refs/heads/{name}") is not None
@@ -198,7 +216,7 @@ def meant_clone(directory: Path) -> UserRepository | None:
 async def jobs_in_view(projection: Jobs, directory: Path) -> list[JobState]:
     """Return the recent jobs, and the user's last results for the branch in a directory, however old."""
     repository = repository_around(directory)
-    spellings = await asyncio.to_thread(repository.identity.spellings, repository.current_branch().name)
+    spellings = await asyncio.to_thread(repository.identity.spellings, repository.meant_branch().name)
     owner = current_owner()
     recent = await projection.recent()
     # The index knows a repository and a ref only as their job has spelled them.
@@ -237,12 +255,11 @@ async def _last_jobs(projection: Jobs, prefix: str) -> Sequence[JobState]:
 
 def jobs_of_current_branch(jobs: Sequence[JobState], directory: Path) -> list[JobState]:
     """Return those of the jobs that work for the branch which is checked out in a directory."""
-    branch = repository_around(directory).current_branch()
     finder = BranchFinder()
     places = {job.job_id: finder.place_of(job) for job in jobs if job.spec}
     starts = set(places.values())
     repositories = {repository: UserRepository(repository) for repository, _ in starts}
-    own = {
-        (repository, ref) for repository, ref in starts if repositories[repository].branch_of(ref) == branch
-    }
+    branches = {(repository, ref): repositories[repository].branch_of(ref) for repository, ref in starts}
+    meant = repository_around(directory).meant_branch(branches.values())
+    own = {start for start, branch in branches.items() if branch == meant}
     return [job for job in jobs if places.get(job.job_id) in own]

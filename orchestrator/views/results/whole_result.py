@@ -1,6 +1,7 @@
-"""Selects what `diff` and `apply` mean without an id: all goals that `status` lists as ready.
+"""Selects what `diff` and `apply` mean without an id: the ready goals that have no pull request.
 
-Jobs on a detached `HEAD` and named workspaces stay apart, so a result has one part for each workspace.
+Jobs on a detached `HEAD` and named workspaces stay apart, so a result has one part for each workspace. Work
+that has its own pull request reaches the branch there, so it is a result only if one of its jobs is named.
 """
 
 from collections.abc import Sequence
@@ -14,6 +15,7 @@ from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox,
 from codeconvoy.orchestrator.views.results.job_result import JobChanges, read_job_changes
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.titles import quoted_titles
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.undoes import is_undo
@@ -38,6 +40,8 @@ class WholeResult(NamedTuple):
     is_of_other_branch: bool = False
     """The branch has had no job, so the latest one of any branch stands in."""
     presumptions: Sequence[str] = ()
+    left_out: str = ""
+    """A sentence on the work that has its own pull request, unless that was named."""
 
     @property
     def ready_parts(self) -> list[ResultPart]:
@@ -46,33 +50,43 @@ class WholeResult(NamedTuple):
 
     @property
     def notes(self) -> tuple[str, ...]:
+        notes = tuple(filter(None, (*self.presumptions, self.left_out)))
         if not self.not_carried:
-            return tuple(self.presumptions)
+            return notes
         titles = quoted_titles(goal.title for goal in self.not_carried)
-        return (f"Not included until you run `convoy update`: {titles}", *self.presumptions)
+        return (f"Not included until you run `convoy update`: {titles}", *notes)
 
 
 async def read_whole_result(fleet: Fleet, directory: Path) -> WholeResult:
     """Return the result of the branch that is checked out in a directory, or else the latest job.
 
     Raises:
-        BadInput: there is no job yet.
+        BadInput: there is no job yet, or the only work is that of issues.
         Unavailable: the projection is too far behind.
     """
     if (inbox := await read_inbox(fleet, directory)) is None:
         changes = await read_job_changes(fleet, await find_job(fleet.jobs(), None))
         return WholeResult([ResultPart(changes)], is_of_other_branch=True)
-    return await whole_result_of(fleet, inbox)
+    started = [view.job for view in inbox.views if view.job.spec and not view.job.spec.issue]
+    if not started and inbox.left_out:
+        raise BadInput("result", "you have started no job for this branch", inbox.left_out)
+    job = inbox.result_job
+    if inbox.pull_workspace(job) and started:  # nothing is ready to apply, so the user's latest job stands in
+        job = started[-1]
+    return (await whole_result_of(fleet, inbox, job))._replace(left_out=inbox.left_out)
 
 
 async def read_whole_result_of(fleet: Fleet, job: JobState) -> WholeResult:
     """Return the result that a job is part of."""
     if (inbox := await read_inbox_of(fleet, job)) is None:
         return WholeResult([ResultPart(await read_job_changes(fleet, job))])
-    return await whole_result_of(fleet, inbox)
+    return await whole_result_of(fleet, inbox, job)
 
 
-async def whole_result_of(fleet: Fleet, inbox: BranchInbox) -> WholeResult:
+async def whole_result_of(fleet: Fleet, inbox: BranchInbox, job: JobState) -> WholeResult:
+    """Return the work that is applied together with a job."""
+    left_out = "" if inbox.pull_workspace(job) else inbox.left_out
+    inbox = inbox.part_with(job)
     latest = await read_job_changes(fleet, inbox.result_job, inbox)
     not_carried = [goal for goal in inbox.to_update if _is_replaced(inbox, goal.workspace)]
     parts = []
@@ -86,7 +100,9 @@ async def whole_result_of(fleet: Fleet, inbox: BranchInbox) -> WholeResult:
         latest = replace(latest, workspace=replace(latest.workspace, applied=known.applied))
         if known.is_discarded and not parts:
             return WholeResult([ResultPart(latest)], not_carried, is_discarded=True)
-    return WholeResult(parts or [ResultPart(latest)], not_carried, presumptions=inbox.presumptions)
+    return WholeResult(
+        parts or [ResultPart(latest)], not_carried, presumptions=inbox.presumptions, left_out=left_out
+    )
 
 
 def _is_replaced(inbox: BranchInbox, workspace: str) -> bool:

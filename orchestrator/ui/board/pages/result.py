@@ -190,7 +190,8 @@ async def _select(visit: Visit, job: JobState, inbox: BranchInbox) -> ShownResul
     is_earlier = job.ended and job.job_id not in current
     notes: Sequence[str] = ()
     if not is_earlier:
-        whole = await whole_result_of(visit.fleet, inbox)
+        whole = await whole_result_of(visit.fleet, inbox, job)
+        inbox = inbox.part_with(job)
         notes = whole.notes
         if inbox.to_apply or inbox.open_views:
             parts = [part.changes for part in whole.ready_parts or whole.parts]

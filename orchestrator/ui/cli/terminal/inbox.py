@@ -84,6 +84,8 @@ def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
     if inbox.pull_request is not None and all(pull.url != inbox.pull_request.url for pull in inbox.pulls):
         yield "pr", one_line(inbox.pull_request.url)
     yield from (("note", one_line(note)) for note in (*inbox.presumptions, *_lost_branch_notes(inbox)))
+    if inbox.main_part is not inbox and inbox.left_out:
+        yield "note", one_line(inbox.left_out)
     yield from next_rows(inbox)
 
 

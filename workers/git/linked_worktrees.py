@@ -9,6 +9,9 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.command import GitFailed, git
 from codeconvoy.workers.git.moved_project import all_paths, has_moved
 
+OPENED_REFS = "refs/convoy-worktrees"
+"""Each worktree of `convoy open` has a ref here, with the name of its folder."""
+
 
 def common_directory(path: Path | str) -> Path:
     """Return the git directory with the objects and branches, given a worktree or its own git directory."""

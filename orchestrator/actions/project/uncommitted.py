@@ -20,13 +20,11 @@ from codeconvoy.orchestrator.actions.project.git_programs import (
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.git.command import ConfigEntry, GitFailed, git, nul_terminated, read_config
-from codeconvoy.workers.git.linked_worktrees import common_directory
+from codeconvoy.workers.git.linked_worktrees import OPENED_REFS, common_directory
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trees import EMPTY_TREE
 from codeconvoy.workers.result.included_work import message_for
 
-OPENED_REFS = "refs/convoy-worktrees"
-"""Each worktree of `convoy open` has a ref here, with the name of its folder."""
 _SUBMODULE = "160000 "
 _REPOSITORY_SCOPES = ("local", "worktree")
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pygit2
 
 from codeconvoy.orchestrator.actions.project.held_back import runnable_files
-from codeconvoy.orchestrator.actions.project.uncommitted import OPENED_REFS, WorkingTree, untracked_in_the_way
+from codeconvoy.orchestrator.actions.project.uncommitted import WorkingTree, untracked_in_the_way
 from codeconvoy.orchestrator.fleet.settings import WORKTREES, find_worktrees
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas.errors import BadInput
@@ -20,7 +20,7 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.command import read_config
-from codeconvoy.workers.git.linked_worktrees import common_directory
+from codeconvoy.workers.git.linked_worktrees import OPENED_REFS, common_directory
 from codeconvoy.workers.git.trees import changed_files, files_of
 from codeconvoy.workers.git.trial_merges import merge_trees
 from codeconvoy.workers.result.identity import opened_worktree_name, repository_name

@@ -16,13 +16,14 @@ import pygit2
 from cachetools import LRUCache, cached
 
 from codeconvoy.orchestrator.fleet.client_records import current_owner
-from codeconvoy.orchestrator.fleet.settings import find_outer_root, find_root, load_settings
+from codeconvoy.orchestrator.fleet.settings import find_root, load_settings
 from codeconvoy.orchestrator.views.owners import own_jobs
 from codeconvoy.orchestrator.views.results.remote_results import read_result_tips
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.git.clones import Clone, find_clone, is_url, remotes_of
 from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.linked_worktrees import OPENED_REFS
 from codeconvoy.workers.git.outgoing import is_uncommitted_work
 from codeconvoy.workers.git.source import Local, locate
 from codeconvoy.workers.job_projection.job_search import with_workspaces
@@ -95,13 +96,13 @@ class UserRepository:
         current = self.current_branch()
         if self._repo is None or not self._repo.head_is_detached or current in with_jobs:
             return current
-        worktree = Path(self._name)
-        if (outer := find_outer_root(worktree)) == worktree:
+        folder = os.path.basename(self._name)
+        if self._commit(f"{OPENED_REFS}/{folder}") is None:
             return current
         for name in self._repo.branches.local:
-            if opened_worktree_name(self.identity.name, name) == worktree.name:
+            if opened_worktree_name(self.identity.name, name) == folder:
                 return UserBranch(self.identity.name, name)
-        return UserRepository(str(outer)).current_branch()  # it has the draft of a task
+        return UserRepository(self.identity.name).current_branch()  # it has the draft of a task
 
     def has_branch(self, name: str) -> bool:
         return self._commit(f"refs/heads/{name}") is not None

@@ -166,13 +166,16 @@ def test_the_opened_worktree_comes_along_with_its_edits(jobs, repo, way):
     assert contents(repo) == before
 
 
-def test_an_opened_worktree_shows_the_result_of_its_branch(jobs, repo):
-    opened = jobs.wait(open_job(jobs.fleet, jobs.run("a"), jobs.data[0], repo)).path
+@pytest.mark.parametrize("data", ["shop/.convoy", "fleet"])
+def test_an_opened_worktree_shows_the_result_of_its_branch(jobs, repo, data):
+    opened = jobs.wait(open_job(jobs.fleet, jobs.run("a"), repo.parent / data, repo)).path
     git(repo, "switch", "-qc", "feature")
     jobs.run("b")
     assert (listed(jobs, opened), listed(jobs, repo)) == (["a"], ["b"])
     draft = opened.with_name("0123abcd")
     git(repo, "worktree", "add", "-q", "--detach", str(draft))
+    assert listed(jobs, draft) == []
+    git(repo, "update-ref", "refs/convoy-worktrees/0123abcd", "HEAD")
     assert listed(jobs, draft) == ["b"]
     jobs.repo = opened
     jobs.run("c", owner="ann")

@@ -56,7 +56,7 @@ def propose(jobs, path, *, is_ticket=True):
 
 def inbox_of(jobs):
     jobs.wait(jobs.fleet.settle())
-    return jobs.wait(read_inbox(jobs.fleet, jobs.repo))
+    return jobs.wait(read_inbox(jobs.fleet.connect(), jobs.repo))
 
 
 def prepare(jobs, wanted=None):
@@ -143,3 +143,14 @@ def test_an_update_and_a_refusal_are_about_the_users_work(jobs):
     inbox = inbox_of(jobs)
     assert (inbox.next_step.command, inbox.job_to_update.job_id) == ("convoy update", own.job_id)
     assert "conflicts" in inbox.next_step.refusal
+
+
+def test_an_open_ticket_does_not_hold_back_the_users_work(jobs):
+    jobs.run("mine")
+    fields = {"workspace": "waiting", "group": GroupSpec(name="backlog"), "pull_request": PullRequestSpec()}
+    job_id = jobs.submit("theirs", **fields)
+    jobs.wait(jobs.fleet.until(lambda: jobs.fleet.jobs().job(job_id)))
+    inbox = inbox_of(jobs)
+    assert (len(inbox.open_views), inbox.next_step.command) == (1, "convoy apply")
+    apply(jobs)
+    assert on_main(jobs) == {"mine"}

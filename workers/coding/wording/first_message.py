@@ -79,8 +79,8 @@ def _as_line(goal: str) -> str:
 def standing_rules(may_ask: bool, *, is_assessed: bool, calls_model: bool = True) -> str:
     """Return the rules for an agent that edits. They apply to the whole conversation."""
     introduction = (
-        "You work unattended in your own copy of the repository. When you end, your edits are committed, and "
-        "merged with those of other agents."
+        "You work unattended in your own copy of the repository, so you need no further worktree. When you "
+        "end, the edits in this copy are committed, and merged with those of other agents."
     )
     if not calls_model:
         introduction += " Their changes may appear in your files at any moment."

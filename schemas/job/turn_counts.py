@@ -61,7 +61,11 @@ def on_turn_begun(step: Step, fact: TurnBegun) -> None:
     if state is None or fact.turn_id == state.paid_turns.latest:
         return
     cause = _find_cause(state, fact)
-    paid_turns = state.paid_turns.updated(latest=fact.turn_id, reason=cause.reason)
+    counts = more(state.paid_turns.counts, cause.reason.value)
+    paid_turns = state.paid_turns.updated(latest=fact.turn_id, reason=cause.reason, counts=counts)
+    if cause.reason is TurnReason.CONFLICT:
+        paths = tuple(dict.fromkeys(paid_turns.conflicts + cause.paths))
+        paid_turns = paid_turns.updated(conflicts=paths[:MAX_TURN_PATHS])
     if fact.round == state.task.round:
         paid_turns = paid_turns.updated(next_cause=_RESTART)
     step.put_task(replace(state, paid_turns=paid_turns))

@@ -26,6 +26,7 @@ from codeconvoy.orchestrator.ui.board.visit import PageView
 from codeconvoy.orchestrator.views import titles
 from codeconvoy.orchestrator.views.jobs.cost import budget_parts, cost_of
 from codeconvoy.orchestrator.views.jobs.goals import progress
+from codeconvoy.orchestrator.views.results.read_first import count_points
 from codeconvoy.orchestrator.views.results.result_goals import most_urgent
 from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.budget import dollars
@@ -33,6 +34,7 @@ from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.reasons import short_form
 from codeconvoy.schemas.titles import title_of
+from codeconvoy.schemas.reports import as_prose
 from codeconvoy.workers.redact import Redact
 
 MAX_RENDERED_CHARS = 20_000
@@ -144,7 +146,7 @@ class Renderer:
             *(ago, text.short_duration, text.terminal_text, text.money),
             *(counted, dollars, budget_parts, cost_of, short_form, describe_findings, kind_of),
             *(titles.first_line, title_of, titles.task_title, titles.job_title, titles.reason_of),
-            most_urgent,
+            *(most_urgent, count_points, as_prose),
             open_command,
             urls.group_url,
             titles.repository_title,

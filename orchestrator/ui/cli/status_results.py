@@ -1,6 +1,5 @@
 """Reads and prints the results for `convoy status`. A project that has had no job never loads this."""
 
-import sys
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
@@ -25,7 +24,8 @@ from codeconvoy.orchestrator.views.results.inbox import (
     read_inboxes,
     select_results,
 )
-from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view, meant_clone
+from codeconvoy.orchestrator.views.results.summary import Summary, summarize_result
+from codeconvoy.orchestrator.views.results.user_branch import UserRepository, jobs_in_view, meant_clone
 
 ENDED_SHOWN = 5
 _OTHER_LINES = 3
@@ -47,22 +47,43 @@ def results_json(*, has_workers: bool) -> dict[str, object]:
 
 def show_results(*, has_workers: bool) -> str:
     """Print the results. Return the page of the board that shows the current branch's."""
-    views, inboxes = read_fleet(partial(_read_results, has_workers=has_workers), may_linger=False)
-    _print_results(views, inboxes)
+    clone = meant_clone(Path.cwd())
+
+    async def read(fleet: Fleet) -> Sequence[BranchInbox]:
+        views, inboxes = await _read_results(fleet, has_workers=has_workers)
+        main = main_inbox(inboxes, clone)
+        _print_results(views, inboxes, clone, await _read_summary(fleet, main) if main else None)
+        return inboxes
+
+    inboxes = read_fleet(read, may_linger=False)
     if current := next((inbox for inbox in inboxes if inbox.is_current and inbox.is_pending), None):
         return short_result_url(current.result_job.job_id)
     return "/"
 
 
-def _print_results(views: Sequence[JobView], inboxes: Sequence[BranchInbox]) -> None:
+async def _read_summary(fleet: Fleet, inbox: BranchInbox) -> Summary:
+    summary = summarize_result(inbox, now_ms())
+    if not inbox.to_apply:
+        return summary
+    from codeconvoy.orchestrator.views.results.diff_size import with_diff_size  # slow to import
+
+    return await with_diff_size(fleet, summary, inbox)
+
+
+def _print_results(
+    views: Sequence[JobView],
+    inboxes: Sequence[BranchInbox],
+    clone: UserRepository | None,
+    summary: Summary | None,
+) -> None:
     console = stdout()
     jobs = own_jobs([view.job for view in views if not view.job.ended], current_owner())
-    if (clone := meant_clone(Path.cwd())) is not None:
+    if clone is not None:
         jobs = clone.select_jobs(jobs)
     setups = [job for job in jobs if job.spec and job.spec.setup and not job.waits_for_group]
     for job in setups:
         print_row("setup", f"a job looks for settings: convoy watch {job.job_id[:SHORT_ID]}")
-    if (main := main_inbox(inboxes, clone)) is None:
+    if (main := main_inbox(inboxes, clone)) is None or summary is None:
         no_jobs = "none of yours is recent; `convoy jobs` lists others" if inboxes else "none"
         if inboxes and clone is not None:
             no_jobs = f"{NO_JOB_IN_CLONE}. {NAME_OTHER_JOB}"
@@ -70,10 +91,10 @@ def _print_results(views: Sequence[JobView], inboxes: Sequence[BranchInbox]) -> 
             print_row("jobs", no_jobs)
         return
     others = list(other_lines(select_results(inboxes, clone), main, now_ms(), console.width))
-    height = console.height - len(others) - _OTHER_LINES if console.is_terminal else sys.maxsize
+    height = max(1, console.height - len(others) - _OTHER_LINES) if console.is_terminal else None
     if not main.is_current and main.is_local:
         console.print(f"You have no job for this branch. The latest result is in {plain(main.repository)}:")
-    lines = inbox_lines(main, now_ms(), console.width, height, can_review=has_live_view())
+    lines = inbox_lines(main, summary, now_ms(), console.width, height, can_review=has_live_view())
     for line in printable([*lines, *others], console):
         console.print(line)
 

@@ -36,14 +36,18 @@ from codeconvoy.orchestrator.ui.cli.terminal.job_events import (
     verbose_events,
 )
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
+from codeconvoy.orchestrator.ui.cli.terminal.result_summary import summary_lines
+from codeconvoy.orchestrator.ui.cli.terminal.screen import status_text
 from codeconvoy.orchestrator.ui.cli.terminal.summary import git_rows, summary, without_job_commands
 from codeconvoy.orchestrator.views.jobs.as_json import gate_json, job_json
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, with_absent_roles
 from codeconvoy.orchestrator.views.lookup import ID_LENGTH, POLL_SECONDS, SETTLE_SECONDS, find_job
+from codeconvoy.orchestrator.views.results.diff_size import with_diff_size
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_result import read_job_diff
 from codeconvoy.orchestrator.views.results.job_step import read_ended_result, step_of
 from codeconvoy.orchestrator.views.results.left_work import draft_commands
+from codeconvoy.orchestrator.views.results.summary import summarize_job
 from codeconvoy.orchestrator.views.tasks.waiting import normal_wait
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.errors import ConvoyError, Unavailable
@@ -60,6 +64,8 @@ PROJECTION_SECONDS = 30.0
 QUIET_SECONDS = 60.0
 """After this time without progress, the reason is printed."""
 PILOT_LINES = 500
+LOGGED_LINES = 40
+"""The height that a summary fits its goals into, if it is not shown on a screen."""
 
 Show = Callable[[JobView | None, JobView], None]
 
@@ -178,14 +184,19 @@ async def _print_summary(
     console = stdout()
     view = await terminal_control().read_through_outage(lambda: read_job_view(fleet, job))
     inbox = await read_ended_result(fleet, job, Path.cwd())
+    view = replace(view, timeline=live.timeline if live else None)
+    result = await with_diff_size(fleet, summarize_job(view, inbox, now_ms()), job)
     if live is not None:
-        view = replace(view, timeline=live.timeline)
-        for line in printable(brief_summary(view, inbox, now_ms(), console, is_kept=is_kept), console):
+        for line in printable(
+            brief_summary(view, inbox, result, now_ms(), console, is_kept=is_kept), console
+        ):
             console.print(line)
         return
     console.print()
+    for line in printable(summary_lines(result, status_text(view), console.width, LOGGED_LINES), console):
+        console.print(line)
     drafts = [(label_of(state), command) for state, command in await draft_commands(fleet, job)]
-    rows = list(summary(view, now_ms(), drafts, inbox))
+    rows = list(summary(view, now_ms(), drafts, inbox, result.size.moves))
     if not is_kept:
         rows = [*without_job_commands(rows), *git_rows(view, inbox)]
     for name, value in rows:

@@ -8,6 +8,7 @@ from codeconvoy.orchestrator.fleet.wording import counted, duration, plain
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.gate_records import FLAKY_CHECK
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.workspace.state import GateState, RunningCheck
@@ -82,3 +83,8 @@ def describe_run(job: JobState, run: RunningCheck) -> str:
         return f"checking change {run.head}"
     names = [plain(label_of(job.tasks[task])) if task in job.tasks else "another job's" for task in run.tasks]
     return f"checking {counted(len(names), 'change')} ({first_names(names, NAMES_SHOWN)})"
+
+
+def describe_flaky(gate: GateState) -> str:
+    tests = f": {plain(first_names(gate.flaky_tests, NAMES_SHOWN))}" if gate.flaky_tests else ""
+    return f"{FLAKY_CHECK}, {counted(gate.flaky, 'time')}{tests}"

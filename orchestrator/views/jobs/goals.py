@@ -174,13 +174,6 @@ class GoalView:
         return INCOMPLETE if self.is_incomplete else self.result.label
 
     @property
-    def beside_result(self) -> str:
-        """The `phrase` for a place that shows `result_label` and the caveats by themselves."""
-        if self.result is ResultState.READY:
-            return self.detail
-        return "" if self.phrase == self.result.label else self.phrase
-
-    @property
     def label(self) -> str:
         """The state in a word or two for people."""
         if self.is_incomplete:

@@ -9,11 +9,9 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
-from codeconvoy.orchestrator.views.titles import describe_overlap, job_title, short_goal, subject_of
-from codeconvoy.schemas.excerpts import first_names
-from codeconvoy.schemas.findings import describe_findings
+from codeconvoy.orchestrator.views.results.summary import summarize_job
+from codeconvoy.orchestrator.views.titles import job_title, short_goal
 from codeconvoy.schemas.job.cost import shown_cost
-from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.next_step import NextStep
@@ -78,7 +76,7 @@ class JobReport:
     campaign: CampaignView | None
     """The progress of a campaign; None for other jobs."""
     warnings: tuple[str, ...]
-    """Weakened tests, altered work of others, a check that failed from the start, and causes of delays."""
+    """Weakened tests, work that was altered or left out, doubts about the check, and causes of delays."""
     undone: str = ""
     """`undone` or `partly undone` if `convoy undo` has taken back changes of the job."""
     ceiling: str = ""
@@ -154,7 +152,7 @@ def report_of(view: JobView, now: int, next_step: NextStep | None = None) -> Job
         conflicts=tuple(task_id for task_id, state in job.tasks.items() if awaits_resolution(state)),
         campaign=view.campaign,
         dropped_output=tuple(view.dropped_output),
-        warnings=tuple(_warnings(view)),
+        warnings=tuple(_warnings(view, now)),
         undone=undo_status,
         ceiling=job.closing.ceiling,
         pull_status=view.pull_status,
@@ -177,17 +175,10 @@ def _goal_report(goal: GoalView) -> GoalReport:
     )
 
 
-def _warnings(view: JobView) -> Iterator[str]:
-    for state in view.weakening_tasks:
-        findings = "; ".join(describe_findings(state.weakened_tests))
-        yield f"“{subject_of(state.task)}” has weakened tests: {findings}"
-    for state, overlap in view.overlaps:
-        if overlap.is_undone:
-            yield f"“{subject_of(state.task)}” has altered the work of others in {describe_overlap(overlap)}"
-    if (preflight := preflight_of(view.job)) is not None and not preflight.passed:
-        yield f"preflight: {preflight.reason}"
-    for task_id, paths in view.ignored_files.items():
-        yield f"git ignores {first_names(paths, 10)}: only the draft of task {task_id} has these files"
-    yield from view.warnings
+def _warnings(view: JobView, now: int) -> Iterator[str]:
+    for point in summarize_job(view, None, now).points:
+        if point.kind.is_warning and not point.kind.is_state:
+            subject = f" by “{short_goal(point.goal.title)}”" if point.goal else ""
+            yield f"{point.kind}{subject}: {point.text}"
     if view.job.status is not JobStatus.SUCCEEDED:
         yield from map(str, view.troubles)

@@ -47,10 +47,6 @@ from codeconvoy.schemas.results import Overlap, Published, PullRequestLink, Work
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.undoes import is_undo
 
-MANY_TURNS = 3
-MANY_TURNS_SHARE = 0.05
-"""A file is costly if it has caused `MANY_TURNS`, and this share of all turns of its job."""
-
 
 @dataclass(frozen=True, slots=True)
 class JobView:
@@ -285,14 +281,6 @@ class JobView:
     def edits_sent_back(self) -> int:
         """How often the check has sent edits back, at the gate or after an agent's turn."""
         return self.job.tally.failed_checks + self.job.tally.failed_turns
-
-    @property
-    def costly_files(self) -> list[tuple[str, int]]:
-        """The files that have cost many turns, each with that number, the most costly first."""
-        tally = self.job.tally
-        least = max(MANY_TURNS, MANY_TURNS_SHARE * sum(tally.turns.values()))
-        costly = [(path, turns) for path, turns in tally.turns_by_file.items() if turns >= least]
-        return sorted(costly, key=lambda item: (-item[1], item[0]))
 
     @property
     def left_in_queue(self) -> list[TaskState]:

@@ -1,4 +1,4 @@
-"""Describes the jobs of a workspace for its pull request: caveats, the change, and the bookkeeping."""
+"""Describes the jobs of a workspace for its pull request: the summary, the change, and the bookkeeping."""
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -7,6 +7,8 @@ from functools import cached_property
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.proposed_goals import TITLE_CHARS, ProposedGoal, choose_title
+from codeconvoy.orchestrator.views.results.read_first import Point, PointKind, count_points
+from codeconvoy.orchestrator.views.results.summary import DiffSize, Summary, summarize, with_branch
 from codeconvoy.orchestrator.views.results.undone import (
     DROP_LABELS,
     DROPPED,
@@ -16,7 +18,6 @@ from codeconvoy.orchestrator.views.results.undone import (
 )
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.excerpts import last_lines
-from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.cost import has_ledger, shown_cost
 from codeconvoy.schemas.job.reviews.voting import ballots_of
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
@@ -29,6 +30,7 @@ from codeconvoy.schemas.pull_request.retest import STATUS_NAME
 from codeconvoy.schemas.reports import INCOMPLETE, MAX_CAVEAT_CHARS
 from codeconvoy.schemas.results import Checked, Effect, Published
 from codeconvoy.schemas.titles import title_of
+from codeconvoy.schemas.workspace.state import NEW_GATE, GateState
 from codeconvoy.workers.git.forge.markdown import block, bounded, inline, prose_line
 from codeconvoy.workers.git.references import defuse
 from codeconvoy.workers.runtime.projection.protocol import Change
@@ -57,6 +59,7 @@ class WorkspaceReport:
     """The published changes of the workspace."""
     added_tests: Collection[str] = ()
     """The changed tests that the base does not have."""
+    gate: GateState = NEW_GATE
 
     @property
     def is_draft(self) -> bool:
@@ -79,7 +82,7 @@ class WorkspaceReport:
     def sections(self) -> dict[str, str]:
         """Return the sections in their order. An empty one keeps its place for later."""
         return {
-            "caveats": f"{self._caveats()}{self._weakened()}".strip(),
+            "caveats": self._read_first(),
             "description": self._description(),
             "issues": "\n".join(f"Closes #{number}" for number in self._resolved_issues()),
             "feedback": f"---\n\n{self._how_to_ask()}" if self._proposed else "",
@@ -89,26 +92,34 @@ class WorkspaceReport:
             "cost": f"### Cost\n\n{self._cost()}",
         }
 
-    def _caveats(self) -> str:
-        """List what a reviewer has to know before reading on. The folded sections have the details."""
-        lines = []
-        results = [result for job in self.jobs for _, result in _checks(job)]
-        if results and not results[-1].passed:
-            lines.append("The check is not green: see the details below.")
-        for goal in self._goals:
-            if goal.is_partly_undone:
-                lines.append(f"Partly dropped since it was described: {_subject_of(goal)}")
-            elif not goal.state.is_done and goal.state is not GoalState.UNDONE:
-                lines.append(f"Not done: {_subject_of(goal)}")
-            elif goal.is_incomplete:
-                lines.append(f"**Incomplete**, according to its agent: {_subject_of(goal)}")
-        for proposed in self._proposed:
-            prefix = f"{_subject_of(proposed.goal)}: " if self._proposed[1:] else ""
-            for caveat in proposed.goal.caveats:
-                lines.append(prefix + prose_line(caveat, MAX_CAVEAT_CHARS))
-        if lines:
-            return f"**Caveats:**\n\n{_listed([f'- {line}' for line in lines])}"
-        return ""
+    @cached_property
+    def _views(self) -> list[JobView]:
+        return [JobView(job, undone=undone_files(job, self.changes)) for job in self.jobs]
+
+    @cached_property
+    def _summary(self) -> Summary:
+        latest = [with_branch(self._views[-1], self.published, self.gate)]
+        summary = summarize(self._goals, self._views, 0, latest=latest)
+        # The forge shows the size and the times, and the description has the agents' other words in full.
+        points = [point for point in summary.points if point.kind is not PointKind.REPORT]
+        return replace(summary, size=DiffSize(0), seconds=0, points=points)
+
+    def _read_first(self) -> str:
+        summary = self._summary
+        parts = [f"**{' · '.join(text for text, _ in summary.verdict)}**"] if summary.verdict else []
+        if summary.points:
+            parts += ("Read first:", "\n".join(map(self._point_line, summary.read_first)))
+        if summary.rest:
+            rest = _listed([self._point_line(point) for point in summary.rest])
+            label = f"<summary>More: {count_points(summary.rest)}</summary>"
+            parts += (f"<details>\n{label}", rest, "</details>")
+        return "\n\n".join(parts)
+
+    def _point_line(self, point: Point) -> str:
+        subject = f" ({_subject_of(point.goal)})" if point.goal and self._goals[1:] else ""
+        as_markdown = prose_line if point.kind.is_quote else inline
+        text = as_markdown(point.public_text or point.text, MAX_CAVEAT_CHARS)
+        return f"- **{point.kind.capitalize()}**{subject}: {text}"
 
     def _description(self) -> str:
         parts = []
@@ -161,9 +172,9 @@ class WorkspaceReport:
         """Each goal once, with the authors of all jobs that have continued it."""
         goals: dict[str, GoalView] = {}
         origins: dict[object, str] = {}
-        for job in self.jobs:
-            spec = _spec_of(job)
-            for goal in _listed_goals(JobView(job, undone=undone_files(job, self.changes))):
+        for view in self._views:
+            spec = _spec_of(view.job)
+            for goal in _listed_goals(view):
                 task = goal.authors[0].state.task
                 # A retry does not name the earlier task if that has left no work.
                 subject = (spec.until, spec.goal) if spec.until else (task.role, task.path, task.goal)
@@ -185,7 +196,8 @@ class WorkspaceReport:
 
     def _goal_lines(self) -> Iterator[str]:
         by_script = {proposed.goal.task_id for proposed in self._proposed if proposed.is_by_script}
-        for goal in self._goals:
+        for row in self._summary.rows:
+            goal = row.goal
             role = SCRIPT_AUTHOR if goal.task_id in by_script else inline(goal.role, _LINE_CHARS)
             if goal.state is GoalState.UNDONE:
                 outcome = f": {DROPPED}"
@@ -197,7 +209,9 @@ class WorkspaceReport:
                 outcome = f": {INCOMPLETE}"
             else:
                 outcome = "" if self._has_landed(goal) else ": no change"
-            yield f"- [{' ' if outcome else 'x'}] {_subject_of(goal)} ({role}){outcome}"
+            cost = dollars(row.usd) if row.usd else ""
+            facts = ", ".join(filter(None, (role, cost, inline(row.turns, _LINE_CHARS))))
+            yield f"- [{' ' if outcome else 'x'}] {_subject_of(goal)} ({facts}){outcome}"
 
     def _resolved_issues(self) -> list[int]:
         resolved = set[int]()
@@ -257,21 +271,6 @@ class WorkspaceReport:
         lines = [f"- {inline(name, _FINDING_CHARS)}" for name in names if name not in self.added_tests]
         if lines:
             return f"\n\nTests that changed with the code:\n\n{_listed(lines)}"
-        return ""
-
-    def _weakened(self) -> str:
-        states = (state for job in self.jobs for state in _in_order(job) if state.task.task_id in self.landed)
-        lines = [
-            f"- {inline(line, _FINDING_CHARS)}"
-            for state in states
-            for line in describe_findings(state.weakened)
-        ]
-        if any(job.campaign.curve for job in self.jobs):
-            what = "tests, the check or a finder"
-        else:
-            what = "tests or the check"
-        if lines:
-            return f"\n\n**The work weakens {what}:**\n\n{_listed(lines)}"
         return ""
 
     def _cost(self) -> str:

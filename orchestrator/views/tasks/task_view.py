@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.views.tasks.waiting import (
     wait_of,
 )
 from codeconvoy.orchestrator.views.titles import first_line
+from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState, TaskState, TaskStatus
 from codeconvoy.schemas.results import Checked, Reviewed, Tested, Worked
@@ -133,7 +134,8 @@ class TaskView:
     def usd(self) -> float:
         """The dollars that it has cost. Without a budget, its agent's report may be ahead of the log."""
         reported = self.activity.cost_usd if self.activity and not has_ledger(self.job) else 0
-        return max(self.history.usd, reported)
+        of_turns = sum(self.state.paid_turns.costs.calls.values()) / NANO  # known without the timeline
+        return max(self.history.usd, reported, of_turns)
 
     @property
     def marks(self) -> Sequence[RoundMark]:

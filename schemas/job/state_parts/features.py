@@ -316,6 +316,10 @@ class PaidTurns(Part, frozen=True, kw_only=True):
     latest_expiry: str = ""
     """The id of the latest expired cache, whose fact may come twice."""
     costs: TurnCosts = TurnCosts()
+    counts: Mapping[str, int] = {}
+    """The number of turns, by `TurnReason`."""
+    conflicts: tuple[str, ...] = ()
+    """The first files whose conflicts have cost a turn."""
 
 
 class ClaimStatus(StrEnum):

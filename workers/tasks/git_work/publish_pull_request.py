@@ -28,6 +28,7 @@ from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.pull_request.presentation import with_presentation, without_inherited
 from codeconvoy.schemas.results import Published, PullRequestLink
 from codeconvoy.schemas.tasks import PublishWork, Task
+from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.git.forge.layout import laid_out, with_present_layout
 from codeconvoy.workers.git.forge.markdown import has_sections, new_body, updated_body, user_text
 from codeconvoy.workers.git.forge.protocol import DRAFT_PREFIX, Forge, PullRequest
@@ -73,11 +74,12 @@ class Description(Protocol):
 
 
 Describe = Callable[
-    [Sequence[JobState], Published, Collection[str], Sequence[Change], Collection[str]], Description
+    [Sequence[JobState], Published, Collection[str], Sequence[Change], Collection[str], GateState],
+    Description,
 ]
-"""Takes a workspace's jobs, what is published, the tasks in the diff, the changes, and the tests that they
-have added. The process that hosts the worker provides it, so that a pull request shows the same goals as the
-terminal and the board."""
+"""Takes a workspace's jobs, what is published, the tasks in the diff, the changes, the tests that they
+have added, and the gate. The process that hosts the worker provides it, so that a pull request shows the
+same summary as the terminal and the board."""
 
 
 async def publish_pull_request(
@@ -208,7 +210,7 @@ class _Update:
         tests = {name for job in jobs for state in job.tasks.values() for name in state.changed_tests}
         added = await asyncio.to_thread(added_tests, repo[base].peel(pygit2.Tree), tests, described)
         report = self._describe(
-            jobs, replace(self._published, pull_request=self.link), landed, changes, added
+            jobs, replace(self._published, pull_request=self.link), landed, changes, added, self._view.gate
         )
         if pull is None:
             pull = await self._open(remote, remote.forge, report)

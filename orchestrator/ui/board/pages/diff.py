@@ -74,6 +74,13 @@ class DiffSection:
         """Return the id of a file's element. That of a line adds the line's `key`."""
         return f"f{ids.derived('diff', self.name, file.path)[:8]}"
 
+    def link_to(self, path: str) -> str:
+        """Return the URL of a file in the whole diff, which may have several pages."""
+        for index, file in enumerate(self.files):
+            if file.path == path:
+                return f"{self.query.url(files=self.paged.number_of(index))}#{self.anchor(file)}"
+        return "?#diff"
+
     @property
     def commented(self) -> tuple[FileDiff, DiffRow] | None:
         anchor, _, key = self.query.values.get("comment", "").partition("-")

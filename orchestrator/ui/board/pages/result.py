@@ -7,11 +7,11 @@ from functools import partial
 from typing import Literal
 
 from codeconvoy.orchestrator.actions.applying.apply import ApplyTarget, find_apply_target, read_tips
+from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.ui.board.pages import job as job_page
 from codeconvoy.orchestrator.ui.board.pages.drafts import read_goal_draft
 from codeconvoy.orchestrator.ui.board.pages.inboxes import read_results
 from codeconvoy.orchestrator.ui.board.pages.result_diff import read_shown_diff
-from codeconvoy.orchestrator.ui.board.pages.verdict import ShownVerdict, verdict_of
 from codeconvoy.orchestrator.ui.board.review.shown import ShownReview, read_review
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.jobs.goals import ResultState
@@ -22,6 +22,7 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import has_merged
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, by_job, read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import JobChanges, read_goal_changes, read_job_changes
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
+from codeconvoy.orchestrator.views.results.summary import DiffSize, Summary, summarize_result
 from codeconvoy.orchestrator.views.results.whole_result import whole_result_of
 from codeconvoy.orchestrator.views.titles import repository_title
 from codeconvoy.schemas.applied import NOTHING_APPLIED
@@ -137,10 +138,15 @@ async def show(visit: Visit) -> PageView:
         diff = replace(diff, notes=(), extras=())
     continued = continuations([view.job for view in reversed(inbox.views)])
     needs = [await read_attention(visit.fleet, view.job, continued) for view in result.views]
-    goals = result.goals
+    summary = summarize_result(inbox, now_ms(), result.goals if result.is_earlier else ())
+    if (files := diff.section.files) and not (chosen or since):
+        summary = replace(summary, size=DiffSize(len(files), diff.section.added, diff.section.removed))
+    goals = list(zip(result.goals, summary.rows, strict=False))
     if len(goals) > GOALS_PER_PAGE:
-        goals = sorted(goals, key=lambda goal: (goal.view.state.is_done, not goal.view.caveats))
-    paged = Paged.of(len(goals), GOALS_PER_PAGE, visit.number("goals", 1))
+        goals.sort(key=lambda pair: pair[1].urgency)
+    opened = visit.given.get("goal", "")
+    place = next((index for index, (goal, _) in enumerate(goals) if opened and goal.goal_id == opened), 0)
+    paged = Paged.of(len(goals), GOALS_PER_PAGE, visit.number("goals", 1 + place // GOALS_PER_PAGE))
     repository = repository_title(inbox.repository)
     notes = (*(note for part in result.parts for note in part.notes), *diff.notes, *result.notes)
     preview = None
@@ -159,11 +165,12 @@ async def show(visit: Visit) -> PageView:
         "review": review.placed_in([diff.section]),
         "since": since,
         "notes": list(dict.fromkeys(notes)),
-        "verdict": _verdict(result),
+        "summary": summary,
+        "opened": opened,
+        "verdict": _verdict(result, summary),
         "step": None if result.is_earlier else inbox.next_step,
         "needs": list(filter(None, needs)),
         "max_failed": MAX_FAILED,
-        "weakening": [state for view in result.views for state in view.weakening_tasks],
         "query": visit.query,
     }
     refresh_seconds = QUIET_SECONDS if result.is_settled and not diff.is_reading else LIVE_SECONDS
@@ -224,15 +231,15 @@ def _published(part: JobChanges) -> JobChanges:
     return replace(part, changes=[change for change in part.changes if change.number <= last])
 
 
-def _verdict(result: ShownResult) -> ShownVerdict | None:
+def _verdict(result: ShownResult, summary: Summary) -> tuple[str, str]:
+    """Return the style and the headline of the card with the next step."""
     if any(goal.has_conflict for goal in result.goals):
-        return ShownVerdict.CONFLICT
+        return "conflict", "Conflicts with your branch"
     if result.inbox.refusal and not result.is_earlier:
-        return ShownVerdict.REFUSED
-    if any(part.awaits_choice for part in result.parts):  # the last verdict is on other files
-        return None
-    verdicts = [verdict_of(part) for part in result.parts if _published(part).own]
-    return min(verdicts, key=list(ShownVerdict).index, default=None)
+        return "failed", "Apply has refused this result"
+    if summary.check is not None:
+        return summary.check.style, summary.check.headline
+    return "", "Nothing to apply" if result.is_settled else "Nothing is ready yet"
 
 
 async def _read_target(visit: Visit, changes: JobChanges) -> ApplyTarget | None:

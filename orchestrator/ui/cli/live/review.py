@@ -11,20 +11,22 @@ from rich.console import Console
 from rich.text import Text
 from typing_extensions import override
 
+from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.cli.live.dialogs import FullScreenView, InputRequest
 from codeconvoy.orchestrator.ui.cli.live.page import Page
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
-from codeconvoy.orchestrator.ui.cli.terminal.inbox import title_line
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
+from codeconvoy.orchestrator.ui.cli.terminal.result_summary import describe_point, verdict_line
 from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
+from codeconvoy.orchestrator.views.results.read_first import Point
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
+from codeconvoy.orchestrator.views.results.summary import summarize_result
 from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
 from codeconvoy.schemas.errors import ConvoyError
-from codeconvoy.schemas.findings import describe_findings
 
 MAX_DIFF_LINES = 5_000
 """The most lines of a diff that the review shows. Wrapping more would delay the response to keys."""
@@ -44,6 +46,7 @@ class Review(FullScreenView):
         self.goals = [goal for goal in inbox.kept_goals if goal.goal_id]
         self.decision: asyncio.Future[Sequence[str]] = asyncio.get_running_loop().create_future()
         """The arguments of the command that the user has chosen; empty if they leave."""
+        self._summary = summarize_result(inbox, now_ms())
         self._read_diff = read_diff
         self._index = 0
         self._diffs: dict[str, Page] = {}
@@ -59,7 +62,7 @@ class Review(FullScreenView):
         """The page of the chosen goal. Its diff is read when it is first shown."""
         goal = self.chosen
         if goal.goal_id not in self._diffs:
-            page = Page(one_line(goal.title), _explanations(goal), follows=False)
+            page = Page(one_line(goal.title), _explanations(goal, self._summary.points), follows=False)
             self._diffs[goal.goal_id] = page
             self._readings.add(asyncio.create_task(self._load(goal, page)))
         return self._diffs[goal.goal_id]
@@ -77,7 +80,9 @@ class Review(FullScreenView):
             return self.page.lines(self.console, width, height)
         views = [goal.view for goal in self.goals]
         table = goal_lines(views, width, max(2, height // _GOALS_SHARE), self.chosen.goal_id)
-        top = [title_line(self.inbox, width), *table, Text("─" * width, "dim")]
+        verdict = verdict_line(self._summary, Text(one_line(self.inbox.branch), "bold"))
+        verdict.truncate(width, overflow="ellipsis")
+        top = [verdict, *table, Text("─" * width, "dim")]
         lines = [*top, *self.diff.lines(self.console, width, height - len(top))][:height]
         return lines + [Text()] * (height - len(lines))  # the hints stay in place from goal to goal
 
@@ -174,9 +179,13 @@ class Review(FullScreenView):
             self.decision.set_result(command)
 
 
-def _explanations(goal: InboxGoal) -> list[Text]:
-    """Return in full what the goal's line has no room for."""
+def _explanations(goal: InboxGoal, points: Sequence[Point]) -> list[Text]:
+    """Return in full what the goal's line has no room for, with the points on the whole result."""
     texts = [Text(plain(goal.detail), "yellow")] if goal.state is ResultState.CONFLICTS else []
+    for point in points:
+        is_meant = point.goal is None or point.goal.goal_id == goal.goal_id
+        if is_meant and not (point.kind.is_quote or point.kind.is_state):
+            texts.append(Text(f"{point.kind.capitalize()}: {describe_point(point)}", "yellow"))
     for label, text in goal.view.report.rows if goal.view.report else ():
         texts.append(Text(plain(f"{label.capitalize()}: {text}"), "yellow" if label == "caveat" else ""))
     for task in goal.view.authors:
@@ -187,9 +196,6 @@ def _explanations(goal: InboxGoal) -> list[Text]:
             texts.append(Text(plain(state.reason), "red"))
         if task.answer:
             texts.append(Text(plain(without_mark(task.answer))))
-    # The diff is that of the whole goal, so a follow-up must not hide what was found before it.
-    findings = tuple(dict.fromkeys(finding for task in goal.authors for finding in task.state.weakened))
-    texts += (Text(plain(f"Weakened: {line}"), "yellow") for line in describe_findings(findings))
     texts += (Text(plain(f"Review: {ballot}")) for task in goal.authors for ballot in task.votes)
     return texts
 

@@ -1,33 +1,33 @@
-"""Formats the end of a job for a terminal: its goals, caveats and warnings, and at most eight other lines."""
+"""Formats the end of a job for a terminal: its summary, and the few rows that call for a decision."""
 
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
 
 from rich.console import Console
 from rich.text import Text
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH, named_row, one_line
-from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows_of_job
-from codeconvoy.orchestrator.ui.cli.terminal.reports import report_lines
-from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
+from codeconvoy.orchestrator.ui.cli.terminal.result_summary import least_height, summary_lines
+from codeconvoy.orchestrator.ui.cli.terminal.screen import status_text
 from codeconvoy.orchestrator.ui.cli.terminal.summary import git_rows, summary, without_job_commands
-from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of
+from codeconvoy.orchestrator.views.jobs.goals import GoalView, ResultState
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
-from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox
+from codeconvoy.orchestrator.views.results.summary import Summary
 from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.job.state import JobState
 
-MAX_LINES = 8
-WHOLE_WARNINGS = 3
-"""The number of warnings that are never cut, since their subject and remedy often come last."""
+_LEAST_NOTABLE_LINES = 3
+_MOST_NOTABLE_LINES = 6
+_RESERVED_LINES = 2
+"""For the offer of a review, and the shell's prompt."""
 _ROUTINE = frozenset(
     (
-        *("job", "status", "elapsed", "spent", "branch", "problems"),  # the headline has them
-        *("reason", "answer", "diff", "open", "tasks", "goal"),  # shown in another way
+        *("job", "status", "spent", "problems"),  # the verdict has them
+        *("reason", "answer", "branch", "diff", "open", "tasks"),  # shown in another way
         *("refused", "next", "then", "for", "drop"),  # always shown, as the last rows
-        *("changed", "new", "merged", "conflicts", "sent back", "reviews", "adapted", "prepare", "draft"),
+        *("changed", "new", "moved", "merged", "sent back", "reviews", "adapted", "prepare", "draft"),
     )
 )
 """The rows of the whole summary that call for no decision. All others are shown as far as they fit."""
@@ -42,55 +42,49 @@ def is_worth_review(job: JobState) -> bool:
 
 
 def brief_summary(
-    view: JobView, inbox: BranchInbox | None, now: int, console: Console, *, is_kept: bool = True
+    view: JobView,
+    inbox: BranchInbox | None,
+    result: Summary,
+    now: int,
+    console: Console,
+    *,
+    is_kept: bool = True,
 ) -> list[Text]:
-    """Return the lines that stay in the scrollback. One more is left for the offer of a review."""
+    """Return the lines that stay in the scrollback. `result` is the summary of the job's goals."""
     width, height = console.size
-    goals = goals_now(view, inbox)
+    goals = [row.goal for row in result.rows]
     whole = list(summary(view, now, inbox=inbox))
     advice = _last_rows(view, inbox, goals)
     if not is_kept:
         whole = without_job_commands(whole)
         advice = git_rows(view, inbox)
     answers = [named_row(name, value) for name, value in whole if name == "answer"]
-    last = [named_row(name, value) for name, value in advice]
-    last = [line for row in last for line in row.wrap(console, width)]
-    room = MAX_LINES - 1 - len(last)
-    if is_worth_review(view.job):
-        room -= 1
+    last = [line for name, value in advice for line in named_row(name, value).wrap(console, width)]
+    height -= len(last) + _RESERVED_LINES
+    spare = height - least_height(result)
     if any(goal.authors for goal in goals):  # else `prepare` or the check may have failed before any agent
         whole = [row for row in whole if row[0] != "output"]
     rows = _notable_rows([("reason", _reason(view.job, goals)), *whole], console)
-    warnings = [row for row in rows if row[0] == "warning"][:WHOLE_WARNINGS]
-    rows = [row for row in rows if row not in warnings]
+    room = min(max(spare, _LEAST_NOTABLE_LINES), _MOST_NOTABLE_LINES)
+    command = f"convoy status {view.job.job_id[:SHORT_ID]}"
     if not is_kept:  # no command can show the rest later
         room = sum(len(lines) for _, lines in rows)
-    notable = _fit(rows, room, width, f"convoy watch {view.job.job_id[:SHORT_ID]} -v")
-    for name, lines in warnings:
-        notable += (named_row(name, lines[0]), *(named_row("", line) for line in lines[1:]))
-    if len(notable) < room:
-        notable += [named_row(name, value) for name, value in whole if name == "open"]
-    table = goal_lines(_with_costs(goals, view), width, max(2, height - MAX_LINES - 1))
-    return [headline(view, goals, now, width), *table, *report_lines(goals, width), *answers, *notable, *last]
+        command = ""
+    notable = _fit(rows, room, width, command)
+    places = [named_row(name, value) for name, value in whole if name in ("branch", "open")]
+    notable += places[: max(0, spare - len(notable))]
+    head = summary_lines(result, status_text(view), width, height - len(notable), command)
+    return [*head, *answers, *notable, *last]
 
 
 def _reason(job: JobState, goals: Sequence[GoalView]) -> str:
-    """Return why a job has ended, unless that only repeats the words of its blocked agents."""
-    is_blocked = [bool(goal.blocker) for goal in goals if not goal.state.is_done]
-    if is_blocked and all(is_blocked) and job.closing.remarks == ():
+    """Return why a job has ended, unless that only repeats the points on its goals."""
+    is_listed = [
+        goal.result is ResultState.STOPPED or goal.blocker for goal in goals if not goal.state.is_done
+    ]
+    if is_listed and all(is_listed) and job.closing.remarks == ():
         return ""
     return plain(reason_of(job, count=""))
-
-
-def _with_costs(goals: Sequence[GoalView], view: JobView) -> list[GoalView]:
-    """Give the goals the tasks of a view that has their history, and so their costs."""
-    own = {goal.goal_id: goal for goal in goals_of(view)}
-    return [
-        replace(goal, authors=own[goal.goal_id].authors, helpers=own[goal.goal_id].helpers)
-        if goal.goal_id in own
-        else goal
-        for goal in goals
-    ]
 
 
 def _last_rows(

@@ -1,4 +1,4 @@
-"""Formats a campaign: its count, its cost and forecast, and what has resisted or was silenced."""
+"""Formats a campaign: its count, its cost and forecast, and what has resisted."""
 
 from collections.abc import Iterator
 from itertools import groupby
@@ -7,11 +7,9 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration, plain, sho
 from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.campaign_records import ACCEPTED_FILE
-from codeconvoy.schemas.findings import describe_findings
-from codeconvoy.schemas.job.campaign.task_goal import count_of
 
 SHOWN = 10
-"""The most resisting problems, and the most silenced places, that a summary lists."""
+"""The most resisting problems that a summary lists."""
 
 
 def count_line(campaign: CampaignView) -> str:
@@ -39,7 +37,7 @@ def outlook(campaign: CampaignView) -> list[str]:
     return parts
 
 
-def campaign_summary(campaign: CampaignView, job_id: str) -> Iterator[tuple[str, str]]:
+def campaign_summary(campaign: CampaignView) -> Iterator[tuple[str, str]]:
     if not campaign.is_counted:
         return
     yield "problems", ", ".join((count_line(campaign), *outlook(campaign)))
@@ -52,10 +50,3 @@ def campaign_summary(campaign: CampaignView, job_id: str) -> Iterator[tuple[str,
         yield "", plain(f"and {more:,} more, which `{campaign.finder}` lists on the branch")
     if campaign.resisted:
         yield "accept", f"for a false positive, commit its line from above in {ACCEPTED_FILE}, and retry"
-    if campaign.silenced:
-        doubt = campaign.silenced_label.removesuffix("silenced")
-        yield "silenced", f"{doubt}in {count_of(campaign.silenced_count, 'place')}, instead of a fix"
-        findings = [silenced.finding for silenced in campaign.silenced[:SHOWN]]
-        yield from (("", plain(line)) for line in describe_findings(findings))
-    if len(campaign.silenced) > SHOWN:
-        yield "", f"and more: convoy watch {job_id[:SHORT_ID]} -o json"

@@ -1,7 +1,8 @@
 """Fits untrusted text into the cells of a terminal."""
 
+import math
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from rich.cells import cell_len, set_cell_size
 from rich.console import Console
@@ -12,7 +13,7 @@ from codeconvoy.schemas.excerpts import without_colours
 
 NAME_WIDTH = 10
 """The width of the column that names the rows of a summary."""
-_ASCII = str.maketrans("✓✗◐●◆■○↶›↑↓·…“”─", '+x<*>#o->^v|~""-')
+_ASCII = str.maketrans("✓✗◐●◆■○↶›↑↓·…“”─−", '+x<*>#o->^v|~""--')
 _MAX_CHARS = 1_000
 """The length at which a cell's text is cut before it is processed. No terminal shows that much in a line."""
 
@@ -23,6 +24,11 @@ def one_line(text: str) -> str:
 
 def named_row(name: str, value: str) -> Text:
     return Text.assemble((f"{name:<{NAME_WIDTH}}", "dim"), value)
+
+
+def count_rows(lines: Iterable[Text], width: int) -> int:
+    """Return the number of rows that some lines take, since a terminal wraps the long ones."""
+    return sum(max(1, math.ceil(line.cell_len / width)) for line in lines)
 
 
 def printable(lines: list[Text], console: Console) -> list[Text]:

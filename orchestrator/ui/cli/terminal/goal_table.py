@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Sequence
+from itertools import islice
 
 from rich.cells import cell_len
 from rich.text import Text
@@ -9,6 +10,7 @@ from rich.text import Text
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, fitted_distinctly, one_line
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, ResultState
+from codeconvoy.orchestrator.views.results.summary import GoalRow, Summary
 from codeconvoy.schemas.budget import dollars
 
 MARKS = {
@@ -40,6 +42,7 @@ _WIDTH_FOR_IDS = 30
 _WIDTH_FOR_ROLES = 100
 _MAX_ROLE_WIDTH = 16
 _MAX_PADDED_PHRASE = 100
+_GROUPED_LINES = 10
 _GAP = "  "
 
 
@@ -52,7 +55,7 @@ def goal_lines(
     move when the states change.
     """
     if len(goals) <= height:
-        return _table(goals, width, chosen, is_live)
+        return _table([GoalRow(goal, goal.phrase, goal.usd) for goal in goals], width, chosen, is_live)
     states = [_shown_state(goal) for goal in goals]
     ranked = sorted(range(len(goals)), key=lambda index: _URGENCY[states[index]])
     room = max(0, height - 1)
@@ -65,7 +68,32 @@ def goal_lines(
     hidden = Counter(goals[index].label for index in sorted(ranked[room:], key=lambda i: _URGENCY[states[i]]))
     counts = ", ".join(f"{count} {label}" for label, count in hidden.items())
     more = Text(f"  … {counted(hidden.total(), 'other')}: {counts}", "dim")
-    return [*_table([goals[index] for index in sorted(ranked[:room])], width, chosen, is_live), more]
+    shown = [goals[index] for index in sorted(ranked[:room])]
+    return [*goal_lines(shown, width, room, chosen, is_live=is_live), more]
+
+
+def summary_table(summary: Summary, width: int, height: int) -> list[Text]:
+    """Return a line for each goal. If they don't fit, group them by state, with the dearest of each."""
+    if len(summary.rows) <= height:
+        return _table(summary.rows, width, "", is_live=False)
+    groups = summary.groups
+    share = max(0, min(height, _GROUPED_LINES) // len(groups) - 1)
+    shown = iter(
+        _table([row for group in groups.values() for row in group[:share]], width, "", is_live=False)
+    )
+    lines = []
+    for label, group in groups.items():
+        lines += islice(shown, min(share, len(group)))
+        if hidden := group[share:]:
+            usd = sum(row.usd for row in hidden)
+            words = f" {len(hidden):,}{' more' if share else ''} {label}{f', {dollars(usd)}' if usd else ''}"
+            lines.append(Text.assemble("  ", _mark_of(group[0].goal), (words, "dim")))
+    return lines
+
+
+def _mark_of(goal: GoalView) -> tuple[str, str]:
+    mark, style = _INCOMPLETE_MARK if goal.is_incomplete else MARKS[_shown_state(goal)]
+    return mark, "dim" if goal.result is ResultState.APPLIED else style
 
 
 def _shown_state(goal: GoalView) -> GoalState:
@@ -74,13 +102,14 @@ def _shown_state(goal: GoalView) -> GoalState:
     return goal.state
 
 
-def _table(goals: Sequence[GoalView], width: int, chosen: str, is_live: bool) -> list[Text]:
-    if not goals:
+def _table(rows: Sequence[GoalRow], width: int, chosen: str, is_live: bool) -> list[Text]:
+    if not rows:
         return []
+    goals = [row.goal for row in rows]
     titles = [one_line(goal.title) for goal in goals]
     roles = [one_line(goal.role) for goal in goals]
-    phrases = ["paused" if goal.is_paused else one_line(goal.phrase) for goal in goals]
-    costs = [dollars(usd) if (usd := goal.usd) else "" for goal in goals]
+    phrases = ["paused" if row.goal.is_paused else one_line(row.phrase) for row in rows]
+    costs = [dollars(row.usd) if row.usd else "" for row in rows]
     has_roles = width >= _WIDTH_FOR_ROLES and len(set(roles)) > 1
     role_width = min(_MAX_ROLE_WIDTH, max(map(cell_len, roles))) if has_roles else 0
     cost_width = max(map(len, costs))
@@ -88,7 +117,7 @@ def _table(goals: Sequence[GoalView], width: int, chosen: str, is_live: bool) ->
     others = (role_width, cost_width, id_width)
     room = width - len("  ● ") - len(_GAP) - sum(len(_GAP) + column for column in others if column)
     longest_phrase = room if is_live else max(map(cell_len, phrases))
-    title_width = min(max(map(cell_len, titles)), max(room * 9 // 20, room - longest_phrase))
+    title_width = min(max(map(cell_len, titles)), max(room * 2 // 5, room - longest_phrase))
     phrase_width = min(longest_phrase, room - title_width)
     padded_width = phrase_width
     if not is_live and phrase_width > _MAX_PADDED_PHRASE:  # as in a file: a long phrase widens only its row
@@ -97,9 +126,7 @@ def _table(goals: Sequence[GoalView], width: int, chosen: str, is_live: bool) ->
     for goal, title, role, phrase, cost in zip(
         goals, fitted_distinctly(titles, title_width), roles, phrases, costs, strict=True
     ):
-        mark, style = _INCOMPLETE_MARK if goal.is_incomplete else MARKS[_shown_state(goal)]
-        if goal.result is ResultState.APPLIED:
-            style = "dim"
+        mark, style = _mark_of(goal)
         cells = (
             (title, title_width, ""),
             (role, role_width, "dim"),

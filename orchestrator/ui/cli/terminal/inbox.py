@@ -1,53 +1,54 @@
 """Formats the results of the user's branches, for `convoy status`."""
 
+import sys
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
 
 from rich.text import Text
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, clock, counted
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line
-from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, named_row, one_line
-from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
+from codeconvoy.orchestrator.ui.cli.terminal.cells import count_rows, fitted, named_row, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_of_question, requests_of
-from codeconvoy.orchestrator.ui.cli.terminal.reports import report_lines
+from codeconvoy.orchestrator.ui.cli.terminal.result_summary import least_height, summary_lines
 from codeconvoy.orchestrator.views.jobs.cost import spending
 from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
 from codeconvoy.orchestrator.views.results.job_step import step_of
+from codeconvoy.orchestrator.views.results.summary import Summary
 from codeconvoy.orchestrator.views.tasks.waiting import job_delays
 from codeconvoy.orchestrator.views.titles import quoted_titles
+from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.next_step import NextStep
 from codeconvoy.schemas.pull_request.record import PullRecord
 
 REVIEW_COMMAND = "convoy status --review"
 OTHERS_SHOWN = 5
-_LEAST_GOAL_LINES = 6
 _RESTORE_ROWS = 3
 
 
-def title_line(inbox: BranchInbox, width: int) -> Text:
-    """Return the user's branch, the count of its goals, and the branches that hold the result."""
-    parts = [Text(one_line(inbox.branch), "bold"), Text(inbox.progress or "no goals")]
-    if branches := ", ".join(inbox.holding_branches):
-        parts.append(Text(one_line(branches), "dim"))
-    line = Text(" · ").join(parts)
-    line.truncate(width, overflow="ellipsis")
-    return line
-
-
-def inbox_lines(inbox: BranchInbox, now: int, width: int, height: int, *, can_review: bool) -> list[Text]:
-    """Return the goals of a result, what its agents ask, and the next command. Goals give way to `height`."""
+def inbox_lines(
+    inbox: BranchInbox, summary: Summary, now: int, width: int, height: int | None, *, can_review: bool
+) -> list[Text]:
+    """Return the summary of a result, what its agents ask, and the next command. A pipe has no `height`."""
+    summary = replace(
+        summary, rows=[row for row in summary.rows if row.goal.result is not ResultState.DROPPED]
+    )
     below = [Text(line) for request in _requests(inbox) for line in request.splitlines()]
-    below += (named_row(name, value) for name, value in _rows(inbox, now))
-    if can_review and inbox.kept_goals:
-        below.append(named_row("review", REVIEW_COMMAND))
-    reports = report_lines([goal.view for goal in inbox.kept_goals], width)
-    room = max(_LEAST_GOAL_LINES, height - 1 - len(below))
-    goals = goal_lines([goal.view for goal in inbox.kept_goals], width, room)
-    return [title_line(inbox, width), *goals, *reports, *below]
+    rows = [named_row(name, value) for name, value in _rows(inbox, now)]
+    can_review = can_review and bool(inbox.kept_goals)
+    if can_review and not summary.rest:  # else the count of the rest names that command
+        rows.append(named_row("review", REVIEW_COMMAND))
+    room = sys.maxsize if height is None else height - count_rows((*below, *rows), width)
+    if (branches := ", ".join(inbox.holding_branches)) and room > least_height(summary):
+        below.append(named_row("branch", one_line(branches)))
+        room -= 1
+    more = REVIEW_COMMAND if can_review else "convoy status | less"
+    head = summary_lines(summary, Text(one_line(inbox.branch), "bold"), width, room, more if height else "")
+    return [*head, *below, *rows]
 
 
 def _requests(inbox: BranchInbox) -> Iterator[str]:
@@ -105,6 +106,8 @@ def _dropped_rows(inbox: BranchInbox) -> Iterator[tuple[str, str]]:
 
 
 def _job_rows(view: JobView, now: int) -> Iterator[tuple[str, str]]:
+    if view.status == JobStatus.SUCCEEDED and view.campaign is None:
+        return  # the verdict has it all
     parts = (
         f"{view.job.job_id[:SHORT_ID]} {view.status}",
         count_line(campaign) if (campaign := view.campaign) else "",

@@ -8,10 +8,11 @@ from rich.text import Text
 from codeconvoy.orchestrator.fleet.wording import clock
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line, outlook
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
-from codeconvoy.orchestrator.ui.cli.terminal.gate import describe_flaky, describe_red
+from codeconvoy.orchestrator.ui.cli.terminal.gate import describe_red
 from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_lines, requests_of
 from codeconvoy.orchestrator.views.jobs.cost import spending
+from codeconvoy.orchestrator.views.jobs.gate import describe_flaky
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, ResultState, progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import asks_for_ci
@@ -51,11 +52,7 @@ def headline(view: JobView, goals: Sequence[GoalView], now: int, width: int) -> 
     """Return the branch, progress, check, cost and time of a job. The branch is cut to fit `width`."""
     job = view.job
     gate = view.observed.gate
-    parts = []
-    if job.status is not JobStatus.RUNNING:
-        style = {JobStatus.SUCCEEDED: "green", JobStatus.ENDING: ""}.get(job.status, "red")
-        status_style = "" if view.undone or view.status != job.status else style
-        parts.append(Text(view.status, status_style))
+    parts = [] if job.status is JobStatus.RUNNING else [status_text(view)]
     if (campaign := view.campaign) is not None:
         parts.append(Text(count_line(campaign)))
     elif goals:
@@ -77,6 +74,13 @@ def headline(view: JobView, goals: Sequence[GoalView], now: int, width: int) -> 
     if branch and room >= min(len(branch), _LEAST_BRANCH_WIDTH):
         return Text.assemble((fitted(branch, room), "bold"), " · ", rest)
     return rest
+
+
+def status_text(view: JobView) -> Text:
+    status = view.job.status
+    if view.undone or view.status != status or status in (JobStatus.RUNNING, JobStatus.ENDING):
+        return Text(view.status)
+    return Text(view.status, "green" if status is JobStatus.SUCCEEDED else "red")
 
 
 def _job_lines(view: JobView) -> Iterator[Text]:

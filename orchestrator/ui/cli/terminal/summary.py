@@ -1,30 +1,26 @@
-"""Formats the summary of a job that has ended."""
+"""Formats the named rows that follow the verdict and the goals of one job."""
 
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
 
 from codeconvoy.orchestrator.fleet.client_records import open_command
-from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, duration, plain, short_line
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain, short_line
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import campaign_summary
-from codeconvoy.orchestrator.ui.cli.terminal.cells import one_line
-from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_summary
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows_of_job
-from codeconvoy.orchestrator.ui.cli.terminal.reports import report_rows
 from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines
 from codeconvoy.orchestrator.views.coverage import command_rows, trial_rows
 from codeconvoy.orchestrator.views.jobs.avoidable_cost import avoidable_line
 from codeconvoy.orchestrator.views.jobs.cost import cost_line
-from codeconvoy.orchestrator.views.jobs.goals import GoalView, progress
+from codeconvoy.orchestrator.views.jobs.goals import progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
 from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
 from codeconvoy.orchestrator.views.tasks.waiting import further_troubles
-from codeconvoy.orchestrator.views.titles import describe_link, describe_overlap, reason_of, subject_of
+from codeconvoy.orchestrator.views.titles import describe_link, reason_of, subject_of
 from codeconvoy.schemas.budget import NANO, dollars
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.excerpts import first_names, group_paths
-from codeconvoy.schemas.findings import describe_findings
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
@@ -32,9 +28,7 @@ from codeconvoy.schemas.job_spec import JobMode
 
 TESTS_SHOWN = 10
 TROUBLES_SHOWN = 3
-COSTLY_FILES_SHOWN = 3
 FILES_SHOWN = 10
-UNGROUPED_PATHS = 2
 _NEEDS_JOB = frozenset(
     ("diff", "open", "tasks", "output", "draft", "limit", "refused", "next", "then", "for", "drop")
 )
@@ -51,36 +45,36 @@ _MERGED = {
 
 
 def summary(
-    view: JobView, now: int, drafts: Sequence[tuple[str, str]] = (), inbox: BranchInbox | None = None
+    view: JobView,
+    now: int,
+    drafts: Sequence[tuple[str, str]] = (),
+    inbox: BranchInbox | None = None,
+    moves: Sequence[tuple[str, str]] = (),
 ) -> Iterator[tuple[str, str]]:
     """Yield the name and the value of each row: what is on the job's branch, and why the rest is not.
 
     `drafts` has a goal and a command for each task that has left edits. `inbox` is the result that the job
-    is part of, if that is known.
+    is part of, if that is known. `moves` are those of its `DiffSize`.
     """
     job = view.job
     yield "job", job.job_id
     yield "status", str(view.status)
     yield "reason", plain(reason_of(job, progress(goals_now(view, inbox))))
     yield from _commands(job)
-    yield from _product(view)
+    yield from _product(view, moves)
     if (campaign := view.campaign) is not None:
-        yield from campaign_summary(campaign, job.job_id)
-    yield from _edited_tests(view)
-    yield from gate_summary(view)
+        yield from campaign_summary(campaign)
+    if tests := view.changed_tests:
+        yield "adapted", plain(f"tests that changed with the code: {first_names(tests, TESTS_SHOWN)}")
+    if view.edits_sent_back:
+        yield "sent back", f"{counted(view.edits_sent_back, 'change')} that broke the check"
     if view.ci_note:
         yield "check", view.ci_note
-    yield from _words_of_agents(view, goals_now(view, inbox))
-    yield from (("warning", plain(warning)) for warning in view.warnings)
+    yield from _words_of_agents(view)
     if view.troubles and (campaign is None or job.status is not JobStatus.SUCCEEDED):
         for trouble in further_troubles(job)[:TROUBLES_SHOWN]:
             yield "problem", short_line(str(trouble))
         yield "tasks", f"`convoy tasks {job.job_id[:SHORT_ID]}` lists what is not done, and why"
-    if job.imported and job.imported.skipped:
-        first = job.imported.skipped[0]
-        files = counted(len(job.imported.skipped), "file")
-        yield "skipped", f"{files}, such as {plain(first.path)}: {plain(first.reason)}"
-    yield "elapsed", duration(view.elapsed_seconds(now))
     if line := cost_line(view):
         yield "spent", line
     for reason, nano_usd in job.ledger.assumed.items():
@@ -112,10 +106,8 @@ def git_rows(view: JobView, inbox: BranchInbox | None) -> Iterator[tuple[str, st
         yield "next", f"git merge {branch}"
 
 
-def _words_of_agents(view: JobView, goals: Sequence[GoalView]) -> Iterator[tuple[str, str]]:
+def _words_of_agents(view: JobView) -> Iterator[tuple[str, str]]:
     campaign = view.campaign
-    if campaign is None:  # it lists the problems that have resisted, with the agents' words
-        yield from report_rows(goals)
     for task in view.tasks:
         if task.answer and campaign is None:  # those of a campaign explain what has resisted
             yield "answer", f"“{plain(subject_of(task.state.task))}”: {plain(without_mark(task.answer))}"
@@ -126,7 +118,7 @@ def _words_of_agents(view: JobView, goals: Sequence[GoalView]) -> Iterator[tuple
         yield from zip(("question", ""), question_lines(task.state), strict=False)
 
 
-def _product(view: JobView) -> Iterator[tuple[str, str]]:
+def _product(view: JobView, moves: Sequence[tuple[str, str]]) -> Iterator[tuple[str, str]]:
     """Yield the rows on the job's plan, its settings, or its changes."""
     job = view.job
     if job.spec is not None and job.spec.plan_only and job.planned is not None:
@@ -138,7 +130,7 @@ def _product(view: JobView) -> Iterator[tuple[str, str]]:
         rows = (*command_rows(job.setup.settings), *trial_rows(job.setup))
         yield from ((name, plain(value)) for name, value in rows)
     else:
-        yield from _results(view)
+        yield from _results(view, moves)
 
 
 def _whereabouts(view: JobView, now: int) -> Iterator[tuple[str, str]]:
@@ -170,54 +162,11 @@ def _commands(job: JobState) -> Iterator[tuple[str, str]]:
         yield "prepare", f"{counted(last.number, 'run')}; last reason: {short_line(last.reason)}"
     if preflight is not None and not preflight.executed:
         yield "setup", "`convoy shell` opens the same sandbox; --no-preflight starts the agents anyway"
-    elif preflight is not None and not preflight.passed:
-        yield "setup", plain(preflight.reason)
-        if has_failed and preflight.remedy:
-            yield "", plain(preflight.remedy)
     if has_failed and job.imported and job.spec and (job.spec.prepare or job.spec.check):
         yield "output", f"`convoy output {job.job_id[:SHORT_ID]}` prints all output of prepare and the check"
 
 
-def _overlaps(view: JobView) -> Iterator[tuple[str, str]]:
-    for name, is_undone, what in (
-        ("altered", True, "removed or undid the work of others in"),
-        ("restored", False, "had written over the work of others, which was merged back into"),
-    ):
-        overlaps = [(state, overlap) for state, overlap in view.overlaps if overlap.is_undone is is_undone]
-        for state, overlap in overlaps[:TROUBLES_SHOWN]:
-            yield name, plain(f"'{subject_of(state.task)}' {what} {describe_overlap(overlap)}")
-        if (more := len(overlaps) - TROUBLES_SHOWN) > 0:
-            yield "", f"and {more} more: convoy watch {view.job.job_id[:SHORT_ID]} -o json"
-
-
-def _edited_tests(view: JobView) -> Iterator[tuple[str, str]]:
-    for state in view.weakening_tasks:
-        yield "weakened", plain(f"by {subject_of(state.task)}")
-        yield from (("", plain(line)) for line in describe_findings(view.weakened_by(state)))
-    if tests := view.changed_tests:
-        yield "adapted", plain(f"tests that changed with the code: {first_names(tests, TESTS_SHOWN)}")
-
-
-def _files(view: JobView) -> Iterator[tuple[str, str]]:
-    from codeconvoy.workers.snapshots.ignored import is_run_cache  # slow to import
-
-    if new := view.new_files:
-        yield "new", plain(first_names(new, FILES_SHOWN))
-    notable = [path for path in view.dropped_output if not is_run_cache(path)]
-    if dropped := group_paths(notable, UNGROUPED_PATHS):
-        yield "not kept", plain(f"ignored files: {first_names(dropped, FILES_SHOWN)}")
-    ignored = list(view.ignored_files.items())
-    for task_id, paths in ignored[:TROUBLES_SHOWN]:
-        yield "ignored", plain(first_names(paths, FILES_SHOWN))
-        yield "", f"not on the branch, but in `convoy task show {task_id[:SHORT_ID]} --diff`"
-    if (more := len(ignored) - TROUBLES_SHOWN) > 0:
-        yield (
-            "",
-            f"and those of {counted(more, 'more task')}: convoy watch {view.job.job_id[:SHORT_ID]} -o json",
-        )
-
-
-def _results(view: JobView) -> Iterator[tuple[str, str]]:
+def _results(view: JobView, moves: Sequence[tuple[str, str]]) -> Iterator[tuple[str, str]]:
     job = view.job
     changed = view.files_changed
     roles = ", ".join(f"{role} {len(paths)}" for role, paths in changed.items())
@@ -226,20 +175,15 @@ def _results(view: JobView) -> Iterator[tuple[str, str]]:
         yield "changed", "no goal was adapted by its agent"
     else:
         yield "changed", f"{total} file{'' if total == 1 else 's'}" + (f": {roles}" if roles else "")
-    yield from _files(view)
+    if new := sorted(set(view.new_files).difference(new for _, new in moves)):
+        yield "new", plain(first_names(new, FILES_SHOWN))
+    if moves:
+        yield "moved", plain(first_names([f"{old} to {new}" for old, new in moves], FILES_SHOWN))
     if resolved := job.tally.resolved:
         merged = sorted(resolved.items(), key=lambda item: -item[1])
         ways = ", ".join(f"{count} {_MERGED[Strategy(name)]}" for name, count in merged)
         total = sum(resolved.values())
         yield "merged", f"{total} edit{'' if total == 1 else 's'} of files that others edited at once: {ways}"
-    yield from _overlaps(view)
-    if unresolved := job.tally.unresolved:
-        tries = sorted(unresolved.items(), key=lambda item: -item[1])
-        ways = ", ".join(f"{count} {_MERGED[Strategy(name)]}" for name, count in tries)
-        yield "conflicts", f"{job.tally.conflicts}; failed tries: {ways}"
-    if costly := [f"{turns} for {path}" for path, turns in view.costly_files]:
-        files = first_names(costly, COSTLY_FILES_SHOWN)
-        yield "turns", one_line(f"{sum(job.tally.turns.values())} in all; where agents met: {files}")
     if job.spec is not None and job.spec.accept.reviewers:
         yield "reviews", review_summary(job)
     elif job.spec is not None and job.spec.pipeline.review and JobMode.FILES in job.spec.mode:

@@ -14,7 +14,6 @@ from codeconvoy.orchestrator.actions.publishing.undo import undo
 from codeconvoy.orchestrator.actions.submit import write_submission
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.orchestrator.views.jobs.as_json import job_json
 from codeconvoy.orchestrator.views.jobs.goals import goals_of
@@ -31,6 +30,7 @@ from codeconvoy.workers.agents.contract import Edits, FileEdit
 from codeconvoy.workers.result import observing
 from tests.support.agents.shop_agent import FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
+from tests.support.samples.summaries import status_screen
 from tests.support.worlds.daily_jobs import DailyJobs, daily_jobs
 from tests.support.worlds.goal_jobs import goal_jobs
 
@@ -135,7 +135,7 @@ def test_an_undone_goal_is_shown_for_as_long_as_the_branch_has_it(jobs):
     inbox = inbox_of(jobs)
     assert [goal.detail for goal in inbox.goals] == ["dropped"]
     assert [(goal.label, goal.phrase) for goal in goals_of(inbox.views[0])] == [("dropped", "dropped")]
-    assert inbox_lines(inbox, 0, 80, 24, can_review=False)[1].plain == "dropped   “a.txt”"
+    assert status_screen(inbox, 0, 80, 24)[1].plain == "dropped   “a.txt”"
     assert states(jobs) == {}
 
 
@@ -233,7 +233,7 @@ def test_status_names_the_checked_out_branch_that_delays_publishing(jobs):
     job = jobs.wait(jobs.fleet.until(delayed))
     [inbox] = jobs.wait(read_inboxes(jobs.fleet.connect(), [job]))
     git(jobs.repo, "switch", "main")
-    lines = inbox_lines(inbox, job.updated_at, 80, 24, can_review=False)
+    lines = status_screen(inbox, job.updated_at, 80, 24)
     assert any(f"{branch!r} is checked out in" in line.plain for line in lines)
 
 

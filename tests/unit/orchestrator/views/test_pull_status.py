@@ -16,7 +16,6 @@ from codeconvoy.orchestrator.ui.cli import fix_watching, group_commands, watchin
 from codeconvoy.orchestrator.ui.cli.commands import status
 from codeconvoy.orchestrator.ui.cli.common import Output
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines
-from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.orchestrator.upkeep.pull_requests import poller
@@ -41,6 +40,7 @@ from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.queue_records import PullEntry
 from codeconvoy.schemas.results import PullRequestLink
 from tests.support.samples.git_repos import commit, repository
+from tests.support.samples.summaries import status_screen
 from tests.support.worlds.daily_jobs import daily_jobs
 
 URL = "https://forge.example/shop/pulls/7"
@@ -182,7 +182,7 @@ def test_a_job_is_a_success_only_once_ci_is_green(jobs):
     jobs.wait(jobs.fleet.tell(job.job_id, PullLinked(link=LINK)))
     inbox = inbox_after(jobs, job, "ci", detail="lint is running")
     (view,) = inbox.views
-    for screen in (inbox_lines(inbox, 300_001, 200, 50, can_review=False), summary(view, 300_001)):
+    for screen in (status_screen(inbox, 300_001, 200, 50), summary(view, 300_001)):
         text = " ".join(map(str, screen))
         assert "waits for CI: lint is running (reported 5 min ago)" in text
         assert "succeeded" not in text
@@ -240,7 +240,7 @@ def test_each_pull_request_has_its_own_remarks_goals_and_job(jobs):
     first = linked_job(jobs, "a.txt", 1, note="a person has edited the title")
     second = linked_job(jobs, "b.txt", 2)
     inbox_after(jobs, first, "review", remarks=("lint failed (not required)",))
-    lines = inbox_lines(inbox_after(jobs, second, "closed"), 1, 200, 50, can_review=False)
+    lines = status_screen(inbox_after(jobs, second, "closed"), 1, 200, 50)
     rows = [line.plain.partition(" · ")[0] for line in lines]
     assert rows[rows.index("pr        pulls/1") :][:10] == [
         "pr        pulls/1",

@@ -8,7 +8,6 @@ from codeconvoy.orchestrator.actions.continuing.leftovers import Leftovers
 from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up
 from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES
 from codeconvoy.orchestrator.service.updates import updates_between
-from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import brief_summary
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
@@ -22,6 +21,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import HumanSpec, RetriedTask, Retry, TaskSpec
 from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.results import Asked, Worked
+from tests.support.samples.summaries import last_screen
 from tests.support.worlds.job_world import JobWorld, spec
 
 HALF = AgentReport(did="Added coupons.", tested="By hand.", caveats=("No migration.",))
@@ -60,7 +60,7 @@ def test_the_last_screen_shows_what_happened_to_each_goal(is_terminal):
     view = world.finish()
     lines = [" ".join(row) for row in summary(view, world.now)]
     if is_terminal:
-        lines = [line.plain for line in brief_summary(view, None, world.now, Console(width=80, height=24))]
+        lines = [line.plain for line in last_screen(view, None, world.now, Console(width=80, height=24))]
     screen = " ".join(" ".join(lines).split())
     assert "ready with 1 caveat" in screen
     assert screen.count("caveat No migration.") == 1
@@ -112,7 +112,7 @@ def test_an_incomplete_goal_looks_different(is_incomplete):
     world = ThreeGoals()
     view = world.finish(AgentReport(caveats=HALF.caveats, is_incomplete=is_incomplete, earlier=("Old.",)))
     goal = goals_of(view)[1]
-    screen = "\n".join(line.plain for line in brief_summary(view, None, world.now, Console(width=80)))
+    screen = "\n".join(line.plain for line in last_screen(view, None, world.now, Console(width=80)))
     pull = WorkspaceReport([view.job], view.job.published, {world.half.task_id}).sections()
     for text in (screen, goal.result_label, pull["caveats"], pull["goals"]):
         assert ("incomplete" in text.lower()) == is_incomplete

@@ -20,7 +20,6 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.ui.board.actions import adapt_goal
 from codeconvoy.orchestrator.ui.cli.commands import result as apply_command
 from codeconvoy.orchestrator.ui.cli.commands import undo as undo_command
-from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_spec import PullRequestSpec
@@ -28,6 +27,7 @@ from codeconvoy.workers.tasks.proposal_writer import wait_for
 from tests.support.extended import rotated
 from tests.support.fakes.host_sandbox import run_checks_on_host
 from tests.support.samples.git_repos import commit, git, repository
+from tests.support.samples.summaries import status_screen
 from tests.support.seeds import seeds
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.daily_jobs import texts_of
@@ -430,7 +430,7 @@ def test_several_drops_are_taken_back_after_updates(jobs):
     jobs.update(status(jobs).job)
     jobs.undo(json)
     for goal_id in (json, csv):
-        lines = inbox_lines(status(jobs), 0, 80, 24, can_review=False)
+        lines = status_screen(status(jobs), 0, 80, 24)
         assert any(f"convoy retry {goal_id[:8]}" in line.plain for line in lines)
         take_back(jobs, goal_id)
     jobs.apply()

@@ -4,13 +4,14 @@ import re
 
 import pytest
 
-from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines, other_lines
+from codeconvoy.orchestrator.ui.cli.terminal.inbox import other_lines
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import lasting_notices, notices
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import main_inbox, read_inboxes
 from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view
 from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 from tests.support.samples.git_repos import commit, git, repository
+from tests.support.samples.summaries import status_screen
 from tests.support.servers.private_git_server import WRITER, serve_privately
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
@@ -49,7 +50,7 @@ def status(jobs):
     found = jobs.wait(jobs_in_view(jobs.fleet.jobs(), jobs.repo))
     inboxes = jobs.wait(read_inboxes(jobs.fleet, found, jobs.repo))
     main = main_inbox(inboxes)
-    lines = [*inbox_lines(main, 0, 200, 99, can_review=False), *other_lines(inboxes, main, 0, 200)]
+    lines = [*status_screen(main, 0, 200, 99), *other_lines(inboxes, main, 0, 200)]
     return "\n".join(map(str, lines))
 
 

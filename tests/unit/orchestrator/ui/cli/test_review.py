@@ -14,7 +14,7 @@ from rich.console import Console
 from codeconvoy.orchestrator.ui.cli.common import print_table
 from codeconvoy.orchestrator.ui.cli.live.keys import application
 from codeconvoy.orchestrator.ui.cli.live.review import Review
-from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import WHOLE_WARNINGS, brief_summary
+from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import WHOLE_WARNINGS
 from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
@@ -30,6 +30,7 @@ from codeconvoy.schemas.job_spec import AcceptSpec, TaskSpec
 from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.schemas.results import Published, Worked
 from codeconvoy.schemas.tasks import EditWork, ReleaseWork
+from tests.support.samples.summaries import last_screen
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
@@ -55,7 +56,7 @@ def partial_result(reason: str = "cancelled", warnings: tuple[str, ...] = ()) ->
 
 def test_the_summary_leaves_a_line_for_the_review_and_names_what_it_has_no_room_for():
     inbox = partial_result("a long story " * 100, tuple(f"request {number} refused" for number in range(9)))
-    lines = [line.plain for line in brief_summary(inbox.views[0], inbox, 0, console())]
+    lines = [line.plain for line in last_screen(inbox.views[0], inbox, 0, console())]
     assert len(lines) - len(inbox.goals) == 7 + WHOLE_WARNINGS
     assert max(map(cell_len, lines)) <= 80
     assert all(line.isprintable() for line in lines)
@@ -68,7 +69,7 @@ def test_the_summary_counts_a_goal_that_has_stopped_in_another_job():
     ready, failed = inbox.history
     other = replace(failed.job, job_id="other")
     inbox = dataclasses.replace(inbox, history=[ready, dataclasses.replace(failed, job=other, jobs=[other])])
-    lines = [line.plain for line in brief_summary(inbox.views[0], inbox, 0, console())]
+    lines = [line.plain for line in last_screen(inbox.views[0], inbox, 0, console())]
     assert "result    for main, with other jobs: 1 of 2 ready" in lines
 
 
@@ -76,7 +77,7 @@ def test_the_summary_of_a_job_on_a_mock_broker_advises_only_git():
     inbox = partial_result("a long story " * 100)
     published = Published(branch="convoy/shop", commit="b" * 40, base_commit="a" * 40, commits=1, change=1)
     view = JobView(replace(inbox.views[0].job, published=published))
-    lines = [line.plain for line in brief_summary(view, inbox, 0, console(), is_kept=False)]
+    lines = [line.plain for line in last_screen(view, inbox, 0, console(), is_kept=False)]
     assert lines[-2:] == ["diff      git diff aaaaaaaaaaaa convoy/shop", "next      git merge convoy/shop"]
     assert not any("convoy " in line for line in lines)
 
@@ -193,5 +194,5 @@ def test_a_table_gives_way_in_one_column_and_keeps_its_notes_whole(monkeypatch, 
 def test_a_warning_is_shown_whole_beside_a_long_reason():
     warning = "the sandbox has refused this " * 8 + "host: example.org"
     inbox = partial_result("a long story " * 100, (warning,))
-    lines = brief_summary(inbox.views[0], inbox, 0, console())
+    lines = last_screen(inbox.views[0], inbox, 0, console())
     assert warning in " ".join(line.plain.strip() for line in lines)

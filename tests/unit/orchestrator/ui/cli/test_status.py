@@ -9,7 +9,7 @@ import pytest
 
 from codeconvoy.orchestrator.ui.cli import group_names, status_results
 from codeconvoy.orchestrator.ui.cli.commands import jobs, status, tasks
-from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines, title_line
+from codeconvoy.orchestrator.ui.cli.terminal.inbox import title_line
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
@@ -26,6 +26,7 @@ from codeconvoy.schemas.workspace.state import GateState, RunningCheck
 from codeconvoy.workers.coding.turns.activities import Activity
 from tests.support.samples.screens import land, started
 from tests.support.samples.submitted import submitted
+from tests.support.samples.summaries import status_screen
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 CEILING = "ceiling: waiting until 2024-10-05 00:00 UTC: the daily ceiling of $1.00 does not cover a call"
@@ -36,7 +37,7 @@ def inbox_of(*views):
 
 
 def status_text(view):
-    lines = inbox_lines(inbox_of(view), view.observed.now, 80, 24, can_review=False)
+    lines = status_screen(inbox_of(view), view.observed.now, 80, 24)
     return "\n".join(line.plain for line in lines)
 
 

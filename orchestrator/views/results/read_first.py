@@ -1,0 +1,253 @@
+"""Lists what a reviewer has to know about a result, and ranks it. Pure: only recorded facts count."""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
+from codeconvoy.orchestrator.views.jobs.gate import describe_flaky
+from codeconvoy.orchestrator.views.jobs.goals import GoalView, ResultState
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.tasks.task_view import TaskView
+from codeconvoy.orchestrator.views.titles import describe_overlap, reply_command
+from codeconvoy.schemas.excerpts import first_names, group_paths
+from codeconvoy.schemas.findings import describe_findings
+from codeconvoy.schemas.gate_records import FLAKY_CHECK
+from codeconvoy.schemas.job.branch.publication import last_check
+from codeconvoy.schemas.job.campaign.task_goal import count_of
+from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
+from codeconvoy.schemas.job.state import TaskState, TaskStatus
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.reports import INCOMPLETE
+from codeconvoy.schemas.results import Worked
+
+NAMES_SHOWN = 10
+UNGROUPED_PATHS = 2
+
+
+class PointKind(StrEnum):
+    """What a point is about, in the order of urgency. The value labels its line."""
+
+    BLOCKED = "blocked"
+    RED = "red"
+    STOPPED = "stopped"
+    INCOMPLETE = "missing"
+    WEAKENED = "weakened"
+    SILENCED = "silenced"
+    ALTERED = "altered"
+    DROPPED = "dropped"
+    WITHHELD = "withheld"
+    QUEUED = "queued"
+    IGNORED = "ignored"
+    SKIPPED = "skipped"
+    SETUP = "setup"
+    FLAKY = "flaky"
+    WARNING = "warning"
+    CHECK = "check"
+    CAVEAT = "caveat"
+    REPORT = "report"
+    CONFLICT = "conflict"
+    RESTORED = "restored"
+    NOT_KEPT = "not kept"
+
+    @property
+    def is_warning(self) -> bool:
+        """Whether something is wrong or missing. The other kinds also occur in a good result."""
+        return _URGENCY[self] < _URGENCY[PointKind.CAVEAT]
+
+    @property
+    def is_state(self) -> bool:
+        """Whether the goal's state and report show the same."""
+        return self in (PointKind.BLOCKED, PointKind.STOPPED, PointKind.INCOMPLETE, PointKind.DROPPED)
+
+    @property
+    def is_quote(self) -> bool:
+        """Whether the text is an agent's Markdown."""
+        return self in (PointKind.CAVEAT, PointKind.REPORT)
+
+
+_URGENCY = {kind: rank for rank, kind in enumerate(PointKind)}
+
+
+@dataclass(frozen=True, slots=True)
+class Point:
+    """One thing to know about a result. Its texts are not escaped."""
+
+    kind: PointKind
+    text: str
+    goal: GoalView | None = None
+    path: str = ""
+    """The file that it is about, if it is about no single goal."""
+    public_text: str = ""
+    """Replaces `text` in a pull request, if that may name the user's hosts, files or commands."""
+
+
+def rank_points(points: Iterable[Point]) -> list[Point]:
+    """Return the distinct points, the most important first.
+
+    1. One warning of each kind, so that ten stopped goals don't hide a weakened test.
+    2. The other warnings.
+    3. The first caveat of each goal, and then the files with conflicts.
+    4. The second caveat of each goal, then the third, and so on.
+
+    The points of a goal that is applied already come after all others.
+    """
+    seen = Counter[object]()
+    ranks: dict[object, tuple[tuple[object, ...], Point]] = {}
+    for point in points:
+        kind = point.kind
+        goal_id = point.goal.goal_id if point.goal else ""
+        if (identity := (kind, point.text, goal_id)) in ranks:
+            continue
+        is_applied = point.goal is not None and point.goal.result is ResultState.APPLIED
+        series = (goal_id if kind.is_quote else kind, is_applied)
+        place = seen[series]
+        seen[series] += 1
+        ranks[identity] = (is_applied, not kind.is_warning, place, _URGENCY[kind]), point
+    return [point for _, point in sorted(ranks.values(), key=lambda ranked: ranked[0])]
+
+
+def count_points(points: Sequence[Point]) -> str:
+    """Count points, such as `1 warning, 14 caveats, 2 notes`."""
+    nouns = Counter(_noun_for(point.kind) for point in points)
+    return ", ".join(counted(count, noun) for noun, count in nouns.items())
+
+
+def _noun_for(kind: PointKind) -> str:
+    if kind.is_warning:
+        return "warning"
+    return "caveat" if kind is PointKind.CAVEAT else "note"
+
+
+def list_goal_points(goal: GoalView) -> Iterator[Point]:
+    """Yield the points on the present state of a goal, and those that its agents have reported."""
+    states = [task.state for task in goal.authors]
+    for state in states:
+        yield from _list_task_points(state, goal)
+    if goal.result is ResultState.STOPPED and not goal.blocker:
+        reasons = (state.reason for state in states if state.status is TaskStatus.FAILED and state.reason)
+        yield Point(PointKind.STOPPED, next(reasons, goal.phrase), goal, public_text=goal.reason)
+    if goal.is_incomplete:
+        yield Point(PointKind.INCOMPLETE, f"its agent calls the goal {INCOMPLETE}", goal)
+    if goal.is_partly_undone:
+        yield Point(PointKind.DROPPED, "partly dropped since it was described", goal)
+    yield from (Point(PointKind.CAVEAT, caveat, goal) for caveat in goal.caveats)
+    is_counted = any(state.task.terms.quota for state in states)  # a finder shows what is left
+    if goal.report and goal.result is not ResultState.APPLIED and not is_counted:
+        yield from (Point(PointKind.REPORT, note, goal) for note in goal.report.notes)
+
+
+def _list_task_points(state: TaskState, goal: GoalView) -> Iterator[Point]:
+    if state.blocker:
+        text = f"{state.blocker} Reply: {reply_command(state)}"
+        yield Point(PointKind.BLOCKED, text, goal, public_text="its agent needs a person")
+    if state.status is TaskStatus.CANCELLED and state.queued:
+        text = "its change was still waiting for the check"
+        command = f"convoy task rescue {state.task.goal_id[:SHORT_ID]}"
+        yield Point(PointKind.QUEUED, f"{text}: {command}", goal, public_text=text)
+    if isinstance(state.result, Worked) and (paths := state.result.ignored_files):
+        command = f"convoy task show {state.task.task_id[:SHORT_ID]} --diff"
+        text = f"{first_names(paths, NAMES_SHOWN)}: not on the branch, but in `{command}`"
+        public_text = f"git ignores {counted(len(paths), 'file')} that its agent has written"
+        yield Point(PointKind.IGNORED, text, goal, public_text=public_text)
+
+
+def list_change_points(view: JobView, goals: dict[str, GoalView]) -> Iterator[Point]:
+    """Yield what a job's changes have done to tests and to others' work. `goals` are by task id."""
+    for state in view.weakening_tasks:
+        if goal := goals.get(state.task.task_id):
+            yield Point(PointKind.WEAKENED, "; ".join(describe_findings(view.weakened_by(state))), goal)
+    for state, overlap in view.overlaps:
+        if (goal := goals.get(state.task.task_id)) and overlap.is_undone:
+            text = f"removed or undid the work of others in {describe_overlap(overlap)}"
+            yield Point(PointKind.ALTERED, text, goal)
+        elif goal:
+            text = (
+                f"had written over the work of others, which was merged back into {describe_overlap(overlap)}"
+            )
+            yield Point(PointKind.RESTORED, text, goal)
+    if goals and (campaign := view.campaign) is not None and campaign.silenced:
+        doubt = campaign.silenced_label.removesuffix("silenced")
+        findings = describe_findings([silenced.finding for silenced in campaign.silenced[:NAMES_SHOWN]])
+        places = count_of(campaign.silenced_count, "place")
+        yield Point(PointKind.SILENCED, f"{doubt}in {places}, instead of a fix: {'; '.join(findings)}")
+
+
+def list_conflict_points(goals: Sequence[Sequence[TaskView]]) -> Iterator[Point]:
+    """Yield the files in which agents have resolved conflicts. Each goal is given as its tasks."""
+    landed = [[task.state for task in tasks if task.state.changed] for tasks in goals]
+    resolvers = Counter[str]()
+    editors = Counter[str]()
+    for states in landed:
+        resolvers.update(sorted({path for state in states for path in state.paid_turns.conflicts}))
+        editors.update({path for state in states for path in state.changed})
+    for path, count in resolvers.most_common():
+        shared = f"{editors[path]} goals edit it; " if editors[path] > 1 else ""
+        text = f"{path}: {shared}{counted(count, 'agent')} resolved a conflict"
+        yield Point(PointKind.CONFLICT, text, path=path)
+
+
+def list_job_points(view: JobView) -> Iterator[Point]:
+    """Yield what a job could not read, do or keep."""
+    for warning in view.warnings:
+        yield Point(
+            PointKind.WARNING, warning, public_text="`convoy status` has a warning for the job's owner"
+        )
+    if (imported := view.job.imported) and (skipped := imported.skipped):
+        files = counted(len(skipped), "file")
+        text = f"{files}, such as {skipped[0].path}: {skipped[0].reason}"
+        yield Point(PointKind.SKIPPED, text, public_text=f"the agents did not get {files}")
+    if view.dropped_output:
+        from codeconvoy.workers.snapshots.ignored import is_run_cache  # slow to import
+
+        notable = [path for path in view.dropped_output if not is_run_cache(path)]
+        if paths := group_paths(notable, UNGROUPED_PATHS):
+            text = f"ignored files: {first_names(paths, NAMES_SHOWN)}"
+            yield Point(PointKind.NOT_KEPT, text, public_text="files that git ignores")
+
+
+def list_branch_points(view: JobView) -> Iterator[Point]:
+    """Yield what the last job of a workspace has kept off its branch."""
+    job = view.job
+    if (published := job.published) is None:
+        return
+    gate = view.observed.gate
+    withheld = counted(published.withheld, "more change")
+    if published.red_branch:
+        yield Point(PointKind.RED, f"{published.red_branch} has {withheld}, and has not passed the check")
+    elif published.awaits_update:
+        yield Point(PointKind.WITHHELD, f"{published.branch} stays as it was until all its goals are carried")
+    elif published.withheld and job.ends_as:
+        text = f"{withheld} must pass the check first"
+        yield Point(PointKind.WITHHELD, f"{text}: convoy publish {job.job_id[:SHORT_ID]}", public_text=text)
+    elif published.is_unchecked and published.commits:
+        verdict = "fails" if gate is not None and gate.excused else "has never passed"
+        yield Point(PointKind.RED, f"{published.branch} {verdict} the check")
+    elif (checked := last_check(job)) and not checked.passed:
+        yield Point(PointKind.RED, "the last check has not passed")
+    if published.job_commit != published.commit and not job.has_gate:
+        text = f"it ran on commit {published.job_commit[:12]}, and the later ones came after it"
+        yield Point(PointKind.CHECK, text)
+
+
+def list_check_points(view: JobView) -> Iterator[Point]:
+    """Yield the reasons to doubt the check of a workspace's last job."""
+    job = view.job
+    gate = view.observed.gate
+    checked = last_check(job)
+    if (preflight := preflight_of(job)) and preflight.executed and not preflight.passed:
+        remedy = preflight.remedy if job.status in (JobStatus.FAILED, JobStatus.PARTIAL) else ""
+        text = "\n".join(filter(None, (preflight.reason, remedy)))
+        yield Point(PointKind.SETUP, text, public_text="the check did not pass before the work began")
+    if gate is not None and gate.flaky:
+        yield Point(PointKind.FLAKY, describe_flaky(gate))
+    elif checked is not None and checked.earlier_failure:
+        yield Point(PointKind.FLAKY, f"{FLAKY_CHECK}: {checked.earlier_failure}", public_text=FLAKY_CHECK)
+    if job.spec is not None and not job.spec.fresh_check:
+        if checked is not None and checked.passed:
+            yield Point(PointKind.CHECK, "passed, but perhaps only with caches, since fresh_check is off")
+        elif job.spec.prepare and job.status is JobStatus.SUCCEEDED and not job.spec.plan_only:
+            yield Point(PointKind.CHECK, "prepare was not tried on the last commit, since fresh_check is off")
+    if checked is not None and checked.is_remembered and job.status is not JobStatus.FAILED:
+        yield Point(PointKind.CHECK, "passed, as remembered from an earlier run on the same files")

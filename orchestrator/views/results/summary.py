@@ -1,0 +1,269 @@
+"""The summary of a result: its verdict, a row for each goal, and what to read first. Pure.
+
+The end of `convoy run`, `convoy status`, the board and a pull request only format this view.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from enum import Enum
+from typing import NamedTuple
+
+import msgspec
+
+from codeconvoy.orchestrator.fleet.wording import clock, counted
+from codeconvoy.orchestrator.views.jobs.goals import GoalView, ResultState, progress
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.pull_requests.pull_status import asks_for_ci
+from codeconvoy.orchestrator.views.results import read_first
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
+from codeconvoy.orchestrator.views.results.read_first import Point
+from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
+from codeconvoy.orchestrator.views.tasks.task_view import TaskView
+from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job.branch.publication import last_check
+from codeconvoy.schemas.paid_turns import TurnReason
+from codeconvoy.schemas.results import Published
+from codeconvoy.schemas.workspace.state import GateState
+
+READ_FIRST = 5
+_MAX_LISTED = 200
+_PATHS_SHOWN = 2
+_FURTHER_TURNS = {
+    TurnReason.CONFLICT: "conflict",
+    TurnReason.CHECK: "failed check",
+    TurnReason.REVIEW: "review",
+    TurnReason.CONFIRMATION: "read a merge",
+    TurnReason.OBJECTION: "refused edits",
+    TurnReason.MESSAGE: "message",
+    TurnReason.RESTART: "restart",
+}
+
+
+class CheckVerdict(Enum):
+    """What is known about the check of a result, as a style, a phrase and a headline. The worst is first."""
+
+    FAILED = "failed", "check fails", "Has not passed the check"
+    UNKNOWN = "waiting", "not checked yet", "Not checked in this form yet"
+    NO_CHECK = "waiting", "no check", "No check has tested this result"
+    PASSED = "passed", "check passes", "Passes the check"
+
+    def __init__(self, style: str, phrase: str, headline: str) -> None:
+        self.style = style
+        self.phrase = phrase
+        self.headline = headline
+
+
+class DiffSize(NamedTuple):
+    """The size of a diff. A moved file counts once."""
+
+    files: int
+    added: int = 0
+    removed: int = 0
+    moves: Sequence[tuple[str, str]] = ()
+    """The old and the new path of each moved file."""
+
+    def __str__(self) -> str:
+        lines = f", +{self.added:,} −{self.removed:,}" if self.added or self.removed else ""
+        return counted(self.files, "file") + lines
+
+
+@dataclass(frozen=True, slots=True)
+class GoalRow:
+    """A goal, with what it has taken in the jobs of a summary."""
+
+    goal: GoalView
+    detail: str
+    """Its state in words, or only its size if it is ready."""
+    usd: float
+    turns: str = ""
+    """Such as `2 turns: conflict in mux.go`; empty if one turn was enough."""
+
+    @property
+    def phrase(self) -> str:
+        return "; ".join(filter(None, (self.detail, self.turns)))
+
+    @property
+    def urgency(self) -> tuple[int, bool, float]:
+        """Sorts goals by state, and then the dearest first."""
+        return list(ResultState).index(self.goal.result), not self.goal.is_incomplete, -self.usd
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    """A result, or a job's part of it, at one moment. Its texts are not escaped."""
+
+    count: str
+    """Such as `4 of 5 ready`."""
+    check: CheckVerdict | None
+    """None if there is nothing to check yet."""
+    has_ci: bool
+    size: DiffSize
+    """Has no lines until a front end has read the diff."""
+    usd: float
+    seconds: float
+    rows: Sequence[GoalRow]
+    points: Sequence[Point]
+    """All that a reviewer has to know, the most important first."""
+
+    @property
+    def verdict(self) -> list[tuple[str, str]]:
+        """The known parts of the first line, each with its style."""
+        check = ("", "")
+        if self.check is not None:
+            phrase = self.check.phrase.replace("check ", "local check ") if self.has_ci else self.check.phrase
+            check = (phrase, self.check.style)
+        parts = (
+            (self.count, ""),
+            check,
+            (str(self.size) if self.size.files else "", ""),
+            (dollars(self.usd) if self.usd else "", ""),
+            (clock(self.seconds) if self.seconds else "", ""),
+        )
+        return [(text, style) for text, style in parts if text]
+
+    @property
+    def groups(self) -> dict[str, list[GoalRow]]:
+        """The goals by the label of their state, the most urgent first."""
+        groups: dict[str, list[GoalRow]] = {}
+        for row in sorted(self.rows, key=lambda row: row.urgency):
+            groups.setdefault(row.goal.label, []).append(row)
+        return groups
+
+    @property
+    def read_first(self) -> Sequence[Point]:
+        return self.points[:READ_FIRST]
+
+    @property
+    def rest(self) -> Sequence[Point]:
+        return self.points[READ_FIRST:]
+
+    @property
+    def listed_rest(self) -> Sequence[Point]:
+        """As much of the rest as anybody reads in one list."""
+        return self.rest[:_MAX_LISTED]
+
+
+def summarize(
+    goals: Sequence[GoalView],
+    views: Sequence[JobView],
+    now: int,
+    *,
+    latest: Sequence[JobView] = (),
+    others: Sequence[JobView] = (),
+) -> Summary:
+    """Return the summary of some goals.
+
+    Args:
+        goals: as they are now.
+        views: the jobs whose cost and time count, the oldest first.
+        now: in milliseconds since the epoch.
+        latest: the last job of each workspace that holds the work. Default: the last of `views`.
+        others: further jobs, of which only the changes to the same goals count.
+    """
+    latest = latest or views[-1:]
+    kept = [goal for goal in goals if goal.result is not ResultState.DROPPED]
+    tasks: defaultdict[str, list[TaskView]] = defaultdict(list)
+    for view in views:
+        for task_id, goal in _find_goals(view, goals).items():
+            tasks[goal.goal_id].append(view.task(view.job.tasks[task_id]))
+    points = [point for goal in kept for point in read_first.list_goal_points(goal)]
+    points += read_first.list_conflict_points([tasks[goal.goal_id] for goal in kept])
+    for view in (*others, *views):
+        points += read_first.list_change_points(view, _find_goals(view, kept))
+    # If later jobs have continued all goals of a job, its own warnings are outdated.
+    job_ids = {task.job.job_id for goal in kept for task in goal.authors}
+    for view in (*(view for view in views if view.job.job_id in job_ids), *latest):
+        points += read_first.list_job_points(view)
+    for view in latest:
+        points += (*read_first.list_branch_points(view), *read_first.list_check_points(view))
+    verdicts = filter(None, (_judge_check(view, views) for view in latest))
+    pending = (task for goal in kept if goal.result.is_pending for task in tasks[goal.goal_id])
+    return Summary(
+        count=progress(goals),
+        check=min(verdicts, key=list(CheckVerdict).index, default=None),
+        has_ci=any(asks_for_ci(view.job) for view in latest),
+        size=DiffSize(len({path for task in pending for path in task.state.changed})),
+        usd=sum(view.usd for view in views),
+        seconds=sum(view.elapsed_seconds(now) for view in views),
+        rows=[_make_row(goal, tasks[goal.goal_id]) for goal in goals],
+        points=read_first.rank_points(points),
+    )
+
+
+def summarize_job(view: JobView, inbox: BranchInbox | None, now: int) -> Summary:
+    """Return the summary of one job. `inbox` is its result, if that is known."""
+    others = [other for other in inbox.views if other.job.job_id != view.job.job_id] if inbox else []
+    summary = summarize(goals_now(view, inbox), [view], now, others=others)
+    if (campaign := view.campaign) is not None and campaign.is_counted:
+        return replace(summary, count=campaign.progress)
+    return summary
+
+
+def summarize_result(inbox: BranchInbox, now: int, earlier: Sequence[InboxGoal] = ()) -> Summary:
+    """Return the summary of a branch's present result, or of the goals of an `earlier` one."""
+    goals = earlier or inbox.goals
+    job_ids = {job.job_id for goal in goals for job in goal.jobs}
+    if not earlier:
+        job_ids |= {inbox.job.job_id, *(view.job.job_id for view in inbox.open_views)}
+    views = [view for view in inbox.views if view.job.job_id in job_ids]
+    last_views = {view.job.spec.workspace: view for view in views if view.job.spec}
+    names = last_views.keys() & {goal.workspace for goal in goals if goal.awaits_apply}
+    names |= {name for name, view in last_views.items() if view is views[-1]}
+    ledgers = {name: ledger for name, ledger in inbox.workspaces.items() if name in names}
+    latest = [
+        with_branch(last_views[name], one.view.published, one.view.gate) for name, one in ledgers.items()
+    ]
+    summary = summarize([goal.view for goal in goals], views, now, latest=latest)
+    if any(ledger.unsettled for ledger in ledgers.values()):
+        return replace(summary, check=None)  # the last verdict is on other files
+    return summary
+
+
+def with_branch(view: JobView, published: Published | None, gate: GateState) -> JobView:
+    """Return a job with the present state of its workspace. An undo or `convoy publish` changes that."""
+    job = msgspec.structs.replace(view.job, published=published)
+    return replace(view, job=job, observed=replace(view.observed, gate=gate))
+
+
+def _find_goals(view: JobView, goals: Sequence[GoalView]) -> dict[str, GoalView]:
+    """Return the goal of each task that works for one of `goals`, also as a reviewer or a tester."""
+    job = view.job
+    by_id = {task.state.task.goal_id: goal for goal in goals for task in goal.authors}
+    found = {}
+    for task_id, state in job.tasks.items():
+        authors = job.units[state.unit].authors if state.unit in job.units else ()
+        goal_ids = (job.tasks[member].task.goal_id for member in (task_id, *authors))
+        if goal := next(filter(None, map(by_id.get, goal_ids)), None):
+            found[task_id] = goal
+    return found
+
+
+def _make_row(goal: GoalView, tasks: Sequence[TaskView]) -> GoalRow:
+    detail = goal.phrase
+    if goal.result is ResultState.READY:
+        detail = f"{goal.result_label}, {goal.detail}" if goal.is_incomplete else goal.detail
+    turns = sum((Counter(task.state.paid_turns.counts) for task in tasks), Counter[str]())
+    reasons = {reason: words for reason, words in _FURTHER_TURNS.items() if turns[reason]}
+    count = turns.total() - turns[TurnReason.HELPER]
+    if paths := list(dict.fromkeys(path for task in tasks for path in task.state.paid_turns.conflicts)):
+        reasons[TurnReason.CONFLICT] = f"conflict in {first_names(paths, _PATHS_SHOWN)}"
+    described = f"{count} turns: {', '.join(reasons.values())}" if reasons and count > 1 else ""
+    return GoalRow(goal, detail, sum(task.usd for task in tasks), described)
+
+
+def _judge_check(view: JobView, views: Sequence[JobView]) -> CheckVerdict | None:
+    """Return the verdict on the branch of a workspace's last job."""
+    gate = view.observed.gate
+    if (published := view.published) is None:
+        return CheckVerdict.FAILED if gate is not None and gate.red is not None else None
+    if published.is_unchecked:
+        return CheckVerdict.FAILED
+    if (checked := last_check(view.job)) and checked.snapshot == published.change:
+        return CheckVerdict.PASSED if checked.passed else CheckVerdict.FAILED
+    if gate is not None and gate.is_green_at(published.change):
+        return CheckVerdict.PASSED
+    if any(other.job.has_gate or (other.job.spec and other.job.spec.check) for other in views):
+        return CheckVerdict.UNKNOWN
+    return CheckVerdict.NO_CHECK

@@ -18,7 +18,7 @@ from tests.support.models.llm_server import Asked
 from tests.support.models.llm_shapes import Said
 from tests.support.processes.browser import DESKTOP, at_terminal, chromium, opened
 
-HEIGHT = 980
+HEIGHT = 860
 REPORTS = {
     "Round totals to cents": (
         "`total()` rounds the sum once, so that the errors of single items don't add up.",

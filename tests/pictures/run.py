@@ -87,6 +87,10 @@ STEPS = {
     ),
     ANSWER: ("RUN echo 'RATES = {}' > rates.py", "SAY Store the rate with each order"),
 }
+CAVEATS = {
+    "Round totals to cents": "- Prices are still floats. `Decimal` would change the return type.",
+    "Store the rate with each order": "- Old orders have no rate, so they stay in euros.",
+}
 SETTINGS = b'agent = ["claude-code", "codex"]\ncheck = "python3 -m compileall -q ."\nbudget = 20\n'
 """With these in `convoy.toml`, the command needs no flags, like the one in the README."""
 RUN = "convoy run {} \\\n    {}"
@@ -112,7 +116,7 @@ def model(asked: Asked, is_recorded: threading.Event) -> Said:
     usage = (len(json.dumps(asked.body)) // CHARACTERS_OF_A_TOKEN, 0, 200)
     text = said.text.replace("<br>", "\n")
     if text and ":" not in text:  # without headings, the summary would repeat each goal's last words
-        text = f"## Summary\n{text}\n## Caveats\nNone"
+        text = f"## Summary\n{text}\n## Caveats\n{CAVEATS.get(text, 'None')}"
     return replace(said, text=text, usage=usage)
 
 
@@ -184,7 +188,7 @@ def main() -> None:
     for screen in (asking, ended):
         # The preamble has the address and the token of a board that is gone.
         lines = Text.from_ansi(screen).split("\n")
-        first = next(number for number, line in enumerate(lines) if line.plain.startswith("convoy/shop"))
+        first = next(number for number, line in enumerate(lines) if " of 5 ready" in line.plain)
         console.print(*(line for line in lines[first:] if line.plain.strip() != "$"), sep="\n", end="\n\n")
     PICTURE.parent.mkdir(exist_ok=True)
     svg = console.export_svg(title="codeconvoy", theme=DIMMED_MONOKAI, unique_id="run")

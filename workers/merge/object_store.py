@@ -64,17 +64,17 @@ class ObjectStore:
         """Return the former paths of the files that a side has renamed, by their new paths."""
         return {
             delta.new_file.path: delta.old_file.path
-            for delta in self._diff(base, side).deltas
+            for delta in self.diff(base, side).deltas
             if delta.status is pygit2.enums.DeltaStatus.RENAMED
         }
 
     def patch(self, base: Oid, side: Oid, *, with_binary: bool = True, context: int = CONTEXT_LINES) -> bytes:
         """Return a side's changes as `git diff` prints them. The contents of both trees must be held."""
         return b"".join(
-            patch.data for patch in self._diff(base, side, with_binary, context) if patch is not None
+            patch.data for patch in self.diff(base, side, with_binary, context) if patch is not None
         )
 
-    def _diff(
+    def diff(
         self, base: Oid, side: Oid, with_binary: bool = True, context: int = CONTEXT_LINES
     ) -> pygit2.Diff:
         trees = [self._repository[oid].peel(pygit2.Tree) for oid in (base, side)]

@@ -17,7 +17,7 @@ from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.orchestrator.ui.cli.live.review import Review
 from codeconvoy.orchestrator.ui.cli.live.terminal import full_screen, own_console, read_key
 from codeconvoy.orchestrator.ui.cli.terminal.cells import named_row
-from codeconvoy.orchestrator.ui.cli.terminal.inbox import REVIEW_COMMAND
+from codeconvoy.orchestrator.ui.cli.terminal.result_summary import REVIEW_COMMAND
 from codeconvoy.orchestrator.views.results.inbox import main_inbox, read_inbox_of, read_inboxes
 from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view, meant_clone
 from codeconvoy.schemas.job.state import JobState

@@ -1,5 +1,6 @@
 """Reads and prints the results for `convoy status`. A project that has had no job never loads this."""
 
+import math
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
@@ -25,11 +26,11 @@ from codeconvoy.orchestrator.views.results.inbox import (
     select_results,
 )
 from codeconvoy.orchestrator.views.results.summary import Summary, summarize_result
-from codeconvoy.orchestrator.views.results.user_branch import UserRepository, jobs_in_view, meant_clone
+from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view, meant_clone
 
 ENDED_SHOWN = 5
-_OTHER_LINES = 3
-"""The number of terminal lines that are reserved for the board, the fleet and the shell's prompt."""
+_LAST_ROWS_WIDTH = 80
+"""The most cells in each of the rows for the board and the fleet, which follow the results."""
 
 
 def results_json(*, has_workers: bool) -> dict[str, object]:
@@ -47,12 +48,10 @@ def results_json(*, has_workers: bool) -> dict[str, object]:
 
 def show_results(*, has_workers: bool) -> str:
     """Print the results. Return the page of the board that shows the current branch's."""
-    clone = meant_clone(Path.cwd())
 
     async def read(fleet: Fleet) -> Sequence[BranchInbox]:
         views, inboxes = await _read_results(fleet, has_workers=has_workers)
-        main = main_inbox(inboxes, clone)
-        _print_results(views, inboxes, clone, await _read_summary(fleet, main) if main else None)
+        await _print_results(fleet, views, inboxes)
         return inboxes
 
     inboxes = read_fleet(read, may_linger=False)
@@ -70,20 +69,15 @@ async def _read_summary(fleet: Fleet, inbox: BranchInbox) -> Summary:
     return await with_diff_size(fleet, summary, inbox)
 
 
-def _print_results(
-    views: Sequence[JobView],
-    inboxes: Sequence[BranchInbox],
-    clone: UserRepository | None,
-    summary: Summary | None,
-) -> None:
+async def _print_results(fleet: Fleet, views: Sequence[JobView], inboxes: Sequence[BranchInbox]) -> None:
     console = stdout()
     jobs = own_jobs([view.job for view in views if not view.job.ended], current_owner())
-    if clone is not None:
+    if (clone := meant_clone(Path.cwd())) is not None:
         jobs = clone.select_jobs(jobs)
     setups = [job for job in jobs if job.spec and job.spec.setup and not job.waits_for_group]
     for job in setups:
         print_row("setup", f"a job looks for settings: convoy watch {job.job_id[:SHORT_ID]}")
-    if (main := main_inbox(inboxes, clone)) is None or summary is None:
+    if (main := main_inbox(inboxes, clone)) is None:
         no_jobs = "none of yours is recent; `convoy jobs` lists others" if inboxes else "none"
         if inboxes and clone is not None:
             no_jobs = f"{NO_JOB_IN_CLONE}. {NAME_OTHER_JOB}"
@@ -91,7 +85,9 @@ def _print_results(
             print_row("jobs", no_jobs)
         return
     others = list(other_lines(select_results(inboxes, clone), main, now_ms(), console.width))
-    height = max(1, console.height - len(others) - _OTHER_LINES) if console.is_terminal else None
+    reserved = len(others) + 2 * math.ceil(_LAST_ROWS_WIDTH / console.width) + 1  # one is the shell's prompt
+    height = max(1, console.height - reserved) if console.is_terminal else None
+    summary = await _read_summary(fleet, main)
     if not main.is_current and main.is_local:
         console.print(f"You have no job for this branch. The latest result is in {plain(main.repository)}:")
     lines = inbox_lines(main, summary, now_ms(), console.width, height, can_review=has_live_view())

@@ -64,8 +64,8 @@ PROJECTION_SECONDS = 30.0
 QUIET_SECONDS = 60.0
 """After this time without progress, the reason is printed."""
 PILOT_LINES = 500
-LOGGED_LINES = 40
-"""The height that a summary fits its goals into, if it is not shown on a screen."""
+LOGGED_GOALS = 40
+"""More goals are grouped by state in the whole summary of a job."""
 
 Show = Callable[[JobView | None, JobView], None]
 
@@ -193,7 +193,7 @@ async def _print_summary(
             console.print(line)
         return
     console.print()
-    for line in printable(summary_lines(result, status_text(view), console.width, LOGGED_LINES), console):
+    for line in printable(summary_lines(result, status_text(view), console.width, LOGGED_GOALS), console):
         console.print(line)
     drafts = [(label_of(state), command) for state, command in await draft_commands(fleet, job)]
     rows = list(summary(view, now_ms(), drafts, inbox, result.size.moves))

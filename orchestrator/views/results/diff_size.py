@@ -4,15 +4,13 @@ import asyncio
 from contextlib import suppress
 from dataclasses import replace
 
-import pygit2
-from pygit2.enums import DeltaStatus
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.projection_copy import NotCopied
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
-from codeconvoy.orchestrator.views.results.job_result import diff_of, read_job_changes
-from codeconvoy.orchestrator.views.results.summary import DiffSize, Summary
+from codeconvoy.orchestrator.views.results.job_result import measure_diff, read_job_changes
+from codeconvoy.orchestrator.views.results.summary import Summary
 from codeconvoy.orchestrator.views.results.whole_result import whole_result_of
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.state import JobState
@@ -32,13 +30,5 @@ async def with_diff_size(fleet: Fleet, summary: Summary, subject: BranchInbox | 
                 parts = [part.changes for part in (await whole_result_of(fleet, subject)).parts]
             else:
                 parts = [await read_job_changes(fleet, subject)]
-            patches = [(await diff_of(fleet, part, with_binary=False)).patch for part in parts]
-        return replace(summary, size=measure_patch(b"".join(patches)))
+            return replace(summary, size=await measure_diff(fleet, parts))
     return summary
-
-
-def measure_patch(patch: bytes) -> DiffSize:
-    diff = pygit2.Diff.parse_diff(patch.decode(errors="replace").replace("\0", " "))
-    moved = (delta for delta in diff.deltas if delta.status is DeltaStatus.RENAMED)
-    moves = [(delta.old_file.path, delta.new_file.path) for delta in moved]
-    return DiffSize(len(diff), diff.stats.insertions, diff.stats.deletions, moves)

@@ -8,6 +8,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
+from pygit2 import Oid
+
 from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
@@ -16,6 +18,7 @@ from codeconvoy.orchestrator.views.lookup import current_job, latest_retry, rela
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_step import read_ended_result
 from codeconvoy.orchestrator.views.results.left_work import facts_of_ended, finishing_job, has_work_left
+from codeconvoy.orchestrator.views.results.summary import DiffSize
 from codeconvoy.orchestrator.views.tasks.drafts import DraftDiff
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.schemas.errors import BadInput
@@ -30,7 +33,7 @@ from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.git.rebase.operation import MergeTerms
 from codeconvoy.workers.git.rebase.versions import Version, replay_without
 from codeconvoy.workers.job_projection.job_search import family_of, jobs_around
-from codeconvoy.workers.merge.object_store import CONTEXT_LINES, object_store
+from codeconvoy.workers.merge.object_store import CONTEXT_LINES, ObjectStore, object_store
 from codeconvoy.workers.result.file_versions import own_steps, reverted
 from codeconvoy.workers.result.goals import latest_tasks
 from codeconvoy.workers.result.identity import read_followed
@@ -274,16 +277,8 @@ async def diff_of(
     """Do what `read_job_diff` does, for changes that are loaded already."""
     own = job_changes.own
     numbers = {change.number for change in own}
-    paths = sorted({file.path for change in own for file in change.files})
-    if job_changes.workspace:
-        versions = await _read_versions(fleet, job_changes.workspace, paths, numbers)
-    else:
-        versions = {}
     undone = undone_by_path(job_changes.changes) if job_changes.goal else {}  # a job's undoes are its own
-    sides = await asyncio.to_thread(
-        lambda: {path: _sides(versions[path], numbers, undone.get(path, set())) for path in paths}
-    )
-    changed = {path: file for path, file in sides.items() if file.before.entry != file.after.entry}
+    changed = await _read_changed(fleet, job_changes, undone)
     if job_changes.goal:
         was_undone = any(
             change.number in undone.get(file.path, ()) for change in own for file in change.files
@@ -299,6 +294,29 @@ async def diff_of(
         notes.append(f"The work of others in the same lines is included: {first_names(mixed, NAMED)}")
     patch = await asyncio.to_thread(_patch, changed, with_binary, context)
     return JobDiff(job_changes.latest, patch, tuple(changed), was_undone and not changed, tuple(notes))
+
+
+async def measure_diff(fleet: Fleet, parts: Sequence[JobChanges]) -> DiffSize:
+    """Return the size of the diff that `diff_of` gives for the changes of some workspaces."""
+    changed: dict[str, _FileSides] = {}
+    for part in parts:
+        changed |= await _read_changed(fleet, part, {})
+    return await asyncio.to_thread(_measure, changed)
+
+
+async def _read_changed(
+    fleet: Fleet, job_changes: JobChanges, undone: Mapping[str, set[int]]
+) -> dict[str, _FileSides]:
+    if job_changes.workspace is None:
+        return {}
+    own = job_changes.own
+    numbers = {change.number for change in own}
+    paths = sorted({file.path for change in own for file in change.files})
+    versions = await _read_versions(fleet, job_changes.workspace, paths, numbers)
+    sides = await asyncio.to_thread(
+        lambda: {path: _sides(versions[path], numbers, undone.get(path, set())) for path in paths}
+    )
+    return {path: file for path, file in sides.items() if file.before.entry != file.after.entry}
 
 
 async def writer_of(
@@ -360,12 +378,22 @@ def _sides(versions: Sequence[SeenFile], own: set[int], undone: set[int]) -> _Fi
 
 def _patch(files: Mapping[str, _FileSides], with_binary: bool, context: int) -> bytes:
     with object_store() as store:
-        trees = []
-        for side in (
-            {p: file.before for p, file in files.items()},
-            {p: file.after for p, file in files.items()},
-        ):
-            for version in side.values():
-                store.add(version.content or b"")
-            trees.append(store.tree({path: file.entry for path, file in side.items() if file.entry}))
-        return store.patch(trees[0], trees[1], with_binary=with_binary, context=context)
+        return store.patch(*_add_trees(store, files), with_binary=with_binary, context=context)
+
+
+def _measure(files: Mapping[str, _FileSides]) -> DiffSize:
+    with object_store() as store:
+        diff = store.diff(*_add_trees(store, files), with_binary=False)
+        paths = ((delta.old_file.path, delta.new_file.path) for delta in diff.deltas)
+        moves = [(old, new) for old, new in paths if old != new]
+        return DiffSize(len(diff), diff.stats.insertions, diff.stats.deletions, moves)
+
+
+def _add_trees(store: ObjectStore, files: Mapping[str, _FileSides]) -> tuple[Oid, Oid]:
+    def add(side: Mapping[str, Version]) -> Oid:
+        for version in side.values():
+            store.add(version.content or b"")
+        return store.tree({path: file.entry for path, file in side.items() if file.entry})
+
+    before = add({path: file.before for path, file in files.items()})
+    return before, add({path: file.after for path, file in files.items()})

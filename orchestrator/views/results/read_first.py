@@ -7,7 +7,7 @@ from enum import StrEnum
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.jobs.gate import describe_flaky
-from codeconvoy.orchestrator.views.jobs.goals import GoalView, ResultState
+from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, ResultState
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import describe_overlap, reply_command
@@ -44,10 +44,10 @@ class PointKind(StrEnum):
     SETUP = "setup"
     FLAKY = "flaky"
     WARNING = "warning"
-    CHECK = "check"
     CAVEAT = "caveat"
     REPORT = "report"
     CONFLICT = "conflict"
+    CHECK = "check"
     RESTORED = "restored"
     NOT_KEPT = "not kept"
 
@@ -91,7 +91,7 @@ def rank_points(points: Iterable[Point]) -> list[Point]:
     3. The first caveat of each goal, and then the files with conflicts.
     4. The second caveat of each goal, then the third, and so on.
 
-    The points of a goal that is applied already come after all others.
+    Equal points keep their order, and those of a goal that is applied already come after all others.
     """
     seen = Counter[object]()
     ranks: dict[object, tuple[tuple[object, ...], Point]] = {}
@@ -126,7 +126,8 @@ def list_goal_points(goal: GoalView) -> Iterator[Point]:
     for state in states:
         yield from _list_task_points(state, goal)
     if goal.result is ResultState.STOPPED and not goal.blocker:
-        reasons = (state.reason for state in states if state.status is TaskStatus.FAILED and state.reason)
+        units = (task.job.units[task.state.unit] for task in goal.authors)
+        reasons = (unit.reason for unit in units if unit.reason and goal.state is GoalState.FAILED)
         yield Point(PointKind.STOPPED, next(reasons, goal.phrase), goal, public_text=goal.reason)
     if goal.is_incomplete:
         yield Point(PointKind.INCOMPLETE, f"its agent calls the goal {INCOMPLETE}", goal)

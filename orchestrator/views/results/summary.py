@@ -45,7 +45,7 @@ class CheckVerdict(Enum):
     """What is known about the check of a result, as a style, a phrase and a headline. The worst is first."""
 
     FAILED = "failed", "check fails", "Has not passed the check"
-    UNKNOWN = "waiting", "not checked yet", "Not checked in this form yet"
+    UNKNOWN = "waiting", "check not run yet", "Not checked in this form yet"
     NO_CHECK = "waiting", "no check", "No check has tested this result"
     PASSED = "passed", "check passes", "Passes the check"
 
@@ -112,7 +112,7 @@ class Summary:
         """The known parts of the first line, each with its style."""
         check = ("", "")
         if self.check is not None:
-            phrase = self.check.phrase.replace("check ", "local check ") if self.has_ci else self.check.phrase
+            phrase = self.check.phrase.replace("check", "local check") if self.has_ci else self.check.phrase
             check = (phrase, self.check.style)
         parts = (
             (self.count, ""),
@@ -168,7 +168,8 @@ def summarize(
     for view in views:
         for task_id, goal in _find_goals(view, goals).items():
             tasks[goal.goal_id].append(view.task(view.job.tasks[task_id]))
-    points = [point for goal in kept for point in read_first.list_goal_points(goal)]
+    dearest_first = sorted(kept, key=lambda goal: -sum(task.usd for task in tasks[goal.goal_id]))
+    points = [point for goal in dearest_first for point in read_first.list_goal_points(goal)]
     points += read_first.list_conflict_points([tasks[goal.goal_id] for goal in kept])
     for view in (*others, *views):
         points += read_first.list_change_points(view, _find_goals(view, kept))

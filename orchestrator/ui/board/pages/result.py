@@ -139,7 +139,9 @@ async def show(visit: Visit) -> PageView:
     continued = continuations([view.job for view in reversed(inbox.views)])
     needs = [await read_attention(visit.fleet, view.job, continued) for view in result.views]
     summary = summarize_result(inbox, now_ms(), result.goals if result.is_earlier else ())
-    if (files := diff.section.files) and not (chosen or since):
+    if chosen or since:  # the diff is only a part
+        summary = replace(summary, size=DiffSize(0))
+    elif files := diff.section.files:
         summary = replace(summary, size=DiffSize(len(files), diff.section.added, diff.section.removed))
     goals = list(zip(result.goals, summary.rows, strict=False))
     if len(goals) > GOALS_PER_PAGE:

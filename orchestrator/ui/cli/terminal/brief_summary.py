@@ -1,14 +1,18 @@
 """Formats the end of a job for a terminal: its summary, and the few rows that call for a decision."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from rich.console import Console
 from rich.text import Text
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
-from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH, named_row, one_line
+from codeconvoy.orchestrator.ui.cli.terminal.cells import count_rows, named_row, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows_of_job
-from codeconvoy.orchestrator.ui.cli.terminal.result_summary import least_height, summary_lines
+from codeconvoy.orchestrator.ui.cli.terminal.result_summary import (
+    MOST_NOTE_LINES,
+    least_height,
+    summary_lines,
+)
 from codeconvoy.orchestrator.ui.cli.terminal.screen import status_text
 from codeconvoy.orchestrator.ui.cli.terminal.summary import git_rows, summary, without_job_commands
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, ResultState
@@ -18,8 +22,6 @@ from codeconvoy.orchestrator.views.results.summary import Summary
 from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.job.state import JobState
 
-_LEAST_NOTABLE_LINES = 3
-_MOST_NOTABLE_LINES = 6
 _RESERVED_LINES = 2
 """For the offer of a review, and the shell's prompt."""
 _ROUTINE = frozenset(
@@ -31,8 +33,6 @@ _ROUTINE = frozenset(
     )
 )
 """The rows of the whole summary that call for no decision. All others are shown as far as they fit."""
-
-_Row = tuple[str, list[str]]
 
 
 def is_worth_review(job: JobState) -> bool:
@@ -60,21 +60,16 @@ def brief_summary(
         advice = git_rows(view, inbox)
     answers = [named_row(name, value) for name, value in whole if name == "answer"]
     last = [line for name, value in advice for line in named_row(name, value).wrap(console, width)]
-    height -= len(last) + _RESERVED_LINES
-    spare = height - least_height(result)
     if any(goal.authors for goal in goals):  # else `prepare` or the check may have failed before any agent
         whole = [row for row in whole if row[0] != "output"]
-    rows = _notable_rows([("reason", _reason(view.job, goals)), *whole], console)
-    room = min(max(spare, _LEAST_NOTABLE_LINES), _MOST_NOTABLE_LINES)
-    command = f"convoy status {view.job.job_id[:SHORT_ID]}"
-    if not is_kept:  # no command can show the rest later
-        room = sum(len(lines) for _, lines in rows)
-        command = ""
-    notable = _fit(rows, room, width, command)
-    places = [named_row(name, value) for name, value in whole if name in ("branch", "open")]
-    notable += places[: max(0, spare - len(notable))]
-    head = summary_lines(result, status_text(view), width, height - len(notable), command)
-    return [*head, *answers, *notable, *last]
+    notes = [("reason", reason)] if (reason := _reason(view.job, goals)) else []
+    notes += _notable_rows(whole)
+    height -= len(last) + _RESERVED_LINES
+    spare = height - least_height(result) - (MOST_NOTE_LINES if notes else 0)
+    places = [named_row(name, value) for name, value in whole if name in ("branch", "open")][: max(0, spare)]
+    more = f"convoy status {view.job.job_id[:SHORT_ID]}" if is_kept else ""  # else nothing shows it later
+    head = summary_lines(result, status_text(view), width, height - count_rows(places, width), more, notes)
+    return [*head, *answers, *places, *last]
 
 
 def _reason(job: JobState, goals: Sequence[GoalView]) -> str:
@@ -97,38 +92,11 @@ def _last_rows(
     yield from next_rows_of_job(view, inbox)
 
 
-def _notable_rows(named: Sequence[tuple[str, str]], console: Console) -> list[_Row]:
-    """Return the first row, and those that are not routine. An indented row continues the one before."""
-    rows: list[_Row] = []
-    is_shown = True
-    for number, (name, value) in enumerate(named):
-        if name[:1].strip():
-            is_shown = bool(value) and (number == 0 or name not in _ROUTINE)
-            if is_shown:
-                rows.append((name, []))
-        if is_shown:
-            lines = Text(value).wrap(console, max(1, console.width - NAME_WIDTH))
-            rows[-1][1].extend(line.plain.rstrip() for line in lines if line.plain.strip())
-    return [row for row in rows if row[1]]
-
-
-def _fit(rows: Sequence[_Row], room: int, width: int, command: str) -> list[Text]:
-    """Give each row one line, and the first rows what is left. If any is cut, name the command for all."""
-    is_cut = sum(len(lines) for _, lines in rows) > room
-    if is_cut:
-        room = max(0, room - 1)
-    spare = max(0, room - len(rows))
-    fitted: list[Text] = []
-    for name, lines in rows[:room]:
-        more = lines[1 : 1 + spare]
-        spare -= len(more)
-        fitted += (named_row(name, lines[0]), *(named_row("", line) for line in more))
-        if 1 + len(more) < len(lines):
-            fitted[-1].truncate(width - 1)
-            fitted[-1].append("…")
-    if is_cut:
-        hidden = ", ".join(dict.fromkeys(name for name, _ in rows[room:]))
-        hint = f"{command}  ({hidden})" if hidden else command
-        fitted.append(named_row("more", hint))
-        fitted[-1].truncate(width, overflow="ellipsis")
-    return fitted
+def _notable_rows(rows: Iterable[tuple[str, str]]) -> Iterator[tuple[str, str]]:
+    """Yield the rows that are not routine. One without a name continues the one before."""
+    is_shown = False
+    for name, value in rows:
+        if name:
+            is_shown = name not in _ROUTINE
+        if is_shown and value:
+            yield name, value

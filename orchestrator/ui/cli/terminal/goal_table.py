@@ -117,7 +117,8 @@ def _table(rows: Sequence[GoalRow], width: int, chosen: str, is_live: bool) -> l
     others = (role_width, cost_width, id_width)
     room = width - len("  ● ") - len(_GAP) - sum(len(_GAP) + column for column in others if column)
     longest_phrase = room if is_live else max(map(cell_len, phrases))
-    title_width = min(max(map(cell_len, titles)), max(room * 2 // 5, room - longest_phrase))
+    least_title = room * 9 // 20 if is_live else room * 2 // 5
+    title_width = min(max(map(cell_len, titles)), max(least_title, room - longest_phrase))
     phrase_width = min(longest_phrase, room - title_width)
     padded_width = phrase_width
     if not is_live and phrase_width > _MAX_PADDED_PHRASE:  # as in a file: a long phrase widens only its row

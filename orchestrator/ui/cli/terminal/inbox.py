@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, clock, counted
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line
 from codeconvoy.orchestrator.ui.cli.terminal.cells import count_rows, fitted, named_row, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_of_question, requests_of
-from codeconvoy.orchestrator.ui.cli.terminal.result_summary import least_height, summary_lines
+from codeconvoy.orchestrator.ui.cli.terminal.result_summary import REVIEW_COMMAND, least_height, summary_lines
 from codeconvoy.orchestrator.views.jobs.cost import spending
 from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
@@ -25,7 +25,6 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.next_step import NextStep
 from codeconvoy.schemas.pull_request.record import PullRecord
 
-REVIEW_COMMAND = "convoy status --review"
 OTHERS_SHOWN = 5
 _RESTORE_ROWS = 3
 

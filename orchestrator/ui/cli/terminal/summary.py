@@ -168,7 +168,7 @@ def _commands(job: JobState) -> Iterator[tuple[str, str]]:
 
 def _results(view: JobView, moves: Sequence[tuple[str, str]]) -> Iterator[tuple[str, str]]:
     job = view.job
-    changed = view.files_changed
+    changed = {role: paths.difference(old for old, _ in moves) for role, paths in view.files_changed.items()}
     roles = ", ".join(f"{role} {len(paths)}" for role, paths in changed.items())
     total = len(set().union(*changed.values()))
     if not total and job.purpose.is_update:

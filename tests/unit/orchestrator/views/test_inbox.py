@@ -135,7 +135,7 @@ def test_an_undone_goal_is_shown_for_as_long_as_the_branch_has_it(jobs):
     inbox = inbox_of(jobs)
     assert [goal.detail for goal in inbox.goals] == ["dropped"]
     assert [(goal.label, goal.phrase) for goal in goals_of(inbox.views[0])] == [("dropped", "dropped")]
-    assert status_screen(inbox, 0, 80, 24)[1].plain == "dropped   “a.txt”"
+    assert "dropped   “a.txt”" in map(str, status_screen(inbox, 0, 80, 24))
     assert states(jobs) == {}
 
 

@@ -66,7 +66,9 @@ def test_only_work_in_the_diff_closes_an_issue():
     report = report_of(world, undone=["t1"])
     assert report.is_draft
     assert report.sections()["issues"] == "Closes #10"
-    assert report.sections()["caveats"] == "**Caveats:**\n\n- Not done: failed"
+    assert report.sections()["caveats"].endswith(
+        "Read first:\n\n- **Stopped** (failed): failed: Closes #\u200b7"
+    )
     assert goals_of(JobView(world.state))[-1].reason == "failed: Closes #7"
     assert "- [ ] failed (author): not done, failed: Closes #\u200b7" in report.sections()["goals"]
 
@@ -79,7 +81,7 @@ def test_a_red_check_makes_a_draft_with_its_output():
     world.checks(passed=False)
     report = WorkspaceReport([world.state], PUBLISHED, ())
     assert report.is_draft
-    assert "The check is not green" in report.sections()["caveats"]
+    assert "- **Red**: the last check has not passed" in report.sections()["caveats"]
     assert "exit status 1.\n\n```text\nmake test\n```\n\n```text\nlog" in report.sections()["check"]
 
 
@@ -104,7 +106,11 @@ def test_weakened_tests_are_named_with_the_caveats():
     world = begun("one")
     findings = (CheckFinding(kind=FindingKind.SKIPPED, name="adds", reason="Closes #3"),)
     world.answer(world.one(EditWork)[0], result=Worked(), changed=["a.py"], weakened=findings)
-    assert report_of(world).sections()["caveats"].endswith("- skipped: adds\n- reason: Closes #\u200b3")
+    assert (
+        report_of(world)
+        .sections()["caveats"]
+        .endswith("- **Weakened**: skipped: adds; reason: Closes #\u200b3")
+    )
 
 
 def test_an_incomplete_goal_closes_no_issue():

@@ -8,7 +8,6 @@ from codeconvoy.orchestrator.actions.continuing.leftovers import Leftovers
 from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up
 from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES
 from codeconvoy.orchestrator.service.updates import updates_between
-from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.orchestrator.views.jobs.as_json import job_json, task_json
@@ -21,7 +20,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import HumanSpec, RetriedTask, Retry, TaskSpec
 from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.results import Asked, Worked
-from tests.support.samples.summaries import last_screen
+from tests.support.samples.summaries import last_screen, piped_rows
 from tests.support.worlds.job_world import JobWorld, spec
 
 HALF = AgentReport(did="Added coupons.", tested="By hand.", caveats=("No migration.",))
@@ -58,18 +57,17 @@ def test_a_blocked_goal_needs_the_user_and_gets_no_further_round():
 def test_the_last_screen_shows_what_happened_to_each_goal(is_terminal):
     world = ThreeGoals()
     view = world.finish()
-    lines = [" ".join(row) for row in summary(view, world.now)]
+    lines = [" ".join(row) for row in piped_rows(view, world.now)]
     if is_terminal:
         lines = [line.plain for line in last_screen(view, None, world.now, Console(width=80, height=24))]
     screen = " ".join(" ".join(lines).split())
-    assert "ready with 1 caveat" in screen
-    assert screen.count("caveat No migration.") == 1
-    assert f"Euros are skipped. more convoy task show {world.plain.task_id[:8]}" in screen
-    assert "blocked I lack prices.csv." in screen
+    assert screen.count(f"caveat {world.half.task_id[:6]} No migration.") == 1
+    assert ("more convoy status job" if is_terminal else "Euros are skipped.") in screen
+    assert f"Read first blocked {world.blocked.task_id[:6]} I lack prices.csv." in screen
     assert f"convoy tell {world.blocked.task_id[:8]}" in screen
     assert "\x1b" not in screen
     assert ("its agent is blocked" in screen) != is_terminal
-    assert len(screen) < 24 * 80
+    assert len(lines) < 24
 
 
 def test_programs_and_the_task_get_the_whole_report():
@@ -102,9 +100,9 @@ def test_a_pull_request_has_the_caveats_that_a_follow_up_has_left():
         WorkspaceReport(jobs, job.published, {world.half.task_id}).sections()["caveats"]
         for jobs in ([job], [job, later.state])
     )
-    assert "- No migration." in before
+    assert "- **Caveat** (Coupons): No migration." in before
     assert "No migration." not in after
-    assert "- *Slow*" in after
+    assert "): *Slow*" in after
 
 
 @pytest.mark.parametrize("is_incomplete", [True, False])

@@ -1,16 +1,17 @@
-"""A job counts its agents' turns by reason and by file, and its summary names the costly files."""
+"""A job counts its agents' turns by reason and by file, and its summary names them."""
 
 import pytest
 
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.as_json import job_json
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.summary import summarize_job
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.turn_counts import MAX_COUNTED_FILES
 from codeconvoy.schemas.job_spec import Pipeline, TaskSpec
-from codeconvoy.schemas.paid_turns import TurnCause, TurnCosts, TurnReason
+from codeconvoy.schemas.paid_turns import MAX_TURN_PATHS, TurnCause, TurnCosts, TurnReason
 from codeconvoy.schemas.results import Reviewed
 from codeconvoy.schemas.tasks import EditWork, ReviewWork, Task
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
@@ -89,17 +90,16 @@ def test_a_costly_file_enters_a_full_list(world):
     assert (len(by_file), by_file["late.py"]) == (MAX_COUNTED_FILES, 2)
 
 
-def test_the_summary_names_only_the_files_that_have_cost_many_turns(world):
-    def read_row() -> str | None:
-        return dict(summary(JobView(world.state), world.now)).get("turns")
+def test_a_goal_has_the_number_and_the_reasons_of_its_turns(world):
+    def read_turns() -> str:
+        return summarize_job(JobView(world.state), None, world.now).rows[0].turns
 
+    assert read_turns() == ""
+    world.begins_turn(author(world), TurnCause(TurnReason.CHECK, ("db/",)))
+    assert read_turns() == "2 turns: failed check"
     meet(world, 2, "a.py", "uv.lock")
-    assert read_row() is None
-    meet(world, 1, "a.py", "uv.lock", "rare.py")
-    meet(world, 1, "uv.lock")
-    assert read_row() == "5 in all; where agents met: 4 for uv.lock, 3 for a.py"
-    meet(world, 60, "uv.lock")
-    assert read_row() == "65 in all; where agents met: 64 for uv.lock"
+    meet(world, 1, *map(str, range(MAX_TURN_PATHS)))
+    assert read_turns() == f"5 turns: conflict in a.py, uv.lock and {MAX_TURN_PATHS - 2} more, failed check"
 
 
 def pay_turn(world: JobWorld, reason: TurnReason, usd: float, expired_usd: float = 0) -> None:

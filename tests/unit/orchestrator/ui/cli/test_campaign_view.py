@@ -5,13 +5,13 @@ import pytest
 from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
 from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
-from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.goals import goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.problems import Problem
+from tests.support.samples.summaries import piped_rows
 from tests.support.worlds.campaign_world import CampaignWorld, problems_in
 
 
@@ -40,14 +40,14 @@ def test_the_screen_and_a_pipe_show_the_count_its_cost_and_the_forecast():
 def test_the_summary_warns_if_the_finder_has_never_listed_a_problem(count):
     world = CampaignWorld(problems_in(count, 1))
     world.play(world.fixes)
-    text = " ".join(value for _, value in summary(JobView(world.state), world.now))
+    text = " ".join(value for _, value in piped_rows(JobView(world.state), world.now))
     assert ("no problem from the start" in text) == (count == 0)
 
 
 def test_the_summary_names_what_has_resisted_and_keeps_a_finders_text_inert():
     world = CampaignWorld([Problem("a.py", line, "\x1b[2Jodd") for line in range(1, 13)])
     world.play(lambda task: world.void(task, "too hard"))
-    text = "\n".join(f"{name} {value}" for name, value in summary(JobView(world.state), world.now))
+    text = "\n".join(f"{name} {value}" for name, value in piped_rows(JobView(world.state), world.now))
     assert "problems 12 of 12 problems left, 12 resisting" in text
     assert "and 2 more, which `lint` lists" in text
     assert text.count("odd") == 10
@@ -66,7 +66,7 @@ def test_a_rise_is_shown_as_such():
     count = "70 of 70 problems left (40 at the start, 30 revealed)"
     assert count in next(iter(screen(view, goals_of(view), world.now, 160, 24))).plain
     assert any(line.startswith(count) for line in everyday_events(before, view))
-    assert dict(summary(view, world.now))["problems"].startswith(count)
+    assert dict(piped_rows(view, world.now))["problems"].startswith(count)
 
 
 @pytest.mark.parametrize("check", ["", "make test"])
@@ -76,4 +76,6 @@ def test_a_campaign_without_a_check_warns_before_its_start_and_at_its_end(check)
     assert ["can't prove that the code still works" in warning for warning in warnings] == [True] * (
         not check
     )
-    assert [text for name, text in summary(JobView(world.state), world.now) if name == "warning"] == warnings
+    assert [
+        text for name, text in piped_rows(JobView(world.state), world.now) if name == "warning"
+    ] == warnings

@@ -9,7 +9,6 @@ import pytest
 from codeconvoy.orchestrator.fleet.wording import duration
 from codeconvoy.orchestrator.ui.cli.commands.tasks import TaskFilter
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import verbose_events
-from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.orchestrator.views.jobs.as_json import job_json
@@ -27,6 +26,7 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork, TestWork
 from codeconvoy.workers.coding.turns.activities import Activity
 from tests.support.samples.submitted import submitted
+from tests.support.samples.summaries import piped_rows
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 
@@ -88,9 +88,9 @@ def test_conflicts_and_further_rounds_are_shown_with_their_reason() -> None:
     ]
     world.writes(world.one(EditWork))
     world.ends(JobStatus.SUCCEEDED)
-    lines = dict(summary(JobView(world.state), 0))
+    lines = dict(piped_rows(JobView(world.state), 0))
     assert lines["merged"] == "1 edit of files that others edited at once: 1 by the later agent"
-    assert lines["conflicts"] == "1; failed tries: 1 by git"
+    assert "by git" not in str(lines), "a try that has failed does not matter any more"
 
 
 def test_coding_agents_are_shown_at_work() -> None:
@@ -120,7 +120,7 @@ def test_the_answer_of_an_agent_that_has_edited_nothing_is_shown() -> None:
     assert list(verbose_events(JobView(before), JobView(after))) == [
         "codex Why is it slow?: done: **ANSWER:** It is not."
     ]
-    assert dict(summary(JobView(after), 0))["answer"] == "“Why is it slow?”: It is not."
+    assert dict(piped_rows(JobView(after), 0))["answer"] == "“Why is it slow?”: It is not."
 
 
 def test_new_files_and_ignored_ones_are_listed() -> None:
@@ -132,17 +132,16 @@ def test_new_files_and_ignored_ones_are_listed() -> None:
         new_files=("new.py", "of_an_earlier_job.py"), ignored_files=("lib/a.js",), dropped_output=dropped
     )
     world.answer(task, result=result, changed=["new.py", "old.py"])
-    rows = list(summary(JobView(world.state), 0))
+    rows = list(piped_rows(JobView(world.state), 0))
     values = job_json(JobView(world.state), 0)
-    at = rows.index(("new", "new.py"))
-    assert rows.pop(at + 1) == ("not kept", "ignored files: dist/")
+    assert {("new", "new.py"), ("not kept", "ignored files: dist/")} <= set(rows)
     assert values["dropped_output"] == list(dropped)
     report = report_of(JobView(world.state), 0)
     assert report.dropped_output == dropped
     assert not any("dist/" in warning for warning in report.warnings)
     assert ToolResults(str).job(report)["data"]["ignored_output"].endswith("dist/")
-    assert rows[at + 1] == ("ignored", "lib/a.js")
-    assert f"`convoy task show {task.task_id[:8]} --diff`" in rows[at + 2][1]
+    command = f"convoy task show {task.task_id[:8]} --diff"
+    assert dict(rows)["ignored"] == f"lib/a.js: not on the branch, but in `{command}`"
     assert values["new_files"] == ["new.py"]
     assert values["ignored_files"] == [{"task_id": task.task_id, "path": "lib/a.js"}]
 
@@ -152,9 +151,9 @@ def test_a_job_with_only_prepare_says_that_fresh_check_is_off() -> None:
     world.imports("a.py")
     world.passes_preflight()
     world.writes(world.one(EditWork, "a.py"))
-    assert "check" not in dict(summary(JobView(world.state), 0))
+    assert "check" not in dict(piped_rows(JobView(world.state), 0))
     world.ends(JobStatus.SUCCEEDED)
-    assert "fresh_check is off" in dict(summary(JobView(world.state), 0))["check"]
+    assert "fresh_check is off" in dict(piped_rows(JobView(world.state), 0))["check"]
 
 
 def test_the_time_of_the_end_stays() -> None:
@@ -167,16 +166,16 @@ def test_the_time_of_the_end_stays() -> None:
 
 def test_the_summary_says_what_became_of_it_and_how_to_look(tmp_path: Path) -> None:
     world = finished("/re po")
-    lines = dict(summary(JobView(world.state), world.now))
+    lines = dict(piped_rows(JobView(world.state), world.now))
     assert lines["status"] == "succeeded"
     assert lines["changed"] == "2 files: generator 2", "the imports are none"
     assert "merged" not in lines
     assert "problem" not in lines
     assert "tests" not in lines
     assert lines["reviews"] == "2 of 2 changed files approved"
-    assert lines["elapsed"] == "1 min 05 s"
+    assert lines["succeeded"].endswith(" · 2 files · 1:05")
     assert lines["branch"] == "b, 1 commit"
-    assert list(summary(JobView(world.state), 0))[-3:] == [
+    assert list(piped_rows(JobView(world.state), 0))[-3:] == [
         ("diff", "convoy diff job"),
         ("open", "convoy open job"),
         ("next", "convoy apply job"),
@@ -186,7 +185,7 @@ def test_the_summary_says_what_became_of_it_and_how_to_look(tmp_path: Path) -> N
 def test_the_summary_of_goals_leaves_out_the_reviews_of_files() -> None:
     world = JobWorld(spec(files=(), tasks=(TaskSpec(role="codex"),), pipeline=Pipeline()))
     world.imports()
-    assert "reviews" not in dict(summary(JobView(world.state), world.now))
+    assert "reviews" not in dict(piped_rows(JobView(world.state), world.now))
 
 
 def test_the_summary_counts_what_is_on_the_branch_and_names_the_cause_of_the_rest() -> None:
@@ -204,7 +203,7 @@ def test_the_summary_counts_what_is_on_the_branch_and_names_the_cause_of_the_res
     world.reverts()
     world.void(world.one(EditWork, "d.py")[0], "HTTP 401: wrong key")
     world.ends(JobStatus.PARTIAL)
-    lines = list(summary(JobView(world.state), world.now))
+    lines = list(piped_rows(JobView(world.state), world.now))
     assert ("changed", "2 files: generator 2") in lines
     assert ("reviews", "2 of 2 changed files approved") in lines
     assert ("tests", f"1 of 2 kept: {missing}") in lines
@@ -279,10 +278,10 @@ def test_what_is_spent_is_shown_beside_the_budget() -> None:
     shown = "$0.10 of $5.00, 10 of 1,000 tokens, $1.00 assumed for 1 unfinished call"
     assert spending(JobView(world.state)) == "$0.10 of $5.00"
     assert JobView(world.state).usd == 0.1
-    assert "$1.00" not in dict(summary(JobView(world.state), 0))["spent"]
+    assert "$1.00" not in dict(piped_rows(JobView(world.state), 0))["spent"]
     ended = JobView(msgspec.structs.replace(world.state, status=JobStatus.CANCELLED))
     assert ended.usd == 1.1
-    assert dict(summary(ended, 0))["spent"] == f"{shown}, in 2 calls"
+    assert dict(piped_rows(ended, 0))["spent"] == f"{shown}, in 2 calls"
 
 
 @pytest.mark.parametrize(
@@ -299,14 +298,14 @@ def test_a_job_without_a_budget_in_money_shows_its_cost(budget, line, header) ->
     world.say(CallBegun(call_id="one", task_id="t", round=1, worst=cost))
     world.say(CallEnded(call_id="one", spent=cost))
     view = JobView(world.state)
-    assert (dict(summary(view, 0))["spent"], spending(view)) == (line, header)
+    assert (dict(piped_rows(view, 0))["spent"], spending(view)) == (line, header)
     assert job_json(view, 0)["spent"]["usd"] == 0.25
 
 
 def test_a_job_without_a_budget_and_without_a_cost_shows_neither() -> None:
     world = finished()
     assert job_json(JobView(world.state), 0)["spent"] is None
-    assert "spent" not in dict(summary(JobView(world.state), 0))
+    assert "spent" not in dict(piped_rows(JobView(world.state), 0))
 
 
 def test_short_ids_of_tasks_tell_them_apart() -> None:

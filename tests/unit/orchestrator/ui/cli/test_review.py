@@ -14,7 +14,6 @@ from rich.console import Console
 from codeconvoy.orchestrator.ui.cli.common import print_table
 from codeconvoy.orchestrator.ui.cli.live.keys import application
 from codeconvoy.orchestrator.ui.cli.live.review import Review
-from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import WHOLE_WARNINGS
 from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
@@ -57,10 +56,10 @@ def partial_result(reason: str = "cancelled", warnings: tuple[str, ...] = ()) ->
 def test_the_summary_leaves_a_line_for_the_review_and_names_what_it_has_no_room_for():
     inbox = partial_result("a long story " * 100, tuple(f"request {number} refused" for number in range(9)))
     lines = [line.plain for line in last_screen(inbox.views[0], inbox, 0, console())]
-    assert len(lines) - len(inbox.goals) == 7 + WHOLE_WARNINGS
+    assert len(lines) <= 22
     assert max(map(cell_len, lines)) <= 80
     assert all(line.isprintable() for line in lines)
-    assert "more      convoy watch job -v  (warning, problem)" in lines
+    assert "more      5 warnings: convoy status job" in lines
     assert "next      convoy retry job" in lines
 
 

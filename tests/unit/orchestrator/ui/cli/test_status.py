@@ -1,5 +1,6 @@
 """What `convoy status`, `tasks` and `watch` print about a pause, and where a result is."""
 
+import asyncio
 from contextlib import nullcontext
 from dataclasses import replace
 from itertools import pairwise
@@ -9,7 +10,6 @@ import pytest
 
 from codeconvoy.orchestrator.ui.cli import group_names, status_results
 from codeconvoy.orchestrator.ui.cli.commands import jobs, status, tasks
-from codeconvoy.orchestrator.ui.cli.terminal.inbox import title_line
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
@@ -77,13 +77,17 @@ def test_an_unknown_group_may_be_another_owners(monkeypatch):
 
 def test_results_in_different_repositories_name_them(paused, capsys):
     own = replace(inbox_of(paused), is_current=False)
-    status_results._print_results([], [own, replace(own, repository="/blog", owner="ci", is_own=False)])
+    asyncio.run(
+        status_results._print_results(
+            None, [], [own, replace(own, repository="/blog", owner="ci", is_own=False)]
+        )
+    )
     printed = capsys.readouterr().out
     assert "The latest result is in /shop:" in printed
     assert "blog:main" in printed
 
 
-def test_the_title_names_the_branch_that_has_the_ready_goal():
+def test_the_result_names_the_branch_that_has_the_ready_goal():
     world, (paging, _) = started("Add paging", "Rename TAX", workspace="t3")
     land(world, paging, 0, "a.py")
     inbox = inbox_of(JobView(world.state))
@@ -94,7 +98,7 @@ def test_the_title_names_the_branch_that_has_the_ready_goal():
         for name in ("t2", "t3")
     }
     inbox = replace(inbox, history=[earlier, working], workspaces=workspaces)
-    assert title_line(inbox, 80).plain == "main · 1 of 2 ready · convoy/t2"
+    assert inbox.holding_branches == ["convoy/t2"]
     assert inbox.result_branch == "convoy/t3"
 
 
@@ -151,7 +155,11 @@ def test_a_clone_of_a_deployed_fleet_lists_only_its_own_repository(paused, monke
     monkeypatch.setattr(status_results, "meant_clone", lambda _: clone)
     own = inbox_of(paused)
     foreign = replace(inbox_of(JobView(started("Post")[0].state)), branch="posts", is_current=False)
-    status_results._print_results([], [own, replace(own, branch="topic", is_current=False), foreign])
+    asyncio.run(
+        status_results._print_results(
+            None, [], [own, replace(own, branch="topic", is_current=False), foreign]
+        )
+    )
     printed = capsys.readouterr().out
     assert "topic" in printed
     assert "posts" not in printed

@@ -66,14 +66,18 @@ def shown(github):
 
 def test_the_text_follows_fixes_further_goals_and_a_dropped_one(jobs, github):
     fee = goal_ids(jobs.run("fee", pull_request=PullRequestSpec()))["fee"]
-    assert shown(github) == ("Charge a fee", "**Caveats:** - A `guess` ## Why Five, @\u200bann.")
+    assert shown(github) == (
+        "Charge a fee",
+        "**1 of 1 ready · no check** Read first: - **Caveat**: A `guess` ## Why Five, @\u200bann.",
+    )
     assert "runs `convoy pr fix`" in github.pulls[0]["body"].partition("<details>")[0]
 
     jobs.tell(fee, "round")
     tax = goal_ids(jobs.run("tax", pull_request=PullRequestSpec()))["tax"]
     assert shown(github) == (
         "Charge a fee (and 1 more)",
-        "**Caveats:** - fee: A `guess` ## fee #### Why Five, @\u200bann. "
+        "**2 of 2 ready · no check** Read first: - **Caveat** (fee): A `guess` "
+        "## fee #### Why Five, @\u200bann. "
         "**Later changes:** - round ## tax The law wants it. **Tested:** By hand.",
     )
 
@@ -84,13 +88,16 @@ def test_the_text_follows_fixes_further_goals_and_a_dropped_one(jobs, github):
     assert "## fee Seven. ## tax" in text
 
     jobs.undo(fee)
-    assert shown(github) == ("feat: add a tax", "The law wants it. **Tested:** By hand.")
+    assert shown(github) == (
+        "feat: add a tax",
+        "**1 of 1 ready · no check** The law wants it. **Tested:** By hand.",
+    )
 
 
 def test_work_without_any_description_is_named_before_its_fixes(jobs, github):
     job = jobs.run("paging", pull_request=PullRequestSpec())
     jobs.tell(goal_ids(job)["paging"], "round")
-    assert shown(github)[1] == "paging **Later changes:** - round"
+    assert shown(github)[1] == "**1 of 1 ready · no check** paging **Later changes:** - round"
 
 
 def test_a_script_is_shown_and_a_persons_title_stays(jobs, github):

@@ -1,0 +1,279 @@
+"""One summary serves four front ends: what it ranks first, that none loses a warning, and that it fits."""
+
+import dataclasses
+import html
+import io
+import re
+from unittest.mock import AsyncMock
+
+import pytest
+from msgspec.structs import replace
+from rich.cells import cell_len
+from rich.console import Console
+from rich.text import Text
+
+from codeconvoy.orchestrator.fleet.projection_copy import NotCopied
+from codeconvoy.orchestrator.ui.board.pages import result as result_page
+from codeconvoy.orchestrator.ui.board.rendering import Renderer
+from codeconvoy.orchestrator.ui.cli.terminal.result_summary import summary_lines
+from codeconvoy.orchestrator.ui.cli.terminal.summary import summary as job_rows
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
+from codeconvoy.orchestrator.views.results import diff_size, read_first
+from codeconvoy.orchestrator.views.results import inbox as inboxes
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox
+from codeconvoy.orchestrator.views.results.read_first import PointKind
+from codeconvoy.orchestrator.views.results.result_goals import follow_goals
+from codeconvoy.orchestrator.views.results.summary import (
+    DiffSize,
+    summarize_job,
+    summarize_result,
+    with_branch,
+)
+from codeconvoy.schemas.budget import NANO
+from codeconvoy.schemas.findings import CheckFinding, FindingKind
+from codeconvoy.schemas.job.state import Stage, TaskStatus
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.messages import AgentQuestion
+from codeconvoy.schemas.paid_turns import TurnCosts
+from codeconvoy.schemas.persistent_map import PersistentMap
+from codeconvoy.schemas.reports import AgentReport
+from codeconvoy.schemas.results import Checked, Overlap, SkippedFile, Worked
+from tests.support.fakes.host_sandbox import run_checks_on_host
+from tests.support.samples.git_repos import repository
+from tests.support.samples.summaries import last_screen, piped_rows, status_screen
+from tests.support.worlds.board_visits import visit
+from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
+
+LONG = "The goal left a detail open, so I chose the behaviour of the nearest handler, which differs. " * 2
+SKIPPED = CheckFinding(kind=FindingKind.SKIPPED, name="test_tax")
+FAILED = {"status": TaskStatus.FAILED, "reason": "too hard", "changed": ()}
+LINES = "".join(f"line {number}\n" for number in range(30))
+
+
+def with_goals(job, changes):
+    """Return a job whose goals have other fields, by title. `report`, `usd` and `conflict` are special."""
+    tasks = dict(job.tasks.items())
+    units = dict(job.units.items())
+    for task_id, state in tasks.items():
+        if not state.unit or not (fields := dict(changes.get(state.task.goal, {}))):
+            continue
+        turns = state.paid_turns.updated(costs=TurnCosts(calls={"first": round(fields.pop("usd", 0) * NANO)}))
+        if path := fields.pop("conflict", ""):
+            turns = turns.updated(counts={"first": 1, "conflict": 1}, conflicts=(path,))
+        task = replace(state.task, work=replace(state.task.work, report=fields.pop("report", None)))
+        tasks[task_id] = replace(state, task=task, paid_turns=turns, **fields)
+        if "status" in fields:
+            units[state.unit] = replace(units[state.unit], stage=Stage.FAILED, reason=fields["reason"])
+    return replace(job, tasks=PersistentMap(tasks), units=PersistentMap(units))
+
+
+def result_of(goals):
+    tasks = tuple(TaskSpec(role="agent", goal=title) for title in goals)
+    world = JobWorld(spec(files=(), tasks=tasks, pipeline=EDITS_ONLY))
+    world.imports()
+    while tasks := [task for task in world.waiting() if task.role == "agent"]:
+        for task in tasks:
+            world.answer(task, result=Worked(), changed=["mux.go"])
+    world.ends(JobStatus.SUCCEEDED)
+    status = (
+        JobStatus.PARTIAL if any("status" in fields for fields in goals.values()) else JobStatus.SUCCEEDED
+    )
+    view = JobView(replace(with_goals(world.state, goals), status=status))
+    return BranchInbox("/shop", "main", True, True, [view], follow_goals([view], {}, "main"), {})
+
+
+def caveats(*texts):
+    return {"report": AgentReport(caveats=texts)}
+
+
+def screens(inbox, width=80, height=24):
+    """Return the last screen of a job and that of `status`, and how many lines each leaves to others."""
+    console = Console(file=io.StringIO(), width=width, height=height)
+    ended = last_screen(inbox.views[0], inbox, 0, console)
+    status = status_screen(inbox, 0, width, height - 3, can_review=True)
+    return [([line.plain for line in ended], 2), ([line.plain for line in status], 3)]
+
+
+def test_warnings_come_before_first_caveats_and_conflicts_before_second_caveats():
+    goals = {
+        "cheap": caveats("a1", "a2", "a3"),
+        "dear": caveats("b1", "b2") | {"usd": 2, "conflict": "mux.go"},
+    }
+    goals |= {"fails": FAILED, "fails too": FAILED, "cheats": {"weakened": (SKIPPED,)}}
+    summary = summarize_result(result_of(goals), 0)
+    assert [point.text for point in summary.read_first] == [
+        "too hard",
+        "skipped: test_tax; no reason was given",
+        "too hard",
+        "b1",
+        "a1",
+    ]
+    assert [point.text for point in summary.rest] == [
+        "mux.go: 3 goals edit it; 1 agent resolved a conflict",
+        "b2",
+        "a2",
+        "a3",
+    ]
+
+
+def test_a_result_looks_like_this():
+    goals = {
+        "Allow header on 405": {"usd": 1.05, "conflict": "mux.go"},
+        "Request tracing": caveats("Clients see **route patterns**.", LONG) | {"usd": 0.55},
+    }
+    inbox = result_of(goals)
+    first, second = (goal.goal_id[:6] for goal in inbox.goals)
+    summary = dataclasses.replace(summarize_result(inbox, 0), size=DiffSize(12, 1394, 22), seconds=741)
+    assert [line.plain for line in summary_lines(summary, Text("main"), 80, 9, "convoy status job")] == [
+        "main · 2 of 2 ready · no check · 12 files, +1,394 −22 · $1.60 · 12:21",
+        f"  ✓ Allow header on 405  1 file; 2 turns: conflict in mux.go  $1.05  {first}",
+        f"  ✓ Request tracing      1 file                               $0.55  {second}",
+        "Read first",
+        f"caveat    {second}  Clients see route patterns.",
+        "conflict  mux.go: 2 goals edit it; 1 agent resolved a conflict",
+        f"caveat    {second}  The goal left a detail open, so I chose the behaviour of the",
+        "                  nearest handler, which differs. The goal left a detail open,…",
+        "more      convoy status job",
+    ]
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("title", ["Add paging", "Add paging " * 30, "注文の一覧にページ分けを追加" * 9])
+@pytest.mark.parametrize("last", [{}, FAILED])
+def test_ten_goals_fit_with_the_next_command(title, last):
+    goals = {f"{n} {title}": caveats(LONG, LONG + "2") | {"usd": 1, "conflict": "mux.go"} for n in range(10)}
+    goals[f"9 {title}"] |= last
+    inbox = result_of(goals)
+    for lines, reserved in screens(inbox):
+        assert len(lines) + reserved <= 24, lines
+        assert max(map(cell_len, lines)) <= 80
+        assert all(goal.goal_id[:6] in "".join(lines[1:11]) for goal in inbox.goals), lines
+        assert any(line.startswith("next ") for line in lines)
+    for width in (10, 24, 40):
+        for lines, _ in screens(inbox, width, 40):
+            goal_lines = [line for line in lines if line.startswith(("  ✓", "  ✗"))]
+            assert goal_lines
+            assert width < 24 or max(map(cell_len, goal_lines)) <= width
+
+
+@pytest.mark.extended
+def test_a_hundred_goals_are_grouped_by_state_with_the_dearest_of_each():
+    goals = {f"Goal {n}": {"usd": n / 100} | (FAILED if n < 7 else {}) for n in range(100)}
+    for lines, reserved in screens(result_of(goals)):
+        assert len(lines) + reserved <= 24
+        table = [" ".join(line.split()[:3]) for line in lines if line.startswith(("  ✓", "  ✗"))]
+        assert (table[0], table[-5]) == ("✗ Goal 6", "✓ Goal 99")
+        assert "  ✓ 89 more ready, $45.39" in lines
+
+
+@pytest.fixture
+def jobs(tmp_path, monkeypatch):
+    def edit(task, request, files):
+        return {"old.txt": None, "new.txt": LINES + "more\n"} if request == "move" else {task.goal: request}
+
+    run_checks_on_host(monkeypatch)
+    with goal_jobs(repository(tmp_path / "shop", {"old.txt": LINES.encode()}), edit, "true") as running:
+        yield running
+
+
+def with_every_warning(job):
+    overlaps = tuple(Overlap(path="a", change=1, title="<i>", is_undone=undone) for undone in (True, False))
+    result = Worked(warnings=("SECRET host",), ignored_files=("SECRET.env",), dropped_output=("SECRET/",))
+    blocker = AgentQuestion(number=1, text="SECRET words", is_blocker=True)
+    states = {state.task.goal: state for state in job.tasks.values() if state.unit}
+    goals = {
+        "a": {"weakened": (SKIPPED,), "overlaps": overlaps, "result": result, "conflict": "a"},
+        "b": {"report": AgentReport(caveats=("<b>Guessed</b>",), notes=("Noted",), is_incomplete=True)},
+        "c": FAILED | {"status": TaskStatus.CANCELLED, "queued": True},
+        "d": FAILED | {"conversation": states["d"].conversation.updated(question=blocker)},
+    }
+    job = with_goals(job, goals)
+    tasks = dict(job.tasks.items())
+    for task_id, state in tasks.items():
+        if isinstance(state.result, Checked):
+            tasks[task_id] = replace(state, result=replace(state.result, is_remembered=True))
+    imported = replace(job.imported, skipped=(SkippedFile(path="SECRET.bin", reason="too large"),))
+    return replace(job, tasks=PersistentMap(tasks), imported=imported)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("red_branch", "absent"), [("convoy/red", "withheld"), ("", "red")])
+def test_no_front_end_lacks_a_warning(jobs, monkeypatch, red_branch, absent):
+    ended = jobs.run("a", "b", "c", "d")
+    job = with_every_warning(ended)
+    ((name, ledger),) = jobs.wait(read_inbox(jobs.fleet, jobs.repo)).workspaces.items()
+    published = replace(job.published, withheld=1, red_branch=red_branch)
+    gate = replace(ledger.view.gate, flaky=1)
+    ledger = dataclasses.replace(
+        ledger, view=dataclasses.replace(ledger.view, published=published, gate=gate)
+    )
+    view = with_branch(JobView(job), published, gate)
+    preflight = Checked(passed=False, executed=True, exit_code=1, reason="SECRET output")
+    monkeypatch.setattr(read_first, "preflight_of", lambda _: preflight)
+    monkeypatch.setattr(inboxes, "_read_view", AsyncMock(return_value=JobView(job)))
+    monkeypatch.setattr(inboxes, "_read_workspaces", AsyncMock(return_value={name: ledger}))
+    inbox = jobs.wait(read_inbox(jobs.fleet, jobs.repo))
+
+    # A campaign and a partial drop need other jobs, and reach the front ends in the same list.
+    kinds = set(PointKind) - {absent, PointKind.SILENCED, PointKind.DROPPED}
+    page = Renderer(str, is_read_only=False).page(visit(jobs, ended, result_page.show))
+    pull = WorkspaceReport([job], published, set(job.tasks), gate=gate).sections()
+    status = status_screen(inbox, 0, 10_000, None)
+    assert {name for name, _ in piped_rows(view, 0, inbox)} >= kinds
+    assert {line.plain[:10].strip() for line in status} >= kinds
+    assert set(re.findall(r'<span class="badge">(.*?)</span><a', page)) == kinds
+    assert set(re.findall(r"(?m)^- \*\*(.*?)\*\*", pull["caveats"].lower())) == kinds - {PointKind.REPORT}
+    assert "Noted" in pull["description"]
+
+    assert "SECRET" not in str(pull)
+    assert "<b>" not in page + pull["caveats"]
+    assert pull["caveats"].partition("<details>")[0].count("\n- ") == 5
+    warnings = sum(point.kind.is_warning for point in summarize_job(view, inbox, 0).rest)
+    assert f"More: {warnings} warnings, 1 caveat, " in page
+    console = Console(file=io.StringIO(), width=80, height=24)
+    for lines in (last_screen(view, inbox, 0, console), status_screen(inbox, 0, 80, 21, can_review=True)):
+        assert any(line.plain.startswith(f"more      {warnings} warnings, 1 caveat") for line in lines)
+
+    links = dict(re.findall(r'<span class="badge">(.*?)</span><a href="(.*?)"', html.unescape(page)))
+    goal_id = goal_ids(ended)["b"]
+    assert links["caveat"] == f"?goal={goal_id}#goal-{goal_id}"
+    assert f'<div class="diff" id="{links["conflict"].partition("#")[2]}">' in page
+    opened = Renderer(str, is_read_only=False).page(visit(jobs, ended, result_page.show, goal=goal_id))
+    assert re.findall(r'id="report-(\S*)" open', opened) == [goal_id]
+
+
+@pytest.mark.extended
+def test_a_moved_file_counts_once_and_is_not_new(jobs, monkeypatch):
+    job = jobs.run("move")
+    inbox = jobs.wait(read_inbox(jobs.fleet, jobs.repo))
+    summary = summarize_result(inbox, 0)
+    assert [text for text, _ in summary.verdict[:3]] == ["1 of 1 ready", "check passes", "2 files"]
+    for subject in (inbox, job):
+        size = jobs.wait(diff_size.with_diff_size(jobs.fleet, summary, subject)).size
+        assert size == DiffSize(1, 1, 0, [("old.txt", "new.txt")])
+    view = JobView(with_goals(job, {"move": {"result": Worked(new_files=("new.txt",))}}))
+    rows = dict(job_rows(view, 0, moves=size.moves))
+    assert (rows["changed"], rows["moved"], rows.get("new")) == (
+        "1 file: coder 1",
+        "old.txt to new.txt",
+        None,
+    )
+    monkeypatch.setattr(diff_size, "measure_diff", AsyncMock(side_effect=NotCopied))
+    assert jobs.wait(diff_size.with_diff_size(jobs.fleet, summary, inbox)) is summary, "no fleet is started"
+
+
+@pytest.mark.extended
+def test_a_follow_up_keeps_the_findings_of_earlier_jobs_and_adds_to_the_cost(jobs, monkeypatch):
+    async def read_view(fleet, job, workspace):
+        weakened = () if job.purpose.is_follow_up else (SKIPPED,)
+        return JobView(with_goals(job, {"a": {"usd": 1, "weakened": weakened}}))
+
+    jobs.tell(goal_ids(jobs.run("a"))["a"], "again")
+    monkeypatch.setattr(inboxes, "_read_view", read_view)
+    inbox = jobs.wait(read_inbox(jobs.fleet, jobs.repo))
+    for summary, usd in ((summarize_result(inbox, 0), 2), (summarize_job(inbox.views[1], inbox, 0), 1)):
+        assert (summary.usd, summary.rows[0].usd) == (usd, usd)
+        assert summary.points[0].kind is PointKind.WEAKENED

@@ -9,6 +9,7 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
+from codeconvoy.orchestrator.views.results.read_first import PointKind
 from codeconvoy.orchestrator.views.results.summary import summarize_job
 from codeconvoy.orchestrator.views.titles import job_title, short_goal
 from codeconvoy.schemas.job.cost import shown_cost
@@ -177,7 +178,9 @@ def _goal_report(goal: GoalView) -> GoalReport:
 
 def _warnings(view: JobView, now: int) -> Iterator[str]:
     for point in summarize_job(view, None, now).points:
-        if point.kind.is_warning and not point.kind.is_state:
+        if point.kind is PointKind.WARNING:
+            yield point.text
+        elif point.kind.is_warning and not point.kind.is_state:
             subject = f" by “{short_goal(point.goal.title)}”" if point.goal else ""
             yield f"{point.kind}{subject}: {point.text}"
     if view.job.status is not JobStatus.SUCCEEDED:

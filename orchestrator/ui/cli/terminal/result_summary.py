@@ -10,6 +10,7 @@ from rich.text import Text
 from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH, count_rows, named_row
 from codeconvoy.orchestrator.ui.cli.terminal.goal_table import ID_CHARS, summary_table
+from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.results.read_first import Point, count_points
 from codeconvoy.orchestrator.views.results.summary import Summary
 from codeconvoy.schemas.excerpts import both_ends, without_colours
@@ -50,7 +51,8 @@ def summary_lines(
     verdict = list(verdict_line(summary, subject).wrap(console, width))
     heading = [Text("Read first", "bold")] if summary.points else []
     points = [_wrap_point(point, summary, console) for point in summary.read_first]
-    reports = (row.goal.report for row in summary.rows if row.goal.result.is_pending)
+    settled = (ResultState.APPLIED, ResultState.DROPPED)
+    reports = (row.goal.report for row in summary.rows if row.goal.result not in settled)
     if pictures := sum(len(report.pictures) for report in reports if report):
         notes = [*notes, ("shows", f"{counted(pictures, 'picture')}: convoy board")]
     below = [_wrap(named_row(name, ""), value, console) for name, value in notes]

@@ -81,7 +81,7 @@ def summary_table(summary: Summary, width: int, height: int) -> list[Text]:
     shown = iter(
         _table([row for group in groups.values() for row in group[:share]], width, "", is_live=False)
     )
-    lines = []
+    lines: list[Text] = []
     for label, group in groups.items():
         lines += islice(shown, min(share, len(group)))
         if hidden := group[share:]:

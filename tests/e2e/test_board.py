@@ -591,6 +591,7 @@ def test_pictures_go_from_the_agent_to_the_page_and_from_a_comment_to_the_agent(
     goal = task("Mend the cart", f"RUN echo a > cart; {shoot}; printf '![the cart](/tmp/%s.png)' cart")
     job = place.fleet.ended(place.fleet.submit(place.job(goal)))
     page.goto(f"/results/{job.job_id}")
+    page.locator(".goal-report > summary").click()
     expect(page.get_by_alt_text("cart")).not_to_have_js_property("naturalWidth", 0)
     picture = page.locator("#heading").screenshot(caret="initial")
     press(page, "link", "Comment on “Mend the cart”")

@@ -214,6 +214,10 @@ def list_branch_points(view: JobView) -> Iterator[Point]:
     if (published := job.published) is None:
         return
     gate = view.observed.gate
+    checked = last_check(job)
+    is_mended = (
+        gate and checked and checked.snapshot < published.change and gate.is_green_at(published.change)
+    )
     withheld = counted(published.withheld, "more change")
     if published.red_branch:
         yield Point(PointKind.RED, f"{published.red_branch} has {withheld}, and has not passed the check")
@@ -225,7 +229,7 @@ def list_branch_points(view: JobView) -> Iterator[Point]:
     elif published.is_unchecked and published.commits:
         verdict = "fails" if gate is not None and gate.excused else "has never passed"
         yield Point(PointKind.RED, f"{published.branch} {verdict} the check")
-    elif (checked := last_check(job)) and not checked.passed:
+    elif checked is not None and not checked.passed and not is_mended:
         yield Point(PointKind.RED, "the last check has not passed")
     if published.job_commit != published.commit and not job.has_gate:
         text = f"it ran on commit {published.job_commit[:12]}, and the later ones came after it"

@@ -179,7 +179,10 @@ def summarize(
         points += read_first.list_job_points(view)
     for view in latest:
         points += (*read_first.list_branch_points(view), *read_first.list_check_points(view))
-    verdicts = filter(None, (_judge_check(view, views) for view in latest))
+    verdicts = {verdict for view in latest if (verdict := _judge_check(view, views))}
+    has_landed = any(task.state.changed for goal in kept for task in tasks[goal.goal_id])
+    if not has_landed and not any(goal.result in (ResultState.READY, ResultState.APPLIED) for goal in kept):
+        verdicts &= {CheckVerdict.FAILED}  # a pass would be that of other work
     pending = (task for goal in kept if goal.result.is_pending for task in tasks[goal.goal_id])
     return Summary(
         count=progress(goals),
@@ -202,11 +205,11 @@ def summarize_job(view: JobView, inbox: BranchInbox | None, now: int) -> Summary
     return summary
 
 
-def summarize_result(inbox: BranchInbox, now: int, earlier: Sequence[InboxGoal] = ()) -> Summary:
+def summarize_result(inbox: BranchInbox, now: int, earlier: Sequence[InboxGoal] | None = None) -> Summary:
     """Return the summary of a branch's present result, or of the goals of an `earlier` one."""
-    goals = earlier or inbox.goals
+    goals = inbox.goals if earlier is None else earlier
     job_ids = {job.job_id for goal in goals for job in goal.jobs}
-    if not earlier:
+    if earlier is None:
         job_ids |= {inbox.job.job_id, *(view.job.job_id for view in inbox.open_views)}
     views = [view for view in inbox.views if view.job.job_id in job_ids]
     last_views = {view.job.spec.workspace: view for view in views if view.job.spec}

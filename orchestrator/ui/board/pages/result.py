@@ -138,12 +138,12 @@ async def show(visit: Visit) -> PageView:
         diff = replace(diff, notes=(), extras=())
     continued = continuations([view.job for view in reversed(inbox.views)])
     needs = [await read_attention(visit.fleet, view.job, continued) for view in result.views]
-    summary = summarize_result(inbox, now_ms(), result.goals if result.is_earlier else ())
+    summary = summarize_result(inbox, now_ms(), result.goals if result.is_earlier else None)
     if chosen or since:  # the diff is only a part
         summary = replace(summary, size=DiffSize(0))
     elif files := diff.section.files:
         summary = replace(summary, size=DiffSize(len(files), diff.section.added, diff.section.removed))
-    goals = list(zip(result.goals, summary.rows, strict=False))
+    goals = list(zip(result.goals, summary.rows, strict=True))
     if len(goals) > GOALS_PER_PAGE:
         goals.sort(key=lambda pair: pair[1].urgency)
     opened = visit.given.get("goal", "")

@@ -39,7 +39,9 @@ from codeconvoy.schemas.messages import AgentQuestion
 from codeconvoy.schemas.paid_turns import TurnCosts
 from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.schemas.reports import AgentReport
-from codeconvoy.schemas.results import Checked, Overlap, SkippedFile, Worked
+from codeconvoy.schemas.results import Checked, Overlap, Published, SkippedFile, Worked
+from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.schemas.workspace.state import NEW_GATE
 from tests.support.fakes.host_sandbox import run_checks_on_host
 from tests.support.samples.git_repos import repository
 from tests.support.samples.summaries import last_screen, piped_rows, status_screen
@@ -277,3 +279,23 @@ def test_a_follow_up_keeps_the_findings_of_earlier_jobs_and_adds_to_the_cost(job
     for summary, usd in ((summarize_result(inbox, 0), 2), (summarize_job(inbox.views[1], inbox, 0), 1)):
         assert (summary.usd, summary.rows[0].usd) == (usd, usd)
         assert summary.points[0].kind is PointKind.WEAKENED
+
+
+def test_a_job_without_work_does_not_claim_the_pass_of_others():
+    assert summarize_result(result_of({"fails": FAILED}), 0).check is None
+    assert summarize_result(result_of({"fails": FAILED, "lands": {}}), 0).check is not None
+
+
+@pytest.mark.parametrize(("change", "phrase"), [(1, "check fails"), (2, "check passes")])
+def test_a_failed_check_is_forgotten_once_a_later_change_has_passed(change, phrase):
+    world = JobWorld(spec(pipeline=EDITS_ONLY, check="make test"))
+    world.imports("a.py")
+    world.passes_preflight()
+    world.writes(world.one(EditWork, "a.py"))
+    world.closes()
+    world.answer(world.waiting()[0], result=Checked(passed=False, executed=True, exit_code=1, snapshot=1))
+    published = Published(branch="b", commit="c", base_commit="a", commits=1, change=change)
+    view = with_branch(JobView(world.state), published, replace(NEW_GATE, green=change))
+    summary = summarize_job(view, None, 0)
+    assert summary.check.phrase == phrase
+    assert [point.kind for point in summary.points] == ([PointKind.RED] if change == 1 else [])

@@ -586,6 +586,21 @@ def test_two_jobs_are_reviewed_and_applied_by_keyboard(world, page, project):
     expect(page.locator("#entries .user strong")).to_have_text(["Comment 1", "Comment 2"])
 
 
+def test_ten_goals_leave_room_for_the_files_on_a_laptop_and_a_caveat_leads_to_its_goal(page, place):
+    report = rf"printf '## Caveats\n- {'The goal left a detail open. ' * 9}\n- A second one.\n'"
+    goals = [task(f"Goal {number} " * 9, f"RUN echo a > {number}; {report}") for number in range(10)]
+    job = place.fleet.ended(place.fleet.submit(place.job(*goals)))
+    page.set_viewport_size({"width": 1366, "height": 768})
+    page.goto(f"/results/{job.job_id}")
+    page.locator(".goal-cost").evaluate_all("cells => cells.forEach(cell => cell.textContent = '$10.25')")
+    expect(page.get_by_label("Changed files").get_by_role("link").first).to_be_in_viewport(ratio=1)
+    expect(page.locator("#read-first a:visible")).to_have_count(5)
+    page.locator("#read-first a").nth(1).click()
+    expect(page.locator("#goals li:has([open])")).to_contain_text("Goal 1")
+    expect(page.locator("#diff-title")).to_contain_text("1 file changed")
+    inspect(page, "result-read-first")
+
+
 def test_pictures_go_from_the_agent_to_the_page_and_from_a_comment_to_the_agent(page, place):
     shoot = "chromium --headless --screenshot=/tmp/cart.png 'data:text/html,<h1>Cart'"
     goal = task("Mend the cart", f"RUN echo a > cart; {shoot}; printf '![the cart](/tmp/%s.png)' cart")

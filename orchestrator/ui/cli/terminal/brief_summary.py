@@ -24,12 +24,13 @@ from codeconvoy.schemas.job.state import JobState
 
 _RESERVED_LINES = 2
 """For the offer of a review, and the shell's prompt."""
+_IF_ROOM = ("moved", "merged", "branch", "open")
 _ROUTINE = frozenset(
     (
         *("job", "status", "spent", "problems"),  # the verdict has them
-        *("reason", "answer", "branch", "diff", "open", "tasks"),  # shown in another way
+        *("reason", "answer", "diff", "tasks", *_IF_ROOM),  # shown in another way
         *("refused", "next", "then", "for", "drop"),  # always shown, as the last rows
-        *("changed", "new", "moved", "merged", "sent back", "reviews", "adapted", "prepare", "draft"),
+        *("changed", "new", "sent back", "reviews", "adapted", "prepare", "draft"),
     )
 )
 """The rows of the whole summary that call for no decision. All others are shown as far as they fit."""
@@ -66,7 +67,9 @@ def brief_summary(
     notes += _notable_rows(whole)
     height -= len(last) + _RESERVED_LINES
     spare = height - least_height(result) - (MOST_NOTE_LINES if notes else 0)
-    places = [named_row(name, value) for name, value in whole if name in ("branch", "open")][: max(0, spare)]
+    places = [named_row(name, value) for name, value in whole if name in _IF_ROOM]
+    while places and count_rows(places, width) > spare:
+        places.pop(0)
     more = f"convoy status {view.job.job_id[:SHORT_ID]}" if is_kept else ""  # else nothing shows it later
     head = summary_lines(result, status_text(view), width, height - count_rows(places, width), more, notes)
     return [*head, *answers, *places, *last]

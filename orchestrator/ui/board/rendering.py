@@ -33,8 +33,8 @@ from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.reasons import short_form
-from codeconvoy.schemas.titles import title_of
 from codeconvoy.schemas.reports import as_prose
+from codeconvoy.schemas.titles import title_of
 from codeconvoy.workers.redact import Redact
 
 MAX_RENDERED_CHARS = 20_000

@@ -100,9 +100,14 @@ class WorkspaceReport:
     def _summary(self) -> Summary:
         latest = [with_branch(self._views[-1], self.published, self.gate)]
         summary = summarize(self._goals, self._views, 0, latest=latest)
-        # The forge shows the size and the times, and the description has the agents' other words in full.
-        points = [point for point in summary.points if point.kind is not PointKind.REPORT]
-        return replace(summary, size=DiffSize(0), seconds=0, points=points)
+        points = list(filter(self._is_listed, summary.points))
+        return replace(summary, size=DiffSize(0), seconds=0, points=points)  # the forge shows size and time
+
+    def _is_listed(self, point: Point) -> bool:
+        """Quote only the agents whose work is in the diff. The description has their notes in full."""
+        if point.kind is PointKind.CAVEAT:
+            return point.goal is not None and self._has_landed(point.goal)
+        return point.kind is not PointKind.REPORT
 
     def _read_first(self) -> str:
         summary = self._summary

@@ -101,6 +101,7 @@ def test_a_pull_request_has_the_caveats_that_a_follow_up_has_left():
         for jobs in ([job], [job, later.state])
     )
     assert "- **Caveat** (Coupons): No migration." in before
+    assert "A guess." not in before, "its goal has no work in the diff"
     assert "No migration." not in after
     assert "): *Slow*" in after
 

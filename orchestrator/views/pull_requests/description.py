@@ -215,8 +215,8 @@ class WorkspaceReport:
             else:
                 outcome = "" if self._has_landed(goal) else ": no change"
             cost = dollars(row.usd) if row.usd else ""
-            facts = ", ".join(filter(None, (role, cost, inline(row.turns, _LINE_CHARS))))
-            yield f"- [{' ' if outcome else 'x'}] {_subject_of(goal)} ({facts}){outcome}"
+            line = f"- [{' ' if outcome else 'x'}] {_subject_of(goal)} ({role}){outcome}"
+            yield " · ".join(filter(None, (line, cost, inline(row.turns, _LINE_CHARS))))
 
     def _resolved_issues(self) -> list[int]:
         resolved = set[int]()

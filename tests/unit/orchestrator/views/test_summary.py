@@ -229,6 +229,7 @@ def test_no_front_end_lacks_a_warning(jobs, monkeypatch, red_branch, absent):
     assert set(re.findall(r'<span class="badge">(.*?)</span><a', page)) == kinds
     assert set(re.findall(r"(?m)^- \*\*(.*?)\*\*", pull["caveats"].lower())) == kinds - {PointKind.REPORT}
     assert "Noted" in pull["description"]
+    assert "- [x] a (coder) · 2 turns: conflict in a\n" in pull["goals"]
 
     assert "SECRET" not in str(pull)
     assert "<b>" not in page + pull["caveats"]
@@ -299,3 +300,37 @@ def test_a_failed_check_is_forgotten_once_a_later_change_has_passed(change, phra
     summary = summarize_job(view, None, 0)
     assert summary.check.phrase == phrase
     assert [point.kind for point in summary.points] == ([PointKind.RED] if change == 1 else [])
+
+
+def test_the_last_screen_has_the_rows_that_call_for_a_decision_and_repeats_no_reason():
+    inbox = result_of({"fails": FAILED, "lands": {}})
+    job = inbox.views[0].job
+
+    def read_names(job):
+        lines = last_screen(JobView(job), inbox, 0, Console(file=io.StringIO(), width=80, height=24))
+        return {line.plain[:10].strip() for line in lines}
+
+    assert {"stopped", "branch"} <= read_names(job)
+    assert not {"reason", "limit", "changed"} & read_names(job)
+    late = replace(job, status=JobStatus.TIMED_OUT, closing=job.closing.updated(remarks=("the time is up",)))
+    assert {"reason", "limit"} <= read_names(late)
+
+
+@pytest.mark.parametrize("last", [{}, FAILED])
+def test_status_names_a_job_only_if_it_has_not_succeeded(last):
+    lines = status_screen(result_of({"lands": {}, "last": last}), 0, 80, 21)
+    assert any(line.plain.startswith("job ") for line in lines) == bool(last)
+
+
+def test_a_point_is_listed_once_for_each_goal():
+    summary = summarize_result(result_of({"a": caveats("same", "same"), "b": caveats("same")}), 0)
+    assert [point.goal.title for point in summary.points] == ["a", "b"]
+    assert read_first.rank_points([*summary.points, *summary.points]) == summary.points
+
+
+@pytest.mark.extended
+def test_the_link_to_a_goal_opens_the_page_that_has_it(jobs, monkeypatch):
+    monkeypatch.setattr(result_page, "GOALS_PER_PAGE", 1)
+    job = jobs.run("a", "b")
+    values = visit(jobs, job, result_page.show, goal=goal_ids(job)["b"]).values
+    assert [goal.title for goal, _ in values["goals"]] == ["b"]

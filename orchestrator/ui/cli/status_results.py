@@ -62,7 +62,7 @@ def show_results(*, has_workers: bool) -> str:
 
 async def _read_summary(fleet: Fleet, inbox: BranchInbox) -> Summary:
     summary = summarize_result(inbox, now_ms())
-    if not inbox.to_apply:
+    if not inbox.to_apply or inbox.part_with(inbox.result_job) is not inbox:  # no one diff has all goals
         return summary
     from codeconvoy.orchestrator.views.results.diff_size import with_diff_size  # slow to import
 

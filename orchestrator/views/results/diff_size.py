@@ -27,7 +27,8 @@ async def with_diff_size(fleet: Fleet, summary: Summary, subject: BranchInbox | 
     with suppress(TimeoutError, ConvoyError, RedisError, NotCopied):
         async with asyncio.timeout(WAIT_SECONDS):
             if isinstance(subject, BranchInbox):
-                parts = [part.changes for part in (await whole_result_of(fleet, subject)).parts]
+                whole = await whole_result_of(fleet, subject, subject.result_job)
+                parts = [part.changes for part in whole.parts]
             else:
                 parts = [await read_job_changes(fleet, subject)]
             return replace(summary, size=await measure_diff(fleet, parts))

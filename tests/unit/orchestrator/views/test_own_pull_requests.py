@@ -9,7 +9,6 @@ from codeconvoy.orchestrator.actions.applying.record_refusal import after_refusa
 from codeconvoy.orchestrator.actions.applying.selection import apply_together, prepare_wanted
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.orchestrator.views.jobs.as_json import inbox_json
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
@@ -19,6 +18,7 @@ from codeconvoy.schemas.job_facts import JobAdmitted
 from codeconvoy.schemas.job_spec import GroupSpec, PullRequestSpec
 from codeconvoy.schemas.ticket_records import TicketIssue
 from tests.support.samples.git_repos import commit, git, repository
+from tests.support.samples.summaries import status_screen
 from tests.support.servers.github_stub import github_stub
 from tests.support.worlds.daily_jobs import daily_jobs, texts_of
 
@@ -85,7 +85,7 @@ def test_each_screen_leaves_it_out_and_says_how_to_name_it(jobs, tmp_path, is_ti
     assert "“theirs”" in note
     assert note.endswith(f"convoy apply {proposed.job_id[:8]}")
     assert inbox.next_step.command == "convoy apply"
-    assert note in "".join(line.plain for line in inbox_lines(inbox, 0, 200, 50, can_review=False))
+    assert note in "".join(line.plain for line in status_screen(inbox, 0, 200, 50))
     assert inbox_json(inbox)["left_out"] == note
     assert ToolResults(str).jobs([], [], 0, inbox)["data"]["result"]["left_out"] == note
     diff = jobs.wait(read_diff(fleet, None, jobs.repo))

@@ -94,7 +94,9 @@ def test_the_result_names_the_branch_that_has_the_ready_goal():
     ready, working = inbox.history
     earlier = replace(ready, workspace="t2", jobs=[started("Add paging")[0].state])
     workspaces = {
-        name: SimpleNamespace(view=SimpleNamespace(base=SimpleNamespace(branch=f"convoy/{name}")))
+        name: SimpleNamespace(
+            view=SimpleNamespace(base=SimpleNamespace(branch=f"convoy/{name}"), published=None)
+        )
         for name in ("t2", "t3")
     }
     inbox = replace(inbox, history=[earlier, working], workspaces=workspaces)

@@ -35,9 +35,9 @@ def closed_parent(path: Path) -> Path | None:
 def open_up(paths: list[Path]) -> None:
     """Make the paths reachable for everybody, in this mount namespace."""
     held = {path: os.open(path, os.O_PATH) for path in paths if closed_parent(path)}
+    for closed in {closed_parent(path) for path in held}:
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", str(closed)], check=True)
     for path, descriptor in held.items():
-        if closed := closed_parent(path):
-            subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", str(closed)], check=True)
         path.mkdir(parents=True, exist_ok=True)
         bind = ["mount", "--no-canonicalize", "--rbind", f"/proc/self/fd/{descriptor}", str(path)]
         subprocess.run(bind, check=True, pass_fds=(descriptor,))

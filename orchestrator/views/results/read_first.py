@@ -125,6 +125,9 @@ def list_goal_points(goal: GoalView) -> Iterator[Point]:
     states = [task.state for task in goal.authors]
     for state in states:
         yield from _list_task_points(state, goal)
+    if goal.result in (ResultState.NEEDS_YOU, ResultState.CONFLICTS) and not goal.blocker:
+        questions = (state.open_question.text for state in states if state.open_question)
+        yield Point(PointKind.BLOCKED, next(questions, goal.phrase), goal, public_text=goal.phrase)
     if goal.result is ResultState.STOPPED and not goal.blocker:
         units = (task.job.units[task.state.unit] for task in goal.authors)
         reasons = (unit.reason for unit in units if unit.reason and goal.state is GoalState.FAILED)

@@ -42,6 +42,8 @@ _WIDTH_FOR_IDS = 30
 _WIDTH_FOR_ROLES = 100
 _MAX_ROLE_WIDTH = 16
 _MAX_PADDED_PHRASE = 100
+_MAX_TITLE_WIDTH = 80
+"""One long title would move the other columns far from all short ones."""
 _GROUPED_LINES = 10
 _GAP = "  "
 
@@ -118,7 +120,7 @@ def _table(rows: Sequence[GoalRow], width: int, chosen: str, is_live: bool) -> l
     room = width - len("  ● ") - len(_GAP) - sum(len(_GAP) + column for column in others if column)
     longest_phrase = room if is_live else max(map(cell_len, phrases))
     least_title = room * 9 // 20 if is_live else room * 2 // 5
-    title_width = min(max(map(cell_len, titles)), max(least_title, room - longest_phrase))
+    title_width = min(max(map(cell_len, titles)), max(least_title, room - longest_phrase), _MAX_TITLE_WIDTH)
     phrase_width = min(longest_phrase, room - title_width)
     padded_width = phrase_width
     if not is_live and phrase_width > _MAX_PADDED_PHRASE:  # as in a file: a long phrase widens only its row

@@ -28,7 +28,7 @@ _IF_ROOM = ("moved", "merged", "branch", "open")
 _ROUTINE = frozenset(
     (
         *("job", "status", "spent", "problems"),  # the verdict has them
-        *("reason", "answer", "diff", "tasks", *_IF_ROOM),  # shown in another way
+        *("reason", "answer", "question", "diff", "tasks", *_IF_ROOM),  # shown in another way
         *("refused", "next", "then", "for", "drop"),  # always shown, as the last rows
         *("changed", "new", "sent back", "reviews", "adapted", "prepare", "draft"),
     )
@@ -77,9 +77,8 @@ def brief_summary(
 
 def _reason(job: JobState, goals: Sequence[GoalView]) -> str:
     """Return why a job has ended, unless that only repeats the points on its goals."""
-    is_listed = [
-        goal.result is ResultState.STOPPED or goal.blocker for goal in goals if not goal.state.is_done
-    ]
+    listed = (ResultState.STOPPED, ResultState.NEEDS_YOU)
+    is_listed = [goal.result in listed for goal in goals if not goal.state.is_done]
     if is_listed and all(is_listed) and job.closing.remarks == ():
         return ""
     return plain(reason_of(job, count=""))

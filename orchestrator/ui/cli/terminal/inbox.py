@@ -10,7 +10,7 @@ from rich.text import Text
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, clock, counted
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line
 from codeconvoy.orchestrator.ui.cli.terminal.cells import count_rows, fitted, named_row, one_line
-from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_of_question, requests_of
+from codeconvoy.orchestrator.ui.cli.terminal.open_requests import Request, request_of_question, requests_of
 from codeconvoy.orchestrator.ui.cli.terminal.result_summary import REVIEW_COMMAND, least_height, summary_lines
 from codeconvoy.orchestrator.views.jobs.cost import spending
 from codeconvoy.orchestrator.views.jobs.goals import ResultState
@@ -36,12 +36,16 @@ def inbox_lines(
     summary = replace(
         summary, rows=[row for row in summary.rows if row.goal.result is not ResultState.DROPPED]
     )
-    below = [Text(line) for request in _requests(inbox) for line in request.splitlines()]
     rows = [named_row(name, value) for name, value in _rows(inbox, now)]
     can_review = can_review and bool(inbox.kept_goals)
     if can_review and not summary.rest:  # else the count of the rest names that command
         rows.append(named_row("review", REVIEW_COMMAND))
-    room = sys.maxsize if height is None else height - count_rows((*below, *rows), width)
+    room = sys.maxsize if height is None else height - count_rows(rows, width)
+    requests = list(_requests(inbox))
+    below = _whole_lines(requests)
+    if count_rows(below, width) > room - least_height(summary):  # "Read first" begins each question
+        below = _whole_lines([request for request in requests if not request.is_question])
+    room -= count_rows(below, width)
     if (branches := ", ".join(inbox.holding_branches)) and room > least_height(summary):
         below.append(named_row("branch", one_line(branches)))
         room -= 1
@@ -50,13 +54,17 @@ def inbox_lines(
     return [*head, *below, *rows]
 
 
-def _requests(inbox: BranchInbox) -> Iterator[str]:
+def _whole_lines(requests: Sequence[Request]) -> list[Text]:
+    return [Text(line) for request in requests for line in str(request).splitlines()]
+
+
+def _requests(inbox: BranchInbox) -> Iterator[Request]:
     for view in inbox.open_views:
-        yield from (str(request) for request in requests_of(view) if not request.is_blocker)
+        yield from (request for request in requests_of(view) if not request.is_blocker)
     for goal in inbox.goals:
         if goal.state is ResultState.NEEDS_YOU and goal.job.ended and not goal.view.blocker:
             asking = (task.state for task in goal.view.authors if task.state.open_question)
-            yield from (str(request_of_question(state)) for state in asking)
+            yield from map(request_of_question, asking)
 
 
 def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:

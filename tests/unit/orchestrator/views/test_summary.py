@@ -56,7 +56,7 @@ LINES = "".join(f"line {number}\n" for number in range(30))
 
 
 def with_goals(job, changes):
-    """Return a job whose goals have other fields, by title. `report`, `usd` and `conflict` are special."""
+    """Return a job whose goals have other fields, by title. Four of the keys are no fields."""
     tasks = dict(job.tasks.items())
     units = dict(job.units.items())
     for task_id, state in tasks.items():
@@ -65,6 +65,8 @@ def with_goals(job, changes):
         turns = state.paid_turns.updated(costs=TurnCosts(calls={"first": round(fields.pop("usd", 0) * NANO)}))
         if path := fields.pop("conflict", ""):
             turns = turns.updated(counts={"first": 1, "conflict": 1}, conflicts=(path,))
+        if question := fields.pop("question", None):
+            fields["conversation"] = state.conversation.updated(question=question)
         task = replace(state.task, work=replace(state.task.work, report=fields.pop("report", None)))
         tasks[task_id] = replace(state, task=task, paid_turns=turns, **fields)
         if "status" in fields:
@@ -161,6 +163,16 @@ def test_ten_goals_fit_with_the_next_command(title, last):
             assert width < 24 or max(map(cell_len, goal_lines)) <= width
 
 
+@pytest.mark.parametrize(("details", "is_whole"), [("", True), (f"\n\n{LONG}" * 6, False)])
+def test_a_question_is_read_first_and_does_not_push_the_verdict_away(details, is_whole):
+    asks = FAILED | {"question": AgentQuestion(number=1, text=f"Sort them last?{details}")}
+    for lines, reserved in screens(result_of({"lands": caveats(LONG), "asks": asks})):
+        assert sum(-(-len(line) // 80) for line in lines) + reserved <= 24, lines
+        assert re.match(r"blocked +\w{6}  Sort them last\?", lines[lines.index("Read first") + 1])
+        assert any(line.startswith("next      convoy answer") for line in lines)
+    assert ("The agent of “asks” asks" in lines) == is_whole
+
+
 @pytest.mark.extended
 def test_a_hundred_goals_are_grouped_by_state_with_the_dearest_of_each():
     goals = {f"Goal {n}": {"usd": n / 100} | (FAILED if n < 7 else {}) for n in range(100)}
@@ -185,12 +197,11 @@ def with_every_warning(job):
     overlaps = tuple(Overlap(path="a", change=1, title="<i>", is_undone=undone) for undone in (True, False))
     result = Worked(warnings=("SECRET host",), ignored_files=("SECRET.env",), dropped_output=("SECRET/",))
     blocker = AgentQuestion(number=1, text="SECRET words", is_blocker=True)
-    states = {state.task.goal: state for state in job.tasks.values() if state.unit}
     goals = {
         "a": {"weakened": (SKIPPED,), "overlaps": overlaps, "result": result, "conflict": "a"},
         "b": {"report": AgentReport(caveats=("<b>Guessed</b>",), notes=("Noted",), is_incomplete=True)},
         "c": FAILED | {"status": TaskStatus.CANCELLED, "queued": True},
-        "d": FAILED | {"conversation": states["d"].conversation.updated(question=blocker)},
+        "d": FAILED | {"question": blocker},
     }
     job = with_goals(job, goals)
     tasks = dict(job.tasks.items())

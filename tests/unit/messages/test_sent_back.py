@@ -308,6 +308,13 @@ def test_the_new_files_of_others_are_named_first(drafted, known):
     assert "new: src/0002_timeout.py, assets/" in told
 
 
+def test_an_agent_that_has_edited_nothing_yet_learns_what_has_landed_since(author):
+    author.agent.interrupt_round(lambda root: None)
+    author.land_in_core()
+    told, _ = author.resume()
+    assert "- Raise the limit" in told
+
+
 def test_a_change_is_listed_with_its_purpose_and_its_code_first(drafted):
     files = {"CHANGES.md": b"", "tests/test_a.py": b"", "z.py": b""}
     drafted.agent.world.edit(files, summary="Add z", message="Add z\n\nScripts need\nZ now. It is small.")

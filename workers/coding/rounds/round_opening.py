@@ -119,6 +119,8 @@ class RoundOpening:
         if is_sent_back and not is_committed:
             # A file that it has never read may have broken the check, so all changes are listed.
             self.sent_back_with = await self._read_unknown(draft.start)
+        elif not draft.edits:  # it has asked before its first edit, and what it has searched is no read
+            outdating += await self._read_unknown(draft.snapshot)
         listed = {change.number: change for change in (*outdating, *self.sent_back_with)}
         if self._task.terms.consistency is not Consistency.STRONG:
             listed = {change.number: change for change in self._state.others.select_unknown(listed.values())}

@@ -7,6 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
+from posixpath import basename
 from typing import NamedTuple
 
 import msgspec
@@ -251,8 +252,8 @@ def _make_row(goal: GoalView, tasks: Sequence[TaskView]) -> GoalRow:
     turns = sum((Counter(task.state.paid_turns.counts) for task in tasks), Counter[str]())
     reasons = {reason: words for reason, words in _FURTHER_TURNS.items() if turns[reason]}
     count = turns.total() - turns[TurnReason.HELPER]
-    if paths := list(dict.fromkeys(path for task in tasks for path in task.state.paid_turns.conflicts)):
-        reasons[TurnReason.CONFLICT] = f"conflict in {first_names(paths, _PATHS_SHOWN)}"
+    if paths := [basename(path) for task in tasks for path in task.state.paid_turns.conflicts]:
+        reasons[TurnReason.CONFLICT] = f"conflict in {first_names([*dict.fromkeys(paths)], _PATHS_SHOWN)}"
     described = f"{count} turns: {', '.join(reasons.values())}" if reasons and count > 1 else ""
     return GoalRow(goal, detail, sum(task.usd for task in tasks), described)
 

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Sequence
 from itertools import islice
+from statistics import median_low
 
 from rich.cells import cell_len
 from rich.text import Text
@@ -118,22 +119,24 @@ def _table(rows: Sequence[GoalRow], width: int, chosen: str, is_live: bool) -> l
     id_width = ID_CHARS if width >= _WIDTH_FOR_IDS else 0
     others = (role_width, cost_width, id_width)
     room = width - len("  ● ") - len(_GAP) - sum(len(_GAP) + column for column in others if column)
-    longest_phrase = room if is_live else max(map(cell_len, phrases))
     least_title = room * 9 // 20 if is_live else room * 2 // 5
-    title_width = min(max(map(cell_len, titles)), max(least_title, room - longest_phrase), _MAX_TITLE_WIDTH)
-    phrase_width = min(longest_phrase, room - title_width)
-    padded_width = phrase_width
-    if not is_live and phrase_width > _MAX_PADDED_PHRASE:  # as in a file: a long phrase widens only its row
-        padded_width = max((size for size in map(cell_len, phrases) if size <= _MAX_PADDED_PHRASE), default=0)
+    usual_phrase = room if is_live else median_low(map(cell_len, phrases))
+    title_width = min(max(map(cell_len, titles)), max(least_title, room - usual_phrase), _MAX_TITLE_WIDTH)
+    # In a file, a very long phrase widens only its own row.
+    padded = (size for size in map(cell_len, phrases) if size <= _MAX_PADDED_PHRASE)
+    both_width = room if is_live else min(room, title_width + max(padded, default=0))
     lines = []
     for goal, title, role, phrase, cost in zip(
         goals, fitted_distinctly(titles, title_width), roles, phrases, costs, strict=True
     ):
         mark, style = _mark_of(goal)
+        # An unusually long phrase shortens only the title of its own goal.
+        own_width = min(title_width, max(least_title, room - cell_len(phrase)))
+        phrase_width = min(room - own_width, max(both_width - own_width, cell_len(phrase)))
         cells = (
-            (title, title_width, ""),
+            (title, own_width, ""),
             (role, role_width, "dim"),
-            (phrase, min(phrase_width, max(padded_width, cell_len(phrase))), style),
+            (phrase, phrase_width, style),
             (cost.rjust(cost_width), cost_width, ""),
             (goal.goal_id[:ID_CHARS], id_width, "dim"),
         )

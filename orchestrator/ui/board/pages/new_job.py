@@ -29,7 +29,7 @@ from codeconvoy.workers.git.remotes import without_login
 from codeconvoy.workers.project_settings.defaults import JobDefaults
 
 _SEPARATOR = re.compile(r"^---[ \t]*$", re.MULTILINE)
-_MARKDOWN = re.compile(r"\A\s*(?:---|#+ )|```")
+_MARKDOWN = re.compile(r"\A\s*(?:---\n[\w-]+:|#+ )|```")
 """Front matter, a heading or a block of code. In such a text, `---` is a part of the goal."""
 
 

@@ -18,7 +18,7 @@ class Script(str):
 class Meeting:
     """Each step maps paths to texts, or to None for a deletion. The last one is the agent's."""
 
-    def __init__(self, base, *steps, has_notice=False):
+    def __init__(self, base, *steps, has_notice=False, own_sides=frozenset()):
         self._contents = {}
         self.files = dict(base)
         *theirs, mine = (HistoryStep(number, self._apply(step)) for number, step in enumerate(steps, 1))
@@ -28,6 +28,7 @@ class Meeting:
             trace_files(theirs, self._contents),
             self._contents,
             notices=notices if has_notice else set(),
+            own_sides=own_sides,
             paths={number: {file.path for file in files} for number, files in theirs},
         )
         work = follow_authors(work)

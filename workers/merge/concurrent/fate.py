@@ -114,7 +114,7 @@ def _weigh(evidence: LineEvidence, everywhere: Balance, own_sides: Set[bytes]) -
         return Fate.ADAPTED
     if is_credible and evidence.keeps_most:
         return Fate.ADAPTED if is_only_edited(evidence) else Fate.DOUBTFUL
-    if is_addition_lost(evidence, everywhere):
+    if is_addition_lost(evidence, everywhere, own_sides):
         return Fate.REPLACED if has_only_new_values(evidence, own_sides) else Fate.GONE
     return Fate.DOUBTFUL
 

@@ -29,15 +29,18 @@ def is_removal_undone(evidence: LineEvidence, everywhere: Balance) -> bool:
     return 2 * len(returned) > len(removed)
 
 
-def is_addition_lost(evidence: LineEvidence, everywhere: Balance) -> bool:
-    """Return whether most lines that a change has written are in no file, not even in other words."""
+def is_addition_lost(evidence: LineEvidence, everywhere: Balance, own_sides: Set[bytes]) -> bool:
+    """Return whether most lines that a change has written are in no file, not even in other words.
+
+    The agent wrote its side of a conflict before it saw the change. So `f(a, tax=0)` from that side is no
+    rewording of their `f(a, fee=0)`, and replaces a line only if it has all of that line's new words.
+    """
     written = [line for line in evidence.written if has_word(evidence.lines[line])]
     missing = (evidence.theirs.added.keys() & everywhere.removed.keys()) - evidence.carried
     shares = _measure_remains(evidence)
-    lost = [
-        line for line, share in shares.items() if share < 1 / 2 and evidence.lines[line].strip() in missing
-    ]
-    return 2 * len(lost) > len(written)
+    reworded = _measure_remains(evidence, own_sides) if own_sides else shares
+    lost = [line for line, share in shares.items() if share < 1 and reworded[line] < 1 / 2]
+    return 2 * sum(1 for line in lost if evidence.lines[line].strip() in missing) > len(written)
 
 
 def is_only_edited(evidence: LineEvidence) -> bool:
@@ -68,15 +71,16 @@ def _has_dropped_words(evidence: LineEvidence) -> bool:
     return all(any(old <= new for new in mine) for old in older)
 
 
-def _measure_remains(evidence: LineEvidence) -> Mapping[int, float]:
+def _measure_remains(evidence: LineEvidence, ignored: Set[bytes] = frozenset()) -> Mapping[int, float]:
     """Return the share of each unexplained line's new words that the agent has, by the line's number."""
     if not evidence.unexplained:
         return {}
     older = set(_WORD.findall(evidence.change.before))
     gained = _count_words(evidence.theirs.added.elements()) - _count_words(evidence.theirs.removed.elements())
     code = Balance([_drop_comments(evidence.change)]).added
-    in_code = _count_words(Balance(map(_drop_comments, (evidence.edited, *evidence.targets))).added)
-    in_text = _count_words(evidence.mine.added)
+    own_code = Balance(map(_drop_comments, (evidence.edited, *evidence.targets))).added
+    in_code = _count_words(own_code.keys() - ignored)
+    in_text = _count_words(evidence.mine.added.keys() - ignored)
     shares = {}
     for line in evidence.unexplained:
         text = evidence.lines[line].strip()

@@ -181,3 +181,17 @@ LINES = "".join(f"step({number})\n" for number in range(6))
 )
 def test_a_change_of_a_whole_file_is_gone_only_if_the_old_state_is_back(theirs, mine, expected):
     assert Meeting({"a": LINES}, theirs, mine, has_notice=True).is_altered is expected
+
+
+@pytest.mark.parametrize(
+    ("resolved", "is_altered"),
+    [
+        ("def total(p, tax=0):\n  return sum(p) + tax\n", True),
+        ("def total(p, tax=0, fee=0):\n  return sum(p) + tax - fee\n", False),
+    ],
+)
+def test_an_agent_that_keeps_only_its_side_of_a_conflict_has_not_reworded_theirs(resolved, is_altered):
+    base = {"a.py": "def total(p):\n  return sum(p)\n"}
+    theirs = {"a.py": "def total(p, fee=0):\n  return sum(p) - fee\n"}
+    own = {b"def total(p, tax=0):", b"return sum(p) + tax"}
+    assert Meeting(base, theirs, {"a.py": resolved}, has_notice=True, own_sides=own).is_altered == is_altered

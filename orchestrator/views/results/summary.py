@@ -130,6 +130,9 @@ class Summary:
         groups: dict[str, list[GoalRow]] = {}
         for row in sorted(self.rows, key=lambda row: row.urgency):
             groups.setdefault(row.goal.label, []).append(row)
+        warned = {point.goal.goal_id for point in self.points if point.goal and point.kind.is_warning}
+        for rows in groups.values():  # a front end may show only the first rows of a group
+            rows.sort(key=lambda row: row.goal.goal_id not in warned)
         return groups
 
     @property

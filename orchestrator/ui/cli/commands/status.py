@@ -134,7 +134,7 @@ def _show_named(name: str, output: Output, *, is_review: bool) -> None:
 
 def _review(output: Output, *, has_jobs: bool) -> None:
     if not has_live_view(output):
-        raise BadInput("--review", "it needs a terminal", "Use `convoy diff`, `undo`, `tell` and `apply`")
+        raise BadInput("--review", "it needs a terminal", "`convoy status | less` has all caveats")
     if not has_jobs:
         raise BadInput("--review", "there is no job yet", "`convoy run` starts one")
     from codeconvoy.orchestrator.ui.cli.reviewing import review  # slow to import

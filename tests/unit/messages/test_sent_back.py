@@ -235,6 +235,17 @@ def test_undone_work(author, message):
 
 
 @pytest.mark.extended
+def test_an_agent_that_ignores_the_question_is_listed_although_its_lines_look_alike(tmp_path):
+    agent = Agent(tmp_path, {"a.py": b"def total(p):\n  return sum(p)\n"})
+    agent.task = replace(agent.task, path="", work=EditWork(), terms=Terms())
+    mine = b"def total(p, tax=0):\n  return sum(p) + tax\n"
+    editing = agent.begin(lambda root: (root / "a.py").write_bytes(mine))
+    agent.world.edit({"a.py": b"def total(p, fee=0):\n  return sum(p) - fee\n"})
+    follow(editing)
+    proposed = asyncio.run(editing.complete(None))
+    assert [(one.path, one.is_undone) for one in proposed.result.overlaps] == [("a.py", True)]
+
+
 def test_a_draft_stores_a_question_without_its_attachment(author):
     editing = author.agent.begin(author.edit)
     author.land("timeout")

@@ -12,7 +12,7 @@ import msgspec
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.proposals import BRANCH_CHANGE, UNKNOWN_START, Notice, Proposed, StoredResult
+from codeconvoy.schemas.proposals import BRANCH_CHANGE, UNKNOWN_START, Edit, Notice, Proposed, StoredResult
 from codeconvoy.schemas.results import Overlap, Worked
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.landing import Changed
@@ -21,6 +21,7 @@ from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.wording.undo_notice import UndoNotice, write_notice
 from codeconvoy.workers.git.commit_text import subject_from
+from codeconvoy.workers.merge.concurrent.balance import strip_lines
 from codeconvoy.workers.merge.concurrent.fate import Fate, trace_changes
 from codeconvoy.workers.merge.concurrent.restoration import Undoing, list_undoings, restore
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, make_notice
@@ -94,6 +95,8 @@ class OthersWork:
         if not (stored.is_unjudged and stored.objection):
             self._notices = set(draft.notices)
         self._known_changes = set(draft.known_changes)
+        if stored.objection:
+            self._note_own_sides(draft.edits, draft.notices)
         if stored.session is not None and draft.began != UNKNOWN_START:  # older ones include its own edits
             self.known = {file.path: file.content for file in stored.session.known}
         if isinstance(draft.result, Worked) and not has_landed:
@@ -175,6 +178,14 @@ class OthersWork:
         """Write the restored files to the checkout, for a turn that begins with the notice."""
         await asyncio.to_thread(self._checkout.write_edits, reconciled.writes)
         self._notices |= notices_of(reconciled.restored)
+        self._note_own_sides(reconciled.collected.edits, notices_of(reconciled.questions))
+
+    def _note_own_sides(self, edits: Iterable[Edit | FileChange], asked: Iterable[Notice]) -> None:
+        """Remember the lines that the agent has written before it was asked for the work of others."""
+        paths = {notice.path for notice in asked}
+        for edit in edits:
+            if edit.path in paths:
+                self.own_sides.update(strip_lines(edit.content or b""))
 
     def record(self, proposed: Proposed, reconciled: Reconciled) -> Proposed:
         """Add to a proposal or draft where its work began, and how it has met the work of others.

@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.actions.publishing.publish import (
 from codeconvoy.orchestrator.client.options import pull_request_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.groups.group import TargetRow, view_group
-from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.views.lookup import find_job, require_started_job
 from codeconvoy.orchestrator.views.pull_requests.pull_status import read_group_pulls
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -49,6 +49,7 @@ async def read_target_diffs(
 
 async def publish_named(fleet: Fleet, wanted: str | None, options: JobOptions) -> PublishOutcome:
     """Publish a job with these options of its pull request."""
+    await require_started_job(fleet.jobs(), wanted)
     job = await find_job(fleet.jobs(), wanted)
     return await publish_work_of(fleet, job, pull_request_of(await known_pull_request(fleet, job), options))
 

@@ -36,9 +36,11 @@ from codeconvoy.orchestrator.views.lookup import (
     default_recipient,
     find_job,
     find_job_or_task,
+    is_ticket,
     latest_retry,
     latest_task,
     related_jobs,
+    require_started_job,
 )
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.orchestrator.views.results.remote_results import fetch_quietly
@@ -92,6 +94,7 @@ class Steering:
         limits: JobOptions | None = None,
     ) -> Continuation:
         """Continue a job or a task, from the edits that the user has made in the worktrees of `open`."""
+        await require_started_job(self.fleet.jobs(), wanted)
         if limits:
             check_new_limits(await self._latest_job(wanted), limits)
         continuation = with_new_limits(await self._retry(wanted, budget, rules), limits)
@@ -147,12 +150,12 @@ class Steering:
 
     async def update(self, wanted: str | None, here: Path, budget: float | None = None) -> Continuation:
         """Bring a result up to the tip of its branch; by default, that of the branch checked out `here`."""
-        if wanted is not None:
-            job, _ = await find_job_or_task(self.fleet.jobs(), wanted)
-        elif (inbox := await read_inbox(self.fleet, here)) is not None:
+        inbox = await read_inbox(self.fleet, here) if wanted is None else None
+        if inbox is not None and not is_ticket(inbox.job_to_update):
             job = inbox.job_to_update
         else:
-            job = await find_job(self.fleet.jobs(), None)
+            await require_started_job(self.fleet.jobs(), wanted)
+            job, _ = await find_job_or_task(self.fleet.jobs(), wanted)
         if job.spec is not None:  # only the host shows whether a successor is needed
             await self._git_wait().await_host(job.spec.repository)
             if find_clone(job.spec.repository):  # whether the user has to pull depends on the remote's tip
@@ -240,6 +243,7 @@ class Steering:
     ) -> Continuation:
         """Send a rule to a job, or a message to a task with the keywords of `continuing.tell.tell`."""
         fleet = self.fleet
+        await require_started_job(fleet.jobs(), wanted)
         if wanted is None:
             wanted = await default_recipient(fleet.jobs(), text, is_answer=is_answer)
         limits = limits or {}
@@ -288,6 +292,7 @@ class Steering:
         self, wanted: str | None, reason: str, *, waits: bool
     ) -> tuple[JobState | Stopped, bool]:
         """Do what `cancel` does. Also return whether that has ended an upkeep, or dropped a target."""
+        await require_started_job(self.fleet.jobs(), wanted)
         job, state = await find_job_or_task(self.fleet.jobs(), wanted)
         if state is not None:
             return await cancel_task(self.fleet, state.task.task_id, reason, waits=waits), False
@@ -329,6 +334,7 @@ class Steering:
     async def undo(
         self, wanted: str | None, paths: Sequence[str] = (), *, keeps_drop: bool = False
     ) -> Undone:
+        await require_started_job(self.fleet.jobs(), wanted)
         job, state = await find_job_or_task(self.fleet.jobs(), wanted)
         if job.ends_as is not None and not job.ended:
             job = await self.wait_for_end(job.job_id)

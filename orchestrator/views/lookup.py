@@ -73,6 +73,8 @@ async def find_task(
         if is_goal_id:
             return latest_tasks(known)[state.task.task_id]
         return job, state
+    if default is not ANY_GOAL:  # the other defaults are those of commands that change the task
+        await require_started_job(projection, None)
     jobs = await default_jobs(projection)
     latest = latest_tasks(jobs)
     for job in jobs:
@@ -282,11 +284,23 @@ async def find_job_or_task(
     return await find_job(projection, wanted), None
 
 
+def is_ticket(job: JobState) -> bool:
+    """Return whether a job works on a labelled issue, or on the pull request of one."""
+    return job.spec is not None and job.spec.issue is not None
+
+
+async def require_started_job(projection: Jobs, wanted: str | None) -> None:
+    """Refuse a command that changes something if it has no id, and would act on a ticket."""
+    if wanted is None and is_ticket(job := await find_job(projection, None)):
+        remedy = f"To act on the latest ticket, give its id: {job.job_id[:SHORT_ID]}. `convoy jobs` lists all"
+        raise BadInput("job", "you have started no job, and a ticket has to be named", remedy)
+
+
 async def default_jobs(projection: Jobs) -> Sequence[JobState]:
     """Return the jobs that a command without an id may mean, the latest first.
 
     Those are the user's jobs for the branch of the working directory, or else their latest. In a
-    `meant_clone`, it is never one of another repository.
+    `meant_clone`, it is never one of another repository. Tickets count only if the user has no other job.
 
     Raises:
         BadInput: the user has no job yet, or all jobs for the branch are somebody else's.
@@ -306,6 +320,8 @@ async def default_jobs(projection: Jobs) -> Sequence[JobState]:
 
     here = USER_DIRECTORY.get() or Path.cwd()
     jobs = await jobs_in_view(projection, here)
+    if own_jobs(started := [job for job in jobs if not is_ticket(job)], owner):
+        jobs = started
     on_branch = await asyncio.to_thread(jobs_of_current_branch, jobs, here)
     if own := own_jobs(on_branch, owner):
         return [job for job in own if job.setup is None] or own  # found settings hide no result

@@ -24,6 +24,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.views.history.branches import change_on_branch
 from codeconvoy.orchestrator.views.history.history import causes_of
+from codeconvoy.orchestrator.views.lookup import is_ticket
 from codeconvoy.schemas.attachments import Upload, without_contents
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
@@ -130,9 +131,10 @@ async def find_workspace(fleet: Fleet, wanted: str | None) -> str:
             continue
         job = await fleet.jobs().job(job_id) if job_id in candidates else None
         if job is not None and job.spec is not None and job.change and job.spec.workspace in urls:
-            if wanted is None:
+            if wanted is not None:
+                workspaces.setdefault(urls[job.spec.workspace], job.spec.workspace)
+            elif not is_ticket(job):
                 return job.spec.workspace
-            workspaces.setdefault(urls[job.spec.workspace], job.spec.workspace)
     if len(workspaces) > 1:
         raise BadInput("PR", f"several have that number: {', '.join(workspaces)}", "Give its URL")
     if not workspaces and wanted is None:

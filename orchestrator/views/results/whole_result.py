@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.views.lookup import find_job, is_ticket
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox, read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import JobChanges, read_job_changes
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
@@ -67,7 +67,7 @@ async def read_whole_result(fleet: Fleet, directory: Path) -> WholeResult:
     if (inbox := await read_inbox(fleet, directory)) is None:
         changes = await read_job_changes(fleet, await find_job(fleet.jobs(), None))
         return WholeResult([ResultPart(changes)], is_of_other_branch=True)
-    started = [view.job for view in inbox.views if view.job.spec and not view.job.spec.issue]
+    started = [view.job for view in inbox.views if not is_ticket(view.job)]
     if not started and inbox.left_out:
         raise BadInput("result", "you have started no job for this branch", inbox.left_out)
     job = inbox.result_job

@@ -1,15 +1,21 @@
 """The jobs that commands without an id see, when other owners have run many since."""
 
 import asyncio
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
+from msgspec.structs import replace
 
-from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.actions.pull_requests.fixes import find_workspace
+from codeconvoy.orchestrator.client.group_results import publish_named
+from codeconvoy.orchestrator.client.steering import Steering
+from codeconvoy.orchestrator.views.lookup import UNFINISHED, find_job, find_task
 from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_spec import JobSpec, TicketIssue
 from codeconvoy.schemas.results import Imported
 from codeconvoy.workers.job_projection.protocol import RECENT_JOBS
 from tests.support.fakes.jobs import projection_of
@@ -80,3 +86,50 @@ def test_a_clone_means_only_its_own_repository_on_a_deployed_fleet(repo, monkeyp
 
     monkeypatch.chdir(repo.parent)
     assert meant(foreign) == 2
+
+
+TICKET = {"ticket": "7", "issue": TicketIssue(name="#7", event=1)}
+
+
+@pytest.mark.parametrize("ref", ["HEAD", "other"])
+def test_a_later_ticket_does_not_hide_the_job_that_the_user_has_started(repo, monkeypatch, ref):
+    monkeypatch.chdir(repo)
+    projection = asyncio.run(projection_of(job(1, repo, ref=ref), job(2, repo, **TICKET)))
+    assert asyncio.run(find_job(projection, None)).job_id == "0001"
+
+
+CHANGES = {
+    "cancel": lambda steering: steering.cancel(None),
+    "retry": lambda steering: steering.retry(None),
+    "tell": lambda steering: steering.tell(None, "Go on"),
+    "undo": lambda steering: steering.undo(None),
+    "update": lambda steering: steering.update(None, None),
+    "publish": lambda steering: publish_named(steering.fleet, None, {}),
+    "rescue": lambda steering: find_task(steering.fleet.jobs(), None, UNFINISHED),
+}
+
+
+@pytest.mark.parametrize("change", CHANGES.values(), ids=CHANGES)
+def test_without_an_id_a_ticket_is_shown_but_not_changed(repo, monkeypatch, change):
+    async def read_inbox(fleet, here):
+        return SimpleNamespace(job_to_update=ticket)
+
+    monkeypatch.chdir(repo)
+    monkeypatch.setattr("codeconvoy.orchestrator.client.steering.read_inbox", read_inbox)
+    ticket = job(2, repo, **TICKET)
+    projection = asyncio.run(projection_of(ticket))
+    assert asyncio.run(find_job(projection, None)).job_id == "0002"
+    with pytest.raises(BadInput, match=r"a ticket has to be named.*give its id: 0002"):
+        asyncio.run(change(Steering(SimpleNamespace(jobs=lambda: projection), None, print)))
+
+
+def test_the_pull_request_of_a_ticket_is_fixed_only_if_it_is_named(repo):
+    async def view(name):
+        link = SimpleNamespace(number=int(name[1:]), url=name)
+        return SimpleNamespace(name=name, published=SimpleNamespace(pull_request=link))
+
+    jobs = (replace(one, change=1) for one in (job(1, repo), job(2, repo, **TICKET)))
+    projection = asyncio.run(projection_of(*jobs))
+    reader = SimpleNamespace(view=view, names=AsyncMock(return_value=["w1", "w2"]))
+    fleet = SimpleNamespace(jobs=lambda: projection, workspaces=lambda: reader)
+    assert [asyncio.run(find_workspace(fleet, wanted)) for wanted in (None, "2")] == ["w1", "w2"]

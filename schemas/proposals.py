@@ -7,6 +7,7 @@ is none; the orchestrator ends rounds and jobs. One partition holds all records 
 Contents are named as git names them: by the id of the blob and the mode.
 """
 
+from collections.abc import Sequence
 from enum import StrEnum
 
 import msgspec
@@ -17,6 +18,7 @@ from codeconvoy.schemas.branch_identity import BranchIdentity
 from codeconvoy.schemas.campaign_records import Quota
 from codeconvoy.schemas.choices import GoalChoice
 from codeconvoy.schemas.events import Consistency, Entry, Strategy, Usage
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.gate_records import CheckFailed, GateRecord, GateSettings, Stamp
 from codeconvoy.schemas.job_spec import Budget
@@ -562,3 +564,12 @@ class StoredResult(_Record, frozen=True, kw_only=True):
     """If set, this record holds only the content of an attachment."""
     is_uncorrected: bool = False
     """The round has failed with a fault that `objection` or the files' conflicts show."""
+
+
+def select_patches(left_out: Sequence[LeftOut]) -> list[LeftOut]:
+    return [file for file in left_out if file.patch and file.reason != IGNORED]
+
+
+def describe_unapplied(files: Sequence[LeftOut]) -> tuple[str, ...]:
+    names = first_names(sorted({file.path for file in files}), 3)
+    return (f"Earlier edits of {names} are left out: the agent did not apply them.",) if files else ()

@@ -132,6 +132,8 @@ class OwnCommits:
         self._replaced: dict[str, str] = {}
         """For each commit that a move has put on the program's branch, the commit that was there before."""
         self._graph = CommitGraph()
+        self.has_copies = False
+        """The last search has found a worktree or a clone."""
         self.timeout_seconds = _GIT_SECONDS
         """The time that git gets to read the checkout."""
 
@@ -187,9 +189,11 @@ class OwnCommits:
         """
         with Directory(self._path) as directory:
             has_worktrees = directory.blocking_path(_WORKTREES) == _WORKTREES
-        if not (has_worktrees or (is_thorough and self._git and self._repositories.is_on_disk)):
+        may_have_clone = (is_thorough or self.has_copies) and self._git and self._repositories.is_on_disk
+        if not (has_worktrees or may_have_clone):
             return {}
         output = await self.run_git(_LIST_COPIES, self._history.store.first, _MAX_GRAPH_BYTES, deadline)
+        self.has_copies = bool(output)
         names = filter(None, output.decode(errors="replace").split("\n"))
         return {name.partition(" ")[2]: name for name in names}
 

@@ -7,7 +7,6 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from codeconvoy.schemas.proposals import GIT_HEAD, Edit, Proposed, StoredResult
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.coding.turns.run_reporter import EditedFiles
 from codeconvoy.workers.runtime.projection.draft_parts import split_draft
 
 CHECKPOINT_SECONDS = 120.0
@@ -42,7 +41,7 @@ class Checkpoints:
         self._write = write
         self._seconds = min(CHECKPOINT_SECONDS, task.deadline_seconds / CHECKPOINT_SHARE)
         self._tried_at = time.monotonic()
-        self._edits: EditedFiles | None = {}
+        self._edits: object = {}
         """The edits at the last try that has not failed."""
         self._base: StoredResult | None = None
         """The last checkpoint, if it is known to be on the log."""
@@ -52,11 +51,11 @@ class Checkpoints:
         """The bytes left for deltas. Once they outweigh their whole draft, a new one is written."""
 
     async def store_if_due(
-        self, collect: Callable[[], Awaitable[StoredResult]], edits: EditedFiles | None, is_requested: bool
+        self, collect: Callable[[], Awaitable[StoredResult]], edits: object, is_requested: bool
     ) -> bool:
         """Store a checkpoint if it is time, or a user waits for it. Return whether the log is up to date.
 
-        `edits` are those of the latest look. After a turn they are None, which counts as one more change.
+        `edits` stands for those of the latest look. After a turn it is None, which counts as a change.
         """
         seconds = self._seconds if edits == self._edits else min(self._seconds, EDITED_SECONDS)
         is_due = self._is_periodic() and time.monotonic() >= self._tried_at + seconds

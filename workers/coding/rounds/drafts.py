@@ -191,14 +191,14 @@ async def _store_within(
 
 
 async def collect_unfinished(
-    checkout: Checkout, *, is_last: bool = True
+    checkout: Checkout, *, is_thorough: bool = True
 ) -> tuple[Collected, tuple[LeftOut, ...]]:
     """Return the edits of an agent that has failed, and patches of those that can't be proposed."""
     collected = await checkout.collect(MAX_DRAFT_BYTES)
     room = MAX_DRAFT_BYTES - sum(len(edit.content or b"") for edit in collected.edits)
     left_out = await asyncio.to_thread(tuple, left_out_patches(checkout, collected.left_out, room))
     room -= sum(len(file.patch) for file in left_out)
-    for file in await find_side_work(checkout, collected.edits, is_thorough=is_last):
+    for file in await find_side_work(checkout, collected.edits, is_thorough=is_thorough):
         room -= len(file.patch)
         if room < 0:
             file = msgspec.structs.replace(file, patch=b"")

@@ -23,7 +23,14 @@ import msgspec
 
 from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, TurnNeeded, Unavailable
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.proposals import SCRIPT_AUTHOR, LeftOut, Proposed, ScriptRun, StoredResult
+from codeconvoy.schemas.proposals import (
+    SCRIPT_AUTHOR,
+    AgentSession,
+    LeftOut,
+    Proposed,
+    ScriptRun,
+    StoredResult,
+)
 from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.contract import Edits
@@ -177,6 +184,7 @@ class EditRound:
         self._stores_failure = stores_failure
         self._proposed: Proposed | None = None
         self._is_unjudged = False
+        self._collected_session: AgentSession | None = None
         self.began_at = time.time_ns() // 1_000_000
 
     async def complete_and_store(self, draft: StoredResult | None, ends: float) -> Proposed:
@@ -375,7 +383,10 @@ class EditRound:
         left_out: tuple[LeftOut, ...] = ()
         objection = self._state.objection
         if proposed is None:
-            collected, left_out = await collect_unfinished(self.checkout, is_last=is_last)
+            is_thorough = is_last or session is None or session != self._collected_session  # else it is idle
+            collected, left_out = await collect_unfinished(self.checkout, is_thorough=is_thorough)
+            self._collected_session = session
+            left_out = self._state.unseen.select_missing(left_out, collected)
             reconciled = await self._reconcile_draft(collected)
             proposed = await self._proposer.propose(reconciled)
             if reconciled.questions:

@@ -8,6 +8,7 @@ from functools import partial
 import msgspec
 
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
+from codeconvoy.schemas.proposals import describe_unapplied
 from codeconvoy.schemas.reports import AgentReport, Section
 from codeconvoy.schemas.results import Asked
 from codeconvoy.workers.agents.assessment import (
@@ -17,6 +18,7 @@ from codeconvoy.workers.agents.assessment import (
     split_assessment,
 )
 from codeconvoy.workers.agents.last_message import LastMessage, read_last_message
+from codeconvoy.workers.agents.size_limits import patch_hint
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.checkouts.side_work import find_side_work
 from codeconvoy.workers.checks.missing_tools import suspect_tools
@@ -160,6 +162,8 @@ class TurnJudge:
         if not earlier:
             return None
         words = paragraphs(*dict.fromkeys((earlier, self._idle_words)))
+        for caveat in describe_unapplied(self._state.unseen.unapplied):
+            words = paragraphs(words, f"{caveat} {patch_hint(self._task.task_id)}")
         return self._ask(f"It changed nothing, and said: {words}", "", is_blocker=True)
 
     def _ask(self, text: str, preamble: str, *, is_blocker: bool) -> Asked:
@@ -189,7 +193,7 @@ class TurnJudge:
         side_work = await find_side_work(self._checkout, collected.edits)  # also reads the commits' messages
         if reconciled.questions:
             return undoes_others(reconciled.questions)
-        if side_work:
+        if side_work := self._state.unseen.take_reminder(side_work, collected):
             return unapplied_work(side_work, await attach_patches(self._run.sandbox, side_work))
         return await asyncio.to_thread(
             judge_edits, self._task, self._state.work, ended, self._checkout, collected

@@ -4,20 +4,28 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.excerpts import first_names, group_paths
-from codeconvoy.schemas.proposals import IGNORED, MAX_EDITS, LeftOut, Proposed, StoredResult
+from codeconvoy.schemas.excerpts import group_paths
+from codeconvoy.schemas.proposals import (
+    IGNORED,
+    MAX_EDITS,
+    LeftOut,
+    Proposed,
+    StoredResult,
+    describe_unapplied,
+    select_patches,
+)
 from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.rounds.drafts import left_out_patches, stored_name
 from codeconvoy.workers.coding.wording import messages
+from codeconvoy.workers.snapshots.update import FileChange
 
 MAX_IGNORED_FILES = 200
 MAX_IGNORED_BYTES = 4_000_000
 """The most that a draft holds of ignored files. Those that don't fit are only named."""
 MAX_UNGROUPED_PATHS = 20
-_NAMED_PATHS = 3
 
 
 class UnseenFiles:
@@ -29,9 +37,13 @@ class UnseenFiles:
         """The files that a notice has named to the agent."""
         self.ignored: tuple[LeftOut, ...] = ()
         """The ignored files for the draft, including those of earlier rounds, whose checkouts are gone."""
-        self.unapplied: Sequence[LeftOut] = ()
+        self.unapplied: list[LeftOut] = []
         """Patches of earlier rounds, such as a worktree's, whose files the agent has not edited since."""
         self._earlier_patches: Sequence[LeftOut] = ()
+        self._reminded: dict[LeftOut, FileChange | None] = {}
+        """The edits outside the checkout that were named to the agent, each with the checkout's edit then."""
+        self._overruled: Sequence[LeftOut] = ()
+        """Those of them for which the agent has kept the other edit that its checkout had."""
         self._earlier_new: Sequence[str] = ()
         self._earlier_ignored: Sequence[LeftOut] = ()
         self._earlier_dropped: Sequence[str] = ()
@@ -40,12 +52,33 @@ class UnseenFiles:
     def continue_draft(self, stored: StoredResult) -> None:
         draft = stored.proposal.payload
         self.named = stored.named_files
-        self._earlier_patches = [file for file in stored.left_out if file.patch and file.reason != IGNORED]
+        self._earlier_patches = select_patches(stored.left_out)
+        self.unapplied = list(self._earlier_patches)
         if isinstance(draft, Proposed) and isinstance(draft.result, Worked):
             ignored = draft.result.ignored_files
             self._earlier_ignored = [file for file in stored.left_out if file.path in ignored]
             self._earlier_new = draft.result.new_files
             self._earlier_dropped = draft.result.dropped_output
+
+    def select_missing(self, side_work: Sequence[LeftOut], collected: Collected) -> tuple[LeftOut, ...]:
+        """Return the edits outside the checkout, except those whose file was edited after their reminder."""
+        edits = {edit.path: edit for edit in collected.edits}
+        edited = (file for file in self._reminded if file.patch and file.path in edits)
+        brought = {file for file in edited if edits[file.path] != self._reminded[file]}
+        return tuple(file for file in side_work if file not in brought)
+
+    def take_reminder(self, side_work: Sequence[LeftOut], collected: Collected) -> Sequence[LeftOut]:
+        """Return the edits outside the checkout that keep a turn from being accepted.
+
+        If the agent was reminded and keeps its own edit of each file, that may be a refined copy or
+        other work. It is accepted, with a caveat.
+        """
+        edits = {edit.path: edit for edit in collected.edits}
+        missing = self.select_missing(side_work, collected)
+        is_accepted = all(file in self._reminded and file.patch and file.path in edits for file in missing)
+        self._overruled = missing if is_accepted else ()
+        self._reminded |= {file: edits.get(file.path) for file in missing}
+        return () if is_accepted else missing
 
     def take_notice(self, collected: Collected) -> str:
         """Return a message about the files that may be dropped or added by mistake; empty if there are none.
@@ -104,6 +137,7 @@ class UnseenFiles:
         dropped = {stored_name(checkout, path) for path in checkout.find_dropped(collected, set(listed))}
         dropped.update(path for path in self._earlier_dropped if not (path in kept or is_in_project(path)))
         self.unapplied = [file for file in self._earlier_patches if file.path not in edits]
+        self.unapplied += self._overruled
         return replace(
             result,
             report=self._add_caveat(result.report),
@@ -114,12 +148,7 @@ class UnseenFiles:
 
     def _add_caveat(self, report: AgentReport | None) -> AgentReport | None:
         """Name the unapplied patches in the first caveat, in place of that of the previous round."""
-        if not self._earlier_patches:
+        if not (self._earlier_patches or self.unapplied):
             return report
-        report = (report or AgentReport()).without(_describe_unapplied(self._earlier_patches))
-        return replace(report, caveats=(*_describe_unapplied(self.unapplied), *report.caveats))
-
-
-def _describe_unapplied(files: Sequence[LeftOut]) -> tuple[str, ...]:
-    names = first_names(sorted({file.path for file in files}), _NAMED_PATHS)
-    return (f"Earlier edits of {names} are left out: the agent did not apply them.",) if files else ()
+        report = (report or AgentReport()).without(describe_unapplied(self._earlier_patches))
+        return replace(report, caveats=(*describe_unapplied(self.unapplied), *report.caveats))

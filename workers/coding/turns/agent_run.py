@@ -345,7 +345,9 @@ class AgentRun:
         await self.reporter.show(self._activity_of(progress, collected))
         # Before its first step, a program may not have stored the turn's message in its conversation.
         if progress.step or not self.program.preset.session:
-            await self.reporter.store_checkpoint(self._loops.edits)
+            # No look sees the edits in a worktree or a clone, so there each model call counts as one.
+            usage = self.usage if self.checkout.commits.has_copies else None
+            await self.reporter.store_checkpoint((self._loops.edits, usage) if usage else self._loops.edits)
         elif not collected.edits and await self.reporter.is_draft_requested():
             await self.activities.confirm_draft(self.task.task_id)
         # Recorded replies match only while the agent sees the same files and messages as before.

@@ -1,16 +1,13 @@
 """Makes the work of a running agent visible outside of its worker: its activity and its checkpoints."""
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import msgspec
 
-from codeconvoy.schemas.events import Entry
 from codeconvoy.workers.coding.turns.activities import Activity, RedisActivities
 from codeconvoy.workers.disk_space import find_full_disk
-
-EditedFiles = Mapping[str, Entry | None]
 
 
 @dataclass(slots=True)
@@ -21,7 +18,7 @@ class RunReporter:
     activities: RedisActivities
     folders: Sequence[Path]
     """No checkpoint is stored while the disk of one of these folders is full."""
-    checkpoint: Callable[[EditedFiles | None, bool], Awaitable[bool]] | None = None
+    checkpoint: Callable[[object, bool], Awaitable[bool]] | None = None
     """`Checkpoints.store_if_due`. Called repeatedly while the agent's work could be continued."""
     _activity: Activity = field(default_factory=Activity)
 
@@ -44,7 +41,7 @@ class RunReporter:
     async def is_draft_requested(self) -> bool:
         return self.checkpoint is not None and await self.activities.is_draft_requested(self.task_id)
 
-    async def store_checkpoint(self, edits: EditedFiles | None) -> None:
+    async def store_checkpoint(self, edits: object) -> None:
         if self.checkpoint is None or find_full_disk(self.folders):
             return
         is_requested = await self.is_draft_requested()

@@ -27,9 +27,9 @@ MAX_CONFLICT_CHARS = 6_000
 NUDGE = "Go on with the task, or say what keeps you from it. You have been silent for a while."
 
 INTERRUPTED = (
-    "Go on with the task where you have stopped. You were interrupted, and your copy of the project still "
-    "holds your edits. Your last steps may have run in part or unseen, so check their effect before you "
-    "repeat them."
+    "Go on with the task where you have stopped. You were interrupted. Your checkout holds your last saved "
+    "edits, but files outside it, such as a worktree or a clone, are gone. Your last steps may have run in "
+    "part or unseen, so check their effect, and redo what is missing."
 )
 _BOTH_SIDES = (
     "Make the changes work together: a case, a call or a signature that one side has added must also handle "
@@ -352,7 +352,8 @@ def side_work_message(named: str, command: str) -> str:
         f"Bring over those of these edits that the task needs, since only the files of your checkout are "
         f"merged: {named}.\n{command}\nThen remove each of these places: `git worktree remove --force` and "
         "`git branch -D`, `git stash drop`, or `rm -rf` for a clone. If git can't read one, copy its edits "
-        "by hand, and repair or delete its `.git`."
+        "by hand, and repair or delete its `.git`. The task fails if you leave one of these places as it is, "
+        "even if you need nothing from it."
     )
 
 

@@ -424,3 +424,84 @@ def test_a_round_reports_only_its_own_turns_that_failed_the_check(tmp_path):
         assert agent.former.proposal.payload.result.failed_turns == 2
         agent.do_round(lambda root: (root / "b.py").write_text("x = 3\n"))
         assert agent.former.proposal.payload.result.failed_turns == 0
+
+
+SIDE_EDIT = "git worktree add ../outside/w; echo side >> ../outside/w/a.py"
+LEFT_OUT = "Earlier edits of a.py are left out: the agent did not apply them."
+
+
+def draft_of(agent, work, **options):
+    work.tools.redact = str
+    work.tools.writer = SimpleNamespace(
+        record=lambda task, payload: agent.world.record(payload, task.task_id)
+    )
+    return asyncio.run(work.collect_draft(**options))
+
+
+def answer_reminder(work, script):
+    scripts = iter(["true", script])
+    work.run.script = lambda root: shell(root, next(scripts, "true"))
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("before", "after", "caveats"),
+    [
+        ("true", "echo refined >> a.py", ()),
+        ("echo first >> a.py", "echo refined >> a.py", ()),
+        ("echo refined >> a.py", "true", (LEFT_OUT,)),
+    ],
+)
+def test_a_leftover_worktree_fails_no_goal_whose_checkout_edits_its_files(tmp_path, before, after, caveats):
+    agent, work = begin_after(tmp_path, f"{SIDE_EDIT}; {before}")
+    answer_reminder(work, after)
+    report = asyncio.run(work.complete(None)).result.report
+    assert "The task fails if you leave" in work.run.told
+    assert (report.caveats if report else ()) == caveats
+    assert len(draft_of(agent, work, is_last=True).left_out) == len(caveats)
+
+
+@pytest.mark.extended
+def test_a_goal_with_a_file_only_in_a_worktree_fails_and_its_draft_has_no_file_twice(tmp_path):
+    agent, work = begin_after(tmp_path, f"{SIDE_EDIT}; echo code > ../outside/w/new")
+    answer_reminder(work, "echo refined >> a.py")
+    with pytest.raises(AgentError, match=r"outside its checkout: new \("):
+        asyncio.run(work.complete(None))
+    assert [file.path for file in draft_of(agent, work, is_last=True).left_out] == ["new"]
+
+
+@pytest.mark.extended
+def test_a_checkpoint_looks_for_a_clone_if_the_conversation_has_grown_and_then_keeps_it(tmp_path):
+    agent, work = begin_after(tmp_path, "true")
+    draft_of(agent, work)
+    as_agent(work.checkout, "git clone . ../outside/c; echo code > ../outside/c/new")
+    assert not draft_of(agent, work).left_out, "an idle agent costs no search"
+    (tmp_path / "home/.claude/projects/x/s.jsonl").write_text("{}\n")
+    for _ in range(2):
+        assert [file.path for file in draft_of(agent, work).left_out] == ["new"]
+
+
+@pytest.mark.parametrize("has_copies", [True, False])
+def test_a_model_call_counts_as_an_edit_only_beside_a_worktree_or_clone(tmp_path, has_copies):
+    work = Agent(tmp_path).begin(lambda root: None)
+    work.checkout.commits.has_copies = has_copies
+    work.run.reporter = AsyncMock()
+    work.run.calls.failure = None
+    work.run._activity_of = lambda progress, collected: None
+    work.run.reporter.store_checkpoint.side_effect = InterruptedError
+    for tokens in (1, 2):
+        work.run.calls.spent = SimpleNamespace(tokens_in=tokens)
+        with pytest.raises(InterruptedError):
+            asyncio.run(work.run._pending_messages(None, Progress(step="editing")))
+    first, second = work.run.reporter.store_checkpoint.call_args_list
+    assert (first != second) is has_copies
+
+
+@pytest.mark.extended
+def test_a_retry_that_changes_nothing_names_the_work_that_is_left_out(tmp_path):
+    agent, work = begin_after(tmp_path, SIDE_EDIT)
+    draft = draft_of(agent, work, is_last=True)
+    rmtree(tmp_path / "outside")
+    question = asyncio.run(agent.begin(lambda root: None).complete(draft)).result.question
+    assert question.startswith("It changed nothing")
+    assert f"{LEFT_OUT} Get its edits as a patch: convoy task show" in question

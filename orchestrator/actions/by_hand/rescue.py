@@ -16,7 +16,7 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
-from codeconvoy.schemas.proposals import GIT_HEAD, Proposed, Terms
+from codeconvoy.schemas.proposals import GIT_HEAD, Proposed, Terms, select_patches
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.votes import PERSON
@@ -54,6 +54,10 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
         draft = await _read_unstacked(fleet, task) or draft
     if excess := excess_of(draft):
         raise BadInput("TASK", f"its edits are too large: {excess}", patch_hint(task.task_id))
+    if not draft.edits and (patches := select_patches(left_out)):
+        named = first_names([f"{file.path} ({file.reason})" for file in patches], 10)
+        remedy = f"Give them back to its agent with `convoy retry`. {patch_hint(task.task_id)}"
+        raise BadInput("TASK", f"none of its edits can land as it is: {named}", remedy)
     if not draft.edits:
         raise BadInput("TASK", f"task {task.task_id} has left no edits", "Run it again with `convoy retry`")
     if paths := protected_edits(task, draft):

@@ -32,6 +32,7 @@ from codeconvoy.orchestrator.views.results.user_branch import (
     jobs_in_view,
     repository_around,
 )
+from codeconvoy.orchestrator.views.tasks.drafts import with_rescued_reports
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState
@@ -131,7 +132,8 @@ async def read_inboxes(
     for job, spec in specs:
         workspace = workspaces.get(spec.workspace) if job.imported else None
         worktree, ref = finder.place_of(job, workspace.view.base if workspace else None)
-        view = replace(await _read_view(fleet, job, workspace), pull=pulls.get(job.job_id))
+        reported = await with_rescued_reports(fleet, job, workspace.by_task if workspace else ())
+        view = replace(await _read_view(fleet, reported, workspace), pull=pulls.get(job.job_id))
         if fleet.is_standing and not job.ended:
             view = await with_absent_roles(fleet, view)
         by_branch.setdefault(branch_of(open_repository(worktree), ref), []).append(view)

@@ -1,15 +1,26 @@
 """Reads the drafts of tasks: the edits that a coding agent has left in its checkout."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, replace
+
+import msgspec
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration
 from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
-from codeconvoy.schemas.job.state import TaskState, TaskStatus
-from codeconvoy.schemas.proposals import GIT_HEAD, LeftOut, Proposed, StoredResult
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.steering.conversations import with_result
+from codeconvoy.schemas.proposals import (
+    GIT_HEAD,
+    LeftOut,
+    Proposed,
+    StoredResult,
+    describe_unapplied,
+    select_patches,
+)
+from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.schemas.workspace.protection import protected_paths
@@ -185,6 +196,20 @@ async def read_draft(fleet: Fleet, state: TaskState) -> tuple[Proposed, Sequence
         remedy = f"Use the task that it continues: {stored.proposal.task_id}"
         raise BadInput("TASK", f"task {task.task_id} has no draft of its own", remedy)
     return draft, stored.left_out
+
+
+async def with_rescued_reports(fleet: Fleet, job: JobState, landed: Container[str]) -> JobState:
+    """Return a job in which each rescued task has its draft's report. A rescue is on no job's log."""
+    for task_id, state in job.tasks.items():
+        if state.status is TaskStatus.DONE or state.task.rescue_id not in landed:
+            continue
+        stored = await latest_draft(fleet.records(), state.task)
+        if stored and isinstance(draft := stored.proposal.payload, Proposed):
+            lacking = AgentReport(caveats=describe_unapplied(select_patches(stored.left_out)))
+            drafted = draft.result.report if isinstance(draft.result, Worked) else None
+            reported = with_result(state, Worked(report=lacking.followed_by(drafted or AgentReport())))
+            job = msgspec.structs.replace(job, tasks=job.tasks.updated({task_id: reported}))
+    return job
 
 
 async def diff_of(files: FileReader, workspace: str, draft: Proposed) -> bytes:

@@ -37,8 +37,10 @@ from codeconvoy.orchestrator.views.jobs.goals import goals_of
 from codeconvoy.orchestrator.views.jobs.job_report import report_of
 from codeconvoy.orchestrator.views.jobs.job_view import read_job_views
 from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
+from codeconvoy.orchestrator.views.results.inbox import read_inboxes
 from codeconvoy.orchestrator.views.results.job_result import JobDiff, read_job_changes
 from codeconvoy.orchestrator.views.results.undone import undone_files
+from codeconvoy.orchestrator.views.tasks import drafts
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import CheckOutcome
@@ -46,7 +48,8 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline, RetriedTask, Retry, TaskSpec
-from codeconvoy.schemas.proposals import Edit, Proposed
+from codeconvoy.schemas.proposals import Edit, LeftOut, Proposed
+from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.git.user_directory import working_in
@@ -546,6 +549,34 @@ def test_a_whole_job_is_undone_with_its_rescued_draft(jobs, monkeypatch):
     jobs.wait(undo(jobs.fleet, job, ()))
     assert status() == "dropped"
     assert texts_of(jobs.repo, job.published.branch) == FILES
+
+
+@pytest.mark.extended
+def test_a_rescued_goal_has_its_drafts_report_and_names_what_is_left_out(jobs, monkeypatch):
+    job = goals(jobs, ("a.txt", "1\n"))
+    failed = msgspec.structs.replace(task_of(job, "a.txt"), status=TaskStatus.FAILED)
+    job = msgspec.structs.replace(job, tasks=job.tasks.updated({failed.task.task_id: failed}))
+    edit = Edit(path="d.txt", base=None, result=Entry(blob=blob_id(b"4\n")), content=b"4\n")
+    worked = Worked(report=AgentReport(caveats=("Slow",)))
+    draft = Proposed(snapshot=job.change, terms=failed.task.terms, edits=(edit,), result=worked)
+    left_out = (LeftOut(path="w.py", reason="in worktree /w", patch=b"+"),)
+
+    async def latest_draft(records, task):
+        record = SimpleNamespace(payload=draft, workspace=task.workspace)
+        return SimpleNamespace(proposal=record, left_out=left_out)
+
+    async def read_draft(fleet, state):
+        return draft, left_out
+
+    def caveats():
+        [inbox] = jobs.wait(read_inboxes(jobs.fleet, [job]))
+        return inbox.history[0].view.caveats
+
+    monkeypatch.setattr(drafts, "latest_draft", latest_draft)
+    monkeypatch.setattr(rescue, "read_draft", read_draft)
+    assert caveats() == ()
+    jobs.wait(rescue.rescue(jobs.fleet, failed))
+    assert caveats() == ("Earlier edits of w.py are left out: the agent did not apply them.", "Slow")
 
 
 def test_in_an_opened_worktree_the_users_own_branch_is_meant(jobs, tmp_path):

@@ -75,3 +75,16 @@ def test_the_draft_of_a_cancelled_task_is_read_after_its_agent_has_stopped(tmp_p
     fleet = SimpleNamespace(activities=lambda: RedisActivities(redis, ""), records=lambda: records)
     state = SimpleNamespace(task=agent.task, status=TaskStatus.CANCELLED)
     assert [edit.path for edit in asyncio.run(drafts.read_draft(fleet, state))[0].edits] == ["new"]
+
+
+def test_work_that_is_only_in_a_worktree_is_named(tmp_path, monkeypatch):
+    agent = Agent(tmp_path)
+    agent.interrupt_round(lambda root: None)
+
+    async def read_draft(fleet, state):
+        return agent.former.proposal.payload, (LeftOut(path="a", reason="in worktree /w", patch=b"+"),)
+
+    monkeypatch.setattr(rescue, "read_draft", read_draft)
+    state = SimpleNamespace(task=agent.task, status=TaskStatus.FAILED)
+    with pytest.raises(BadInput, match=r"a \(in worktree /w\).*convoy retry.*--diff"):
+        asyncio.run(rescue.rescue(None, state))

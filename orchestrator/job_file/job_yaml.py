@@ -69,6 +69,8 @@ def _check_whole(field: str, value: yaml.Node, parent: yaml.Node) -> None:
     is_prose = field in _PROSE
     if is_prose and isinstance(value, yaml.SequenceNode):
         for item in value.value:
+            if isinstance(item, yaml.MappingNode):
+                raise BadInput(field, f"YAML ends a text at its colon (line {_line(item)})", _QUOTE)
             _check_whole(field, item, value)
     rest = _text_after(value)
     line = _line(value)

@@ -68,6 +68,8 @@ def test_json_is_read_by_its_own_rules():
         ("goals: [Add paging, with 20 orders a page]", "comma after 'Add paging'"),
         ("goals: [Allow 1,000 orders]", "comma after 'Allow 1'"),
         ("tasks: [{role: a, goal: Support Go, Rust and C}]", "comma after 'Support Go'"),
+        ("goals:\n  - One\n  - Bug: search fails", r"goals: .*colon \(line 4\).*in quotes"),
+        ("goals: [Bug: search fails]", "at its colon"),
         ("goal: &str should be String", "anchor, 'str'"),
     ],
 )

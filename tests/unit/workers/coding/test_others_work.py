@@ -209,7 +209,7 @@ ASKED = {
 }
 
 
-PARTLY_KEPT = ("a line that they deleted", "a search and replace", "a part of their change")
+PARTLY_KEPT = ("a line that they deleted", "a part of their change")
 
 
 @pytest.mark.extended

@@ -76,6 +76,9 @@ def log_to_stderr(level: str, redact: Redact, traced: logging.Filter | None = No
     handler.addFilter(_name_component)
     if traced is not None:
         handler.addFilter(traced)
+    if level == "debug":  # the debug lines of libraries would drown ours, and may quote a prompt
+        logging.getLogger("codeconvoy").setLevel(logging.DEBUG)
+        level = "info"
     logging.basicConfig(level=level.upper(), handlers=[handler])
     if level.upper() == "INFO":  # it logs each request, and a pull request is polled for days
         logging.getLogger("httpx2").setLevel(logging.WARNING)

@@ -59,6 +59,9 @@ class Counting(FoldConsumer[int]):
             raise Undecodable(Flaw.UNKNOWN_SCHEMA, "version 9")
         return state + 1, [Outgoing(self.target, record.key, f"{record.key}{state + 1}".encode())]
 
+    def explain(self, state: int, record: Record) -> Sequence[str]:
+        return [f"{record.key}\n{state}"]
+
     def weigh(self, state: int) -> int:
         return 1_000
 

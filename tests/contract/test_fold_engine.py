@@ -10,7 +10,7 @@ from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import PartitionLost, Unavailable
 from codeconvoy.workers.runtime.bus.dead_letter import SkipMarks, skip_mark
 from codeconvoy.workers.runtime.bus.protocol import Consumer, Outgoing
-from codeconvoy.workers.runtime.engine import fold_states
+from codeconvoy.workers.runtime.engine import fold_engine, fold_states
 from codeconvoy.workers.runtime.engine.fold_partition import LAST
 from codeconvoy.workers.runtime.engine.start_offsets import watermarks
 from codeconvoy.workers.runtime.store.partition_state import LIVE, OFFSET, StateStore, Write
@@ -188,7 +188,11 @@ def test_a_state_that_is_not_its_own_is_noticed_before_anything_is_said(
     run(go(), on=world)
 
 
-def test_a_lost_store_is_rebuilt_in_silence(world: BusWorld, request: pytest.FixtureRequest) -> None:
+def test_a_lost_store_is_rebuilt_in_silence(
+    world: BusWorld, request: pytest.FixtureRequest, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("DEBUG", fold_engine.__name__)
+
     async def go() -> None:
         async with place_in(world, request) as place:
             await place.send(*(f"k{n % 7}/{n}" for n in range(50)))
@@ -202,6 +206,9 @@ def test_a_lost_store_is_rebuilt_in_silence(world: BusWorld, request: pytest.Fix
                 await place.until_written(*written, "k09")
 
     run(go(), on=world)
+    explained = [one.getMessage() for one in caplog.records if one.name == fold_engine.__name__]
+    assert len(explained) == 51
+    assert explained[-1] == r"'k0\n8'", "a line break is escaped"
 
 
 @pytest.mark.parametrize("committed", [0, 2])

@@ -14,12 +14,14 @@ from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, TooLarge, Unencodable
 from codeconvoy.schemas.events import Event
 from codeconvoy.schemas.job_facts import JobFact
-from codeconvoy.schemas.proposals import ProposalRecord
+from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import Topics, file_key
+from codeconvoy.schemas.workspace.claims import find_blocker
 from codeconvoy.schemas.workspace.landing import fold
 from codeconvoy.schemas.workspace.state import Workspace
 from codeconvoy.workers.detector.answers import DETECTOR, answer_claims, fact_of, merge_task_of, shortened
+from codeconvoy.workers.detector.describe import describe
 from codeconvoy.workers.detector.events import events_of
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.records import ReadAhead, outgoing_task
@@ -81,6 +83,30 @@ class Detector(workspace_fields.WorkspaceFold[Workspace]):
         if (task := merge_task_of(proposal, verdict)) is not None:
             outputs += self._task(task)
         return after, outputs
+
+    @override
+    def explain(self, state: Workspace, record: Record) -> Iterator[str]:
+        proposal = self._proposals.take(record)
+        payload = proposal.payload
+        after, verdict = fold(state, proposal, record.offset)
+        place = f"workspace={proposal.workspace} offset={record.offset}"
+        line = f"{place} task={proposal.task_id or '-'} round={proposal.round}: {describe(payload)}"
+        if verdict.is_repeat:
+            line += " -> late or repeated"
+        elif answer := verdict.answer:
+            line += f" -> {describe(answer)}"
+            if answer.reason and isinstance(payload, Proposed) and not (answer.tried or payload.weakened):
+                line += f": {answer.reason}"  # the fold's own words, which quote no worker
+        elif verdict.queued:
+            line += " -> queued for the gate"
+        elif verdict.conflict:
+            line += f" -> {describe(verdict.conflict)}"
+        elif blocker := find_blocker(after.claims, proposal.task_id):
+            line += f" -> waits for the claim of task {blocker[0].task_id}"
+        yield line
+        for claim in verdict.claims:
+            if claim.is_granted and claim not in state.claims:
+                yield f"{place} task={claim.task_id} round={claim.round}: holds {describe(claim)}"
 
     # A record may hold names so long that its outputs don't fit into a record. Every replica drops those
     # alike. An answer is shortened instead, because it would be requested again.

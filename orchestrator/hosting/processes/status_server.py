@@ -1,7 +1,6 @@
 """Serves /metrics, /healthz and /livez of a process, on one thread."""
 
 import json
-import logging
 import socket
 import threading
 from collections.abc import Mapping, Sequence
@@ -20,7 +19,6 @@ from codeconvoy.workers.runtime.engine.health import Health
 
 REQUEST_SECONDS = 5.0
 """A connection is closed if its client sends nothing for this long."""
-logger = logging.getLogger(__name__)
 
 
 class Monitored(Protocol):
@@ -125,4 +123,4 @@ class _Handler(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     def log_message(self, format: str, *args: object) -> None:
-        logger.debug(format, *args)
+        """Log nothing: a supervisor asks every second, which would drown the debug log."""

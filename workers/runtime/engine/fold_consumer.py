@@ -1,6 +1,6 @@
 """The declaration of a fold for the fold engine, and the engine's limits."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Generic, Protocol, TypeVar
 
@@ -89,6 +89,10 @@ class FoldConsumer(Protocol[S]):
             Undecodable: the record can't be read.
         """
         ...
+
+    def explain(self, state: S, record: Record) -> Iterable[str]:
+        """Describe the decision of `step` for the debug log, without a file's content or a secret."""
+        return ()
 
     def wait(self, state: S) -> int | None:
         """Return when to call `due` for this state, in milliseconds since the epoch."""

@@ -4,6 +4,7 @@ The package's docstring explains its four steps, and the offsets M and N.
 """
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from typing import Generic, TypeVar
@@ -27,6 +28,7 @@ from codeconvoy.workers.runtime.engine.wakeup import woken_by
 from codeconvoy.workers.runtime.store.partition_state import StateStore
 
 S = TypeVar("S")
+logger = logging.getLogger(__name__)
 
 
 class FoldEngine(Generic[S]):
@@ -223,6 +225,9 @@ class FoldEngine(Generic[S]):
             del partition.reported[key]  # its fact has come back: the next wait may be until the same time
         if is_live:
             batch.outputs.extend(outputs)
+            if logger.isEnabledFor(logging.DEBUG):
+                for line in self._declared.explain(before, record):
+                    logger.debug("%r", line)  # quoted, so that a path can't begin another line
         elif is_recent:
             batch.again.extend(outputs)
 

@@ -328,9 +328,14 @@ class _BranchWriter:
                 base = ref_tip(source, view.base.ref) or view.base.commit
                 await asyncio.to_thread(check_outgoing, source.repo, commit, base, tip, wanted)
             has_moved = await asyncio.to_thread(move_branch, source, branch, tip, commit)
-            if has_moved:
-                return commit
-            return None
+            if not has_moved:
+                return None
+        if logger.isEnabledFor(logging.DEBUG):
+            commits = await asyncio.to_thread(dict, _snapshots_on(source.repo, self.lineage, commit))
+            for change in changes:
+                about = f"workspace={self.lineage.workspace} task={change.task_id} change={change.number}"
+                logger.debug("%r", f"{about}: in commit {commits.get(change.number, commit)} of {branch}")
+        return commit
 
 
 async def _find_commit(

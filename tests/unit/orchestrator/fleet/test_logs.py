@@ -1,6 +1,10 @@
 """A client that repeats itself is let through once in a while."""
 
 import logging
+import subprocess
+import sys
+
+import pytest
 
 from codeconvoy.orchestrator.fleet.logs import MAX_REMEMBERED, QUIET_SECONDS, Unrepeated
 
@@ -27,3 +31,20 @@ def test_what_it_remembers_is_bounded() -> None:
         word = "".join(chr(97 + int(digit)) for digit in str(number))
         assert unrepeated.filter(record(word))
     assert len(unrepeated._last) <= MAX_REMEMBERED
+
+
+@pytest.mark.extended
+def test_debug_applies_to_no_library() -> None:
+    program = """
+import logging
+from codeconvoy.orchestrator.fleet.logs import log_to_stderr
+log_to_stderr("debug", str)
+logging.getLogger("codeconvoy.workers").debug("ours")
+logging.getLogger("anthropic").debug("a prompt")
+logging.getLogger("httpx2").info("a request")
+logging.getLogger("anthropic").info("a retry")
+"""
+    logged = subprocess.run(
+        (sys.executable, "-c", program), capture_output=True, text=True, check=True
+    ).stderr
+    assert [line.split()[-1] for line in logged.splitlines()] == ["ours", "retry"]

@@ -1,6 +1,6 @@
 """A backlog on its way to main: a person approves in bursts, and colleagues merge their own work.
 
-python -m tests.simulation.merge_queue    prints the table of docs/design/performance.md
+python -m tests.simulation.merge_queue    prints the figures behind docs/design/performance.md
 """
 
 import asyncio

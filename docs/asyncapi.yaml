@@ -219,7 +219,7 @@ channels:
             key:
               type: string
               description: file key, or the task's id if it has no path. The orchestrator spreads the tasks without
-                a path over the partitions in turn, not by their key.
+                a path over the partitions evenly, not by their key.
             bindingVersion: 0.5.0
     parameters:
       role:
@@ -1495,7 +1495,7 @@ components:
           type: boolean
           default: false
         group:
-          description: The job waits for its turn in this group, and its coding agents write only in `directory`.
+          description: The job waits to start in this group, and its coding agents write only in `directory`.
           anyOf:
           - $ref: '#/components/schemas/GroupSpec'
           - type: 'null'
@@ -1546,7 +1546,7 @@ components:
             type: string
           default: []
         agent:
-          description: The coding agents that take turns with `goals`. A single name needs no list.
+          description: The coding agents that get the `goals` one after the other. A single name needs no list.
           type: array
           items:
             type: string

@@ -285,7 +285,7 @@ class CheckStillFails(AgentError):
 
 
 class TurnNeeded(AgentError):
-    """An agent's draft has conflicts, which it may resolve only in its turn for these files."""
+    """An agent's draft has conflicts, which it may resolve only while it holds the claim on these files."""
 
     def __init__(self, reason: str, paths: Sequence[str]) -> None:
         super().__init__(reason, retryable=True)

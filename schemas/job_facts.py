@@ -214,7 +214,7 @@ class Queued(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvo
 
 
 class ClaimAnswered(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ClaimAnswered"):
-    """A round has its turn on the files that it has claimed, or still has to wait."""
+    """A round holds the claim on its files, or still has to wait for it."""
 
     task_id: str
     round: int
@@ -445,7 +445,7 @@ class TaskDropped(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
 
 
 class TasksWaiting(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TasksWaiting"):
-    """A worker holds tasks of the job that wait for their turn, and its queue moves."""
+    """A worker holds tasks of the job that wait for a slot, and its queue moves."""
 
     role: str
     waited_ms: int = 0

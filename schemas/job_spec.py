@@ -498,7 +498,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     has_default_owner: bool = False
     """A client has filled in `owner`. The job may continue a result from before jobs had owners."""
     group: GroupSpec | None = None
-    """The job waits for its turn in this group, and its coding agents write only in `directory`."""
+    """The job waits to start in this group, and its coding agents write only in `directory`."""
     given: GivenSettings | None = None
     """The settings of the check that the user has chosen. Later work on the result reads the others from
     convoy.toml again. None: it was not recorded."""
@@ -518,7 +518,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     goals: tuple[str, ...] = ()
     """Each of these gets a coding agent. The settings that the job leaves out come from its convoy.toml."""
     agent: tuple[str, ...] = ()
-    """The coding agents that take turns with `goals`. A single name needs no list."""
+    """The coding agents that get the `goals` one after the other. A single name needs no list."""
     model: str = ""
     """The model of the agent of `goals`."""
     ticket: str = ""

@@ -91,7 +91,7 @@ class ResultFacts:
     # Open work
     open_job: str = ""
     holding_group: str = ""
-    """The group in which the open job waits for its turn."""
+    """The group in which the open job waits to start."""
     is_idle: bool = False
     """No fleet works on the open job."""
     absent_in_pool: str = ""

@@ -413,7 +413,7 @@ class ClaimKind(StrEnum):
 
 
 class FilesClaimed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.FilesClaimed"):
-    """The orchestrator asks for a round's turn on some files. Repeated until it is granted."""
+    """The orchestrator asks for a round's claim on some files. Repeated until it is granted."""
 
     paths: tuple[str, ...]
     """See `Answer.contested`."""
@@ -428,7 +428,7 @@ class FilesClaimed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="c
 
 
 class FilesReleased(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.FilesReleased"):
-    """The orchestrator ends a round's turn, or its wait for one."""
+    """The orchestrator ends a round's claim, or its wait for one."""
 
 
 ProposalPayload = (

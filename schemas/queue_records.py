@@ -74,7 +74,7 @@ class QueuedHead(_QueueRecord, frozen=True, kw_only=True):
 
 
 class QueueNeed(StrEnum):
-    """What a pull request would do with a turn."""
+    """What a pull request would do at the front of its queue."""
 
     NOTHING = "nothing"
     """It waits for a person, an agent or CI."""

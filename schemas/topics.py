@@ -122,7 +122,7 @@ class Topics:
     def tasks(self, role: str) -> str:
         """Return the topic of a queue's tasks. Key: file key, or the task's id if it has no path.
 
-        The orchestrator spreads the tasks without a path over the partitions in turn, not by their key.
+        The orchestrator spreads the tasks without a path over the partitions evenly, not by their key.
         """
         return f"{self.prefix}.tasks.{check_queue(role)}"
 

@@ -64,7 +64,7 @@ class FixRequest:
             return "it was cancelled"
         if record.upkeep == self.upkeep:
             return report.stopped or None
-        # A later request applies. If that one lasts, this one never gets its turn.
+        # A later request applies. If that one lasts, this one is never taken up.
         is_replaced = record.upkeep is not None and record.upkeep.is_lasting
         is_idle = report.stage not in (PullStage.UNKNOWN, PullStage.FIX, PullStage.CONFLICT)
         if is_replaced and is_idle and not self.upkeep.is_lasting:

@@ -84,7 +84,7 @@ class TargetPlanner:
     """An agent may write the settings of a target that has none."""
     attachments: tuple[Attachment, ...] = ()
     """The files for the agents of all targets."""
-    turn: int = 0
+    position: int = 0
     """The position of the goal among several, which decides its agent."""
 
     def plan(self, targets: Collection[str]) -> tuple[dict[str, Preview], dict[str, str]]:
@@ -192,7 +192,7 @@ class TargetPlanner:
         if not (defaults.agents or self.options.get("agent")):
             defaults = replace(defaults, agent=self._default_agent)
         spec = replace(
-            make_job_at(start, defaults, self.goal, self.options, self.turn),
+            make_job_at(start, defaults, self.goal, self.options, self.position),
             pull_request=wanted,
             setup=setup,
             attachments=self.attachments,

@@ -205,7 +205,7 @@ class GroupSteering:
             await self.read()  # the next screen reads the projection without waiting for it
 
     async def unfinished_jobs(self) -> list[str]:
-        """Return the current job of each target that works, or waits for its turn."""
+        """Return the current job of each target that works, or waits to start."""
         group, pulls = await self.read_with_pulls()
         steps = plan_group(group, pulls).items()
         return [group.targets[name].current.job_id for name, step in steps if step.is_busy or step.limit]

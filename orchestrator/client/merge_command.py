@@ -1,7 +1,7 @@
 """`convoy pr merge` after its question: feeds the merge queue, and waits for it.
 
 1. Each listed pull request gets a wish on the log, which accepts the listed commit.
-2. The git worker gives them their turns, has them tested, and reports the one that may be merged.
+2. The git worker orders them, has them tested, and reports the one that may be merged.
 3. This command makes the last call, so that the forge applies the user's rights and shows the user's name.
 4. It then withdraws that wish, which makes the git worker look again.
 

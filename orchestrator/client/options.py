@@ -132,14 +132,14 @@ def accepted_issues(
 
 
 def make_job_at(
-    start: StartingPoint, defaults: JobDefaults, goal: str, options: JobOptions, turn: int = 0
+    start: StartingPoint, defaults: JobDefaults, goal: str, options: JobOptions, position: int = 0
 ) -> JobSpec:
     """Return the job of one goal for a repository that may have no clone here."""
     if (script := options.get("script")) and start.path.is_absolute():
         check_script_file(script, Path.cwd(), start.path)
     chosen = _over_defaults(defaults, options)
-    if turn and chosen.agents:
-        chosen = replace(chosen, agent=chosen.agents[turn % len(chosen.agents)])
+    if position and chosen.agents:
+        chosen = replace(chosen, agent=chosen.agents[position % len(chosen.agents)])
     spec = job_of_goals(start, chosen, [goal], plan=options.get("plan", False), until=options.get("until"))
     spec = replace(spec, repository=start.repository, pull_request=pull_request_of(None, options))
     return _over_job(replace(spec, given=_given_settings(options)), options)

@@ -45,10 +45,10 @@ def _readable_id(text: str, *identity: str) -> str:
 
 
 def plan_tickets(planner: TargetPlanner, folder: Path, goals: Iterable[SeparateGoal]) -> dict[str, Preview]:
-    """Return a job for each goal, by its key. Several agents take turns, as they do in one job."""
+    """Return a job for each goal, by its key. Several agents share them, as they do in one job."""
     jobs = {}
     for number, goal in enumerate(goals):
-        own = dataclasses.replace(planner, goal=goal.text, attachments=goal.attachments, turn=number)
+        own = dataclasses.replace(planner, goal=goal.text, attachments=goal.attachments, position=number)
         planned, problems = own.plan([str(folder)])
         for reason in problems.values():
             raise BadInput(SEPARATE, reason, "Nothing was submitted")

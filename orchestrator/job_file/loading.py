@@ -121,7 +121,7 @@ def spec_of_goals(
     Args:
         directory: in the repository that they work on.
         goals: what shall be done.
-        agents: roles of coding agents, which take turns.
+        agents: roles of coding agents, which share the goals.
         check: a command that the result must pass; empty: none.
         prepare: a command that installs what the project depends on; empty: none.
         usd: a limit for all of them; 0: none.

@@ -251,7 +251,7 @@ class JobMetrics(Collector, Observer[JobState]):
         for job in jobs:
             tasks.update(job.tasks)
         self._task_labels = tuple(tasks)
-        text = "Tasks that have not ended, by status and the role whose turn it is"
+        text = "Tasks that have not ended, by status and the role that acts next"
         waiting = GaugeMetricFamily("convoy_open_tasks", text, labels=["role", "status"])
         for (role, task_status), number in tasks.items():
             waiting.add_metric([role, task_status], number)

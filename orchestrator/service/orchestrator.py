@@ -9,7 +9,7 @@ import msgspec
 from typing_extensions import override
 
 from codeconvoy.orchestrator.job_file.loading import roles_called
-from codeconvoy.orchestrator.service.spread import partition_for, turns_in
+from codeconvoy.orchestrator.service.spread import partition_for, read_ordinals
 from codeconvoy.orchestrator.service.submissions import submitted_job, with_queue_time
 from codeconvoy.orchestrator.service.updates import updates_between
 from codeconvoy.orchestrator.views.titles import goal_title, short_goal
@@ -99,7 +99,7 @@ class Orchestrator(JobConsumer[JobState]):
         fact = decoded(self._codec, record, JobFact)
         begins = isinstance(fact.payload, JobSubmitted) and state.spec is None and not state.ended
         if begins:
-            state = msgspec.structs.replace(state, turns=turns_in(record.headers))
+            state = msgspec.structs.replace(state, turns=read_ordinals(record.headers))
         after, commands = job_fold.fold(state, fact)
         if begins and (submitted := context_in(record.headers)):
             after = msgspec.structs.replace(after, trace=submitted[TRACEPARENT].decode())

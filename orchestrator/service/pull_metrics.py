@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from prometheus_client import CollectorRegistry, Gauge
 
 from codeconvoy.schemas.pull_records import PullStage
-from codeconvoy.schemas.pull_request.merge_waits import measure_turn
+from codeconvoy.schemas.pull_request.merge_waits import measure_time_in_chain
 from codeconvoy.schemas.pull_request.record import PullRecord
 
 
@@ -19,7 +19,7 @@ class PullMetrics:
         self._gauge = Gauge("convoy_pull_requests", text, ["stage"], registry=registry)
         text = "Open pull requests that the fleet is not allowed to read or change"
         self._refused = Gauge("convoy_refused_pull_requests", text, registry=registry)
-        text = "The longest time for which a pull request has had its turn in a merge queue"
+        text = "The longest time for which a pull request has been at the front of a merge queue"
         self._wait = Gauge("convoy_merge_queue_wait_seconds", text, registry=registry)
         self.count(())
 
@@ -29,4 +29,5 @@ class PullMetrics:
             if not stage.has_ended:
                 self._gauge.labels(stage).set(counts[stage])
         self._refused.set(len([record for record in records if record.report.is_refused]))
-        self._wait.set(max((measure_turn(record, self._now()) for record in records), default=0) / 1000)
+        waits_ms = (measure_time_in_chain(record, self._now()) for record in records)
+        self._wait.set(max(waits_ms, default=0) / 1000)

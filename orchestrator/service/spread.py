@@ -1,8 +1,8 @@
 """Spreads the tasks without a path evenly over the partitions of their queue.
 
-A hash would give one worker twice the agents of another. So these tasks take turns: the job's fold numbers
-them for each role, and a turn decides the partition. A task keeps its turn, so all its deliveries share one
-lane. Consecutive jobs continue each other's turns, which a header of a job's first record carries.
+A hash would give one worker twice the agents of another. So the job's fold numbers these tasks for each
+role, and this *ordinal* decides the partition. A task keeps its ordinal, so all its deliveries share one
+lane. Consecutive jobs continue each other's ordinals, which a header of a job's first record carries.
 """
 
 from collections import Counter
@@ -13,7 +13,7 @@ from math import gcd
 import msgspec
 
 from codeconvoy.schemas import decoding
-from codeconvoy.schemas.job.state import NO_TURN, JobState
+from codeconvoy.schemas.job.state import NO_ORDINAL, JobState
 from codeconvoy.schemas.job.work_kinds import kind_of, lane_of
 from codeconvoy.schemas.job_settings import listed_tasks
 from codeconvoy.schemas.job_spec import JobSpec
@@ -21,47 +21,47 @@ from codeconvoy.schemas.queues import queue_name
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import partition_of
 
-TURNS_HEADER = "first-turns"
-"""Holds the first turn of each role, as a JSON object."""
+ORDINALS_HEADER = "first-turns"
+"""Holds the first ordinal of each role, as a JSON object."""
 _GOLDEN_SECTION = 0.382
 
 
-class TurnCounter:
-    """Counts the turns that this process has given to jobs.
+class OrdinalCounter:
+    """Counts the ordinals that this process has given to jobs.
 
-    The count is not stored. A repeated submission gets other turns, but only a job's first record counts.
+    The count is not stored. A repeated submission gets other ordinals, but only a job's first record counts.
     """
 
     def __init__(self) -> None:
         self._next: dict[str, int] = {}
 
     def header_for(self, job_id: str, spec: JobSpec, partitions: int, pool: str = "") -> Mapping[str, bytes]:
-        """Reserve turns for the tasks that a job lists, and return the header with the first ones."""
+        """Reserve ordinals for the tasks that a job lists, and return the header with the first ones."""
         first = {}
         for role, count in Counter(task.role for task in listed_tasks(spec) if not task.path).items():
             queue = queue_name(role, pool)
             # If every process began at 0, short-lived ones would use only the first partitions.
             first[role] = self._next.get(queue, partition_of(job_id, partitions))
             self._next[queue] = first[role] + count
-        return {TURNS_HEADER: msgspec.json.encode(first)}
+        return {ORDINALS_HEADER: msgspec.json.encode(first)}
 
 
-def turns_in(headers: Mapping[str, bytes]) -> Mapping[str, int] | None:
-    """Return the first turns that a record carries; None if its header is missing or damaged."""
+def read_ordinals(headers: Mapping[str, bytes]) -> Mapping[str, int] | None:
+    """Return the first ordinals that a record carries; None if its header is missing or damaged."""
     try:
-        turns = decoding.from_json(headers.get(TURNS_HEADER, b""), type=dict[str, int])
+        ordinals = decoding.from_json(headers.get(ORDINALS_HEADER, b""), type=dict[str, int])
     except (msgspec.DecodeError, UnicodeDecodeError):
         return None
-    return {role: turn for role, turn in turns.items() if 0 <= turn < 2**62}
+    return {role: ordinal for role, ordinal in ordinals.items() if 0 <= ordinal < 2**62}
 
 
 def partition_for(job: JobState, task: Task, partitions: int) -> int | None:
-    """Return the partition of a task's turn; None if its key decides.
+    """Return the partition of a task's ordinal; None if its key decides.
 
-    The key of a merge decides, because the detector dispatches merges, too, and knows no turns.
+    The key of a merge decides, because the detector dispatches merges, too, and knows no ordinals.
     """
     state = job.tasks.get(task.task_id)
-    if state is None or state.turn == NO_TURN or kind_of(task.work).continues_round:
+    if state is None or state.turn == NO_ORDINAL or kind_of(task.work).continues_round:
         return None
     if lane_of(task) == task.task_id:
         return state.turn * _stride(partitions) % partitions

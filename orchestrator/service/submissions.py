@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowe
 from codeconvoy.orchestrator.job_file.task_commands import read_command
 from codeconvoy.orchestrator.service.deleted_jobs import DeletedJobs
 from codeconvoy.orchestrator.service.open_jobs import OpenJobs
-from codeconvoy.orchestrator.service.spread import TurnCounter
+from codeconvoy.orchestrator.service.spread import OrdinalCounter
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.commands import action_of
@@ -128,7 +128,7 @@ class Submissions(FoldConsumer[int]):
         self._open_jobs = open_jobs
         self._deleted_jobs = deleted_jobs
         self.topic = topics.submissions
-        self._turns = TurnCounter()
+        self._ordinals = OrdinalCounter()
         self._pruned = MarkedKeys()
 
     @override
@@ -226,7 +226,7 @@ class Submissions(FoldConsumer[int]):
             raise BadInput("job", reason, "Shorten or correct its texts") from error
         headers: Mapping[str, bytes] = {}
         if isinstance(fact.payload, JobSubmitted):
-            headers = self._turns.header_for(
+            headers = self._ordinals.header_for(
                 fact.job_id, fact.payload.spec, self._topics.partitions, fact.payload.pool
             )
         return Outgoing(self._topics.jobs, fact.job_id, encoded, headers)

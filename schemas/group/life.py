@@ -1,4 +1,4 @@
-"""Decides the state of each target of a group, whose turn it is, and what the fleet does about it.
+"""Decides the state of each target of a group, who acts next, and what the fleet does about it.
 
 `plan_group` compares what users want with what the jobs and pull requests show. It remembers nothing, so a
 fleet that has missed any number of changes catches up with one look. Every screen prints its result.
@@ -21,8 +21,8 @@ from codeconvoy.schemas.group_records import StartCause, TargetRequest
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.pull_records import PullStage
+from codeconvoy.schemas.pull_request.next_actor import PullActor, decide_next_actor
 from codeconvoy.schemas.pull_request.record import PullRecord
-from codeconvoy.schemas.pull_request.whose_turn import PullTurn, decide_turn
 
 MARGIN = 2
 """A further target starts only if the remaining budget covers this multiple of the expected cost.
@@ -47,7 +47,7 @@ class Limit(StrEnum):
     HELD = "held"
 
 
-class WhoseTurn(StrEnum):
+class TargetActor(StrEnum):
     """The party that has to act next on a target."""
 
     NOBODY = "nobody"
@@ -80,7 +80,7 @@ class TargetStep:
     """The state of a target, and the one thing to do before deciding again."""
 
     state: TargetState
-    turn: WhoseTurn
+    next_actor: TargetActor
     reason: str = ""
     action: AdmitJob | CancelJob | StartJob | None = None
     limit: Limit | None = None
@@ -104,22 +104,22 @@ class TargetStep:
 
 
 _WAITS = {
-    Limit.TARGETS: (WhoseTurn.FLEET, "for its turn"),
-    Limit.PILOT: (WhoseTurn.USER, "for the pilot's approval"),
-    Limit.PULL_REQUESTS: (WhoseTurn.REVIEWERS, "for fewer open pull requests"),
-    Limit.BUDGET: (WhoseTurn.USER, "for room in the budget"),
-    Limit.FAILURES: (WhoseTurn.USER, "for a retry, since other targets have failed in the same way"),
+    Limit.TARGETS: (TargetActor.FLEET, "for other targets"),
+    Limit.PILOT: (TargetActor.USER, "for the pilot's approval"),
+    Limit.PULL_REQUESTS: (TargetActor.REVIEWERS, "for fewer open pull requests"),
+    Limit.BUDGET: (TargetActor.USER, "for room in the budget"),
+    Limit.FAILURES: (TargetActor.USER, "for a retry, since other targets have failed in the same way"),
 }
-_PULL_TURNS = {
-    None: WhoseTurn.FLEET,  # it has to look at the pull request
-    PullTurn.FLEET: WhoseTurn.FLEET,
-    PullTurn.CI: WhoseTurn.CI,
-    PullTurn.REVIEWER: WhoseTurn.REVIEWERS,
-    PullTurn.USER: WhoseTurn.USER,
+_PULL_ACTORS = {
+    None: TargetActor.FLEET,  # it has to look at the pull request
+    PullActor.FLEET: TargetActor.FLEET,
+    PullActor.CI: TargetActor.CI,
+    PullActor.REVIEWER: TargetActor.REVIEWERS,
+    PullActor.USER: TargetActor.USER,
 }
 """Both spellings are in released JSON."""
-_WORKING = TargetStep(TargetState.WORKING, WhoseTurn.FLEET, is_running=True)
-_DUE = TargetStep(TargetState.WAITING, WhoseTurn.FLEET, "for a git worker")
+_WORKING = TargetStep(TargetState.WORKING, TargetActor.FLEET, is_running=True)
+_DUE = TargetStep(TargetState.WAITING, TargetActor.FLEET, "for a git worker")
 
 
 def plan_group(group: JobGroup, pulls: Mapping[str, PullRecord]) -> dict[str, TargetStep]:
@@ -135,9 +135,9 @@ def plan_group(group: JobGroup, pulls: Mapping[str, PullRecord]) -> dict[str, Ta
             room.take(job)
             steps[job.target] = replace(step, action=AdmitJob(job.job_id))
         elif step is _DUE:
-            turn, reason = _WAITS[limit]
+            actor, reason = _WAITS[limit]
             steps[job.target] = TargetStep(
-                TargetState.WAITING, turn, reason, limit=limit, is_success=limit is Limit.PILOT
+                TargetState.WAITING, actor, reason, limit=limit, is_success=limit is Limit.PILOT
             )
     for name, target in group.targets.items():
         if _is_being_counted(target, steps[name]):
@@ -180,31 +180,31 @@ def _step_of(group: JobGroup, target: GroupTarget, pulls: Mapping[str, PullRecor
         if plan_resumption(target, pulls) is None:  # its base has the change, so nothing is left out
             return outcome
         reason = "its pull request is still open" if _may_be_open(target.pull, pulls) else ""
-        return TargetStep(TargetState.DROPPED, WhoseTurn.NOBODY, reason, is_success=True)
+        return TargetStep(TargetState.DROPPED, TargetActor.NOBODY, reason, is_success=True)
     if (cause := _cause_of_next_job(group, target, outcome, pulls)) is None:
         return outcome
     if target.latest.problem:
-        return TargetStep(TargetState.FAILED, WhoseTurn.USER, target.latest.problem, needs_retry=True)
+        return TargetStep(TargetState.FAILED, TargetActor.USER, target.latest.problem, needs_retry=True)
     if target.is_stopped:
-        return TargetStep(outcome.state, WhoseTurn.USER, "the group is cancelled", needs_retry=True)
+        return TargetStep(outcome.state, TargetActor.USER, "the group is cancelled", needs_retry=True)
     if _is_unreadable(target.present_pull, pulls):
         return TargetStep(
-            outcome.state, WhoseTurn.FLEET, "it waits for the forge: its pull request may be closed"
+            outcome.state, TargetActor.FLEET, "it waits for the forge: its pull request may be closed"
         )
     if cause is StartCause.AFTER_MERGE and target.further_pulls >= MAX_FURTHER_PULLS:
         reason = "its base has had new problems after each merge"
-        return TargetStep(outcome.state, WhoseTurn.USER, reason, needs_retry=True)
+        return TargetStep(outcome.state, TargetActor.USER, reason, needs_retry=True)
     return replace(_DUE, action=StartJob(cause))
 
 
 def _waiting(target: GroupTarget) -> TargetStep:
     if target.needs_approval:
         return TargetStep(
-            TargetState.WAITING, WhoseTurn.USER, "for `/convoy go` on its issue", limit=Limit.HELD
+            TargetState.WAITING, TargetActor.USER, "for `/convoy go` on its issue", limit=Limit.HELD
         )
     if target.blockers:
         reason = f"for the merge of {', '.join(target.blockers)}"
-        return TargetStep(TargetState.WAITING, WhoseTurn.REVIEWERS, reason, limit=Limit.HELD)
+        return TargetStep(TargetState.WAITING, TargetActor.REVIEWERS, reason, limit=Limit.HELD)
     return _DUE
 
 
@@ -215,16 +215,18 @@ def _outcome_of(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetS
     if job.only_counts or (state is not TargetState.CLEAN and target.has_uncounted_retry):
         if job.has_succeeded or job.problems:
             return _done(state)
-        return TargetStep(state, WhoseTurn.USER, f"its base was not counted: {job.reason}", needs_retry=True)
+        return TargetStep(
+            state, TargetActor.USER, f"its base was not counted: {job.reason}", needs_retry=True
+        )
     stage = _stage_of(target.present_pull, pulls)
     if stage is PullStage.MERGED and not target.has_unpushed_work:
         return _done(TargetState.MERGED)
     if stage is PullStage.CLOSED:
-        return TargetStep(TargetState.CLOSED, WhoseTurn.USER)
+        return TargetStep(TargetState.CLOSED, TargetActor.USER)
     if not job.has_succeeded:
         return TargetStep(
             TargetState(job.status),
-            WhoseTurn.USER,
+            TargetActor.USER,
             job.reason,
             needs_retry=True,
             failure=job.failure,
@@ -239,14 +241,16 @@ def _outcome_of(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetS
     if target.is_applied:
         return _done(TargetState.APPLIED)
     if target.latest.wants_pull:
-        return TargetStep(TargetState.READY, WhoseTurn.USER, f"it has no pull request: {target.latest.note}")
-    return TargetStep(TargetState.READY, WhoseTurn.USER, is_success=True)
+        return TargetStep(
+            TargetState.READY, TargetActor.USER, f"it has no pull request: {target.latest.note}"
+        )
+    return TargetStep(TargetState.READY, TargetActor.USER, is_success=True)
 
 
 def _unchanged(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetStep:
     if not target.has_finder:
         reason = f"its agent has changed nothing: {target.current.note or 'it gave no reason'}"
-        return TargetStep(TargetState.CLEAN, WhoseTurn.USER, reason, is_success=True)
+        return TargetStep(TargetState.CLEAN, TargetActor.USER, reason, is_success=True)
     return _done(_done_state(target, pulls))
 
 
@@ -257,16 +261,16 @@ def _done_state(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetS
 
 
 def _done(state: TargetState) -> TargetStep:
-    return TargetStep(state, WhoseTurn.NOBODY, is_success=True)
+    return TargetStep(state, TargetActor.NOBODY, is_success=True)
 
 
 def _open_pull(record: PullRecord | None) -> TargetStep:
     if record is None:
-        return TargetStep(TargetState.PUBLISHED, WhoseTurn.FLEET, is_success=True)
+        return TargetStep(TargetState.PUBLISHED, TargetActor.FLEET, is_success=True)
     stage = record.report.stage
     state = TargetState.PUBLISHED if stage is PullStage.UNKNOWN else TargetState.OPEN
     is_success = record.ci is None or PullOutcome.of(record.report) is PullOutcome.GREEN
-    return TargetStep(state, _PULL_TURNS[decide_turn(record)], is_success=is_success)
+    return TargetStep(state, _PULL_ACTORS[decide_next_actor(record)], is_success=is_success)
 
 
 def _cause_of_next_job(

@@ -26,10 +26,10 @@ from codeconvoy.schemas.job.life_cycle.following import follow_ref, on_ref_moved
 from codeconvoy.schemas.job.life_cycle.restore import on_restored
 from codeconvoy.schemas.job.life_cycle.submission_replies import on_submission, reply
 from codeconvoy.schemas.job.rounds import on_answered
+from codeconvoy.schemas.job.scheduling.claiming import follow_claims, on_claim_answered
 from codeconvoy.schemas.job.scheduling.membership import on_group_changed, on_target_changed
 from codeconvoy.schemas.job.scheduling.needs import follow_needs
 from codeconvoy.schemas.job.scheduling.parallel import count_goal_cost, limit_agents
-from codeconvoy.schemas.job.scheduling.turn_taking import on_claim_answered, take_turns
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job.steering.conversations import deliver_messages, give_up_questions
 from codeconvoy.schemas.job.steering.stopping import (
@@ -102,7 +102,7 @@ PASSES: tuple[Callable[[Step], None], ...] = (
     follow_needs,  # again, to skip the dependants of the tasks whose questions were given up
     follow_ref,  # after all passes that end units, since it waits until none is open
     run_campaign,  # after all passes that end units, since it replaces them
-    take_turns,  # after all passes that begin rounds. One that waits for its turn must not get an agent
+    follow_claims,  # after all passes that begin rounds. One that waits for a claim must not get an agent
     limit_agents,  # after all passes that dispatch to agents, since it holds their dispatches back
     stop_unavailable_roles,  # after the last dispatch to an agent. Only a void's answer ends a unit
     publish_landed,  # after all passes that end units: if none is open, the job's end publishes

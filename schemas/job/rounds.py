@@ -27,8 +27,8 @@ from codeconvoy.schemas.job.life_cycle.submission_replies import refuse
 from codeconvoy.schemas.job.reviews.before_landing import advance_held, on_held
 from codeconvoy.schemas.job.reviews.earlier_votes import after_round
 from codeconvoy.schemas.job.reviews.stages import advance
+from codeconvoy.schemas.job.scheduling.claiming import note_collision
 from codeconvoy.schemas.job.scheduling.parallel import is_paused, queue_paused
-from codeconvoy.schemas.job.scheduling.turn_taking import note_collision
 from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.features import ClaimState
 from codeconvoy.schemas.job.steering.conversations import note_missed_rules, on_asked, with_result

@@ -39,7 +39,7 @@ RUNNER_ROLE = "runner"
 MERGE_ROLE = "merge"
 SERVICE_ROLES = (GIT_ROLE, MERGE_ROLE, RUNNER_ROLE)
 """Roles that need no agent: git in and out, merging, running tests."""
-NO_TURN = -1
+NO_ORDINAL = -1
 
 
 class TaskStatus(StrEnum):
@@ -48,7 +48,7 @@ class TaskStatus(StrEnum):
     DISPATCHED = "dispatched"
     """The task is on its role's queue, or a worker runs it."""
     WAITING = "waiting"
-    """The task is not dispatched yet: it needs other tasks, its turn on some files, or a free agent."""
+    """The task is not dispatched yet: it needs other tasks, a claim on some files, or a free agent."""
     MERGING = "merging"
     """A worker merges the task's proposal, because its files have changed since its snapshot."""
     QUEUED = "queued"
@@ -184,8 +184,8 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     """The id of the task's unit; empty for the job's own tasks (import, plan, check, publish)."""
     author: str = ""
     """The id of the task whose held proposal this task tests or reviews."""
-    turn: int = NO_TURN
-    """Counts a role's tasks without a path, to choose their partitions. No rule of the fold reads it."""
+    turn: int = NO_ORDINAL
+    """Its ordinal among its role's tasks without a path, which chooses its partition. No rule reads it."""
 
     status: TaskStatus = TaskStatus.DISPATCHED
     suspended_by: TaskEvent | None = None
@@ -346,7 +346,7 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
         return self.status in (TaskStatus.HUMAN, TaskStatus.ASKING) or is_given_up
 
     def with_contested(self, paths: tuple[str, ...], tests: tuple[str, ...] = ()) -> "TaskState":
-        """Return the task after others were quicker in these paths. Its further rounds take turns on them."""
+        """Return the task after others were quicker in these paths. Its further rounds claim them."""
         claim = self.claim.updated(
             paths=tuple(dict.fromkeys((*paths, *self.claim.paths)))[:MAX_CONTESTED],
             tests=() if self.claim.paths else tests,
@@ -478,7 +478,7 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     open_tasks: int = 0
     open_units: int = 0
     turns: Mapping[str, int] | None = None
-    """The next turn of each role. None: the job's tasks take no turns."""
+    """The next ordinal of each role: see `TaskState.turn`. None: the job's tasks get no ordinals."""
 
     deadline: int = 0
     """The deadline of the running job, in milliseconds since the epoch; below 0 until a fact has set it."""
@@ -487,7 +487,7 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     passed: int = 0
     """The latest deadline that has passed. New deadlines are later, even if a clock is behind."""
     answered: Mapping[str, int] = {}
-    """By role: the rounds that workers have answered, plus their reports that tasks wait for their turn."""
+    """By role: the rounds that workers have answered, plus their reports that tasks wait for a slot."""
 
     tally: Tally = Tally()
     ledger: Ledger = Ledger()
@@ -537,7 +537,7 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     def pause_reason(self, now: int) -> str:
         """Return why a worker waits at this time; empty if none does."""
         if self.waits_for_group and (group := self.membership.group):
-            return f"waiting for its turn in a group: convoy status {group.name}"
+            return f"waiting to start in a group: convoy status {group.name}"
         if self.is_queued:
             return "queued, because its owner has reached CONVOY_MAX_OPEN_JOBS"
         pause = self.pauses.reported

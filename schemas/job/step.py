@@ -15,7 +15,7 @@ from codeconvoy.schemas.globs import from_top, literal_glob, matches
 from codeconvoy.schemas.job.campaign_finder import quota_of
 from codeconvoy.schemas.job.state import (
     MERGE_ROLE,
-    NO_TURN,
+    NO_ORDINAL,
     TRANSITIONS,
     JobState,
     TaskEvent,
@@ -177,8 +177,8 @@ class Step:
         task_id = state.task.task_id
         before = self.tasks.get(task_id)
         number = before.number if before else len(self.tasks)  # also if it is dispatched twice
-        turn = before.turn if before else self._take_turn(state.task)
-        self.tasks.put(task_id, msgspec.structs.replace(state, number=number, turn=turn))
+        ordinal = before.turn if before else self._take_ordinal(state.task)
+        self.tasks.put(task_id, msgspec.structs.replace(state, number=number, turn=ordinal))
         was_open = before is not None and before.status.is_open
         if was_open:
             self.open_tasks -= 1
@@ -189,13 +189,13 @@ class Step:
         if state.status.is_open and (before is None or before.deadline != state.deadline):
             self.deadlines = self.deadlines.pushed((state.deadline, task_id))
 
-    def _take_turn(self, task: Task) -> int:
-        turns = self.job.turns
-        if task.path or turns is None:
-            return NO_TURN
-        turn = turns.get(task.role, partition_of(task.job_id, 2**31))
-        self.change(turns={**turns, task.role: turn + 1})
-        return turn
+    def _take_ordinal(self, task: Task) -> int:
+        ordinals = self.job.turns
+        if task.path or ordinals is None:
+            return NO_ORDINAL
+        ordinal = ordinals.get(task.role, partition_of(task.job_id, 2**31))
+        self.change(turns={**ordinals, task.role: ordinal + 1})
+        return ordinal
 
     def move(
         self, state: TaskState, event: TaskEvent, reason: Reason | None = None, **fields: Any
@@ -326,7 +326,7 @@ class Step:
         """Have a task wait in an open round that no worker gets, and replace these fields.
 
             reason         the task waits for          the wait ends with
-            BLOCKED        needs, a turn, or an agent  `resume`
+            BLOCKED        needs, a claim or an agent  `resume`
             ASKED          an answer to its question   `resume`
             HELD           the review of its proposal  `resume` after a rejection, or the proposal's release
             NEEDS_PERSON   a conflict's resolution     the outcome of that person's proposal

@@ -21,7 +21,7 @@ class JobOptions(TypedDict, total=False):
             "The coding agent, such as claude-code. Several share the goals.",
             metavar="NAME",
             decides=("tasks.role", "planner", "pipeline.generate"),
-            in_file="The coding agent, or a list of agents that take turns. `convoy roles` lists them.",
+            in_file="The coding agent, or a list of agents that share the goals. `convoy roles` lists them.",
         ),
     ]
     model: Annotated[

@@ -5,5 +5,5 @@
     what a git worker has observed ──────────┘
 
 `ci_verdict` judges the checks of one commit, and `polling` decides when to look again. The pull requests of
-one base take turns: `entries` derives what each needs, `queue` orders them, and `merging` has the last steps.
+one base form a queue: `entries` derives their needs, `queue` orders them, and `merging` has the last steps.
 """

@@ -48,7 +48,7 @@ def _choose_queue_status(situation: PullSituation) -> CommitStatus | None:
 
 def describe_wait(situation: PullSituation) -> str:
     """Return its place, and what it waits for. The text quotes no output, since it may be public."""
-    place = situation.turn.place
+    place = situation.permit.place
     wait = _name_wait(situation)
     if not place:
         return wait
@@ -63,12 +63,12 @@ def list_remarks(situation: PullSituation) -> list[str]:
     entry = situation.memory.entry
     if situation.record.merges and not situation.allows_merge:
         remarks.append("the fleet's operator forbids --merge, so a person has to merge it")
-    if entry and entry.need in (QueueNeed.TEST, QueueNeed.UPDATE) and not situation.turn.is_active:
+    if entry and entry.need in (QueueNeed.TEST, QueueNeed.UPDATE) and not situation.permit.is_active:
         remarks.append(describe_wait(situation))
-    elif retest and not situation.turn.is_in_chain:
+    elif retest and not situation.permit.is_in_chain:
         is_unmoved = retest.outcome is RetestOutcome.NO_CHECK and not situation.seen.is_behind
         if situation.seen.has_conflict and situation.merges:
-            remarks.append(f"it conflicts with {situation.base_name}, which is mended in its turn")
+            remarks.append(f"it conflicts with {situation.base_name}, which is mended later")
         elif retest.outcome is not RetestOutcome.PASSED and not is_unmoved:
             remarks.append(describe_retest(retest, situation.base_name))
     if situation.base_tip and situation.memory.status_refusal:
@@ -92,7 +92,7 @@ def _name_wait(situation: PullSituation) -> str:
     if entry and entry.need is QueueNeed.UPDATE:
         return _name_update(situation)
     if situation.lacks_acceptance:
-        when = "once it is accepted" if entry and entry.is_ready else "in its turn"
+        when = "once it is accepted" if entry and entry.is_ready else "later"
         conflict = f"it conflicts with {base}, and is updated {when}; "
         return (conflict if situation.seen.has_conflict else "") + _name_missing_acceptance(situation)
     if situation.seen.has_conflict:
@@ -103,13 +103,13 @@ def _name_wait(situation: PullSituation) -> str:
         return "the forge has refused the merge"
     if entry is None or not entry.is_ready:
         return "it is accepted, and waits until it is finished and green"
-    if situation.turn.is_in_chain:
+    if situation.permit.is_in_chain:
         return _name_test(situation)
     if entry.need is QueueNeed.NOTHING and situation.unpassed_retest:
         return status_for(situation.unpassed_retest, base).text
-    if situation.turn.blocker and entry.failed_behind:
-        return f"it does not pass with those ahead of it, and is checked again {_name_turn(situation)}"
-    return f"it is tested and merged {_name_turn(situation)}"
+    if situation.permit.blocker and entry.failed_behind:
+        return f"it does not pass with those ahead of it, and is checked again {_name_place(situation)}"
+    return f"it is tested and merged {_name_place(situation)}"
 
 
 def _name_update(situation: PullSituation) -> str:
@@ -118,12 +118,12 @@ def _name_update(situation: PullSituation) -> str:
         cause = "conflicts with"
     elif situation.own_failure:
         cause = "fails the local check on"
-    when = "next" if situation.turn.may_update else _name_turn(situation)
-    if situation.lacks_acceptance and not situation.turn.may_update:
+    when = "next" if situation.permit.may_update else _name_place(situation)
+    if situation.lacks_acceptance and not situation.permit.may_update:
         # With a number in this text, each merge would write to every open pull request.
         when = "after the approved and the older pull requests. To have it sooner, approve it"
     text = f"it {cause} {situation.base_name}, and will be updated {when}"
-    if situation.is_merged_by_queue or situation.turn.may_update:
+    if situation.is_merged_by_queue or situation.permit.may_update:
         return text
     return f"{text}. To have it next, comment {MERGE_COMMAND}"
 
@@ -142,13 +142,13 @@ def _name_test(situation: PullSituation) -> str:
         return "it is in the forge's merge queue"
     if situation.has_passed:
         return "it has passed, and is being merged"
-    if ahead := ", ".join(f"#{one.number}" for one in situation.turn.ahead):
+    if ahead := ", ".join(f"#{one.number}" for one in situation.permit.ahead):
         return f"it is tested on {situation.base_name} with {ahead}, and merged after that"
     return f"waiting for the local check on {situation.base_name}"
 
 
-def _name_turn(situation: PullSituation) -> str:
-    turn = situation.turn
-    if turn.blocker and 0 < turn.place <= PLACES_SHOWN:
-        return f"after #{turn.blocker.number}"
-    return "in its turn"
+def _name_place(situation: PullSituation) -> str:
+    permit = situation.permit
+    if permit.blocker and 0 < permit.place <= PLACES_SHOWN:
+        return f"after #{permit.blocker.number}"
+    return "at the front of the queue"

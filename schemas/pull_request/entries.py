@@ -1,4 +1,4 @@
-"""Derives a pull request's entry in the queue from what was seen of it, and gives it its turn."""
+"""Derives a pull request's entry in the queue from what was seen of it, and gives it its permit."""
 
 import dataclasses
 import zlib
@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas.pull_records import PullRequestState, PullStage, RetestOutcome
 from codeconvoy.schemas.pull_request.life import plan_base_merge
 from codeconvoy.schemas.pull_request.merge_verdict import why_not_ready
-from codeconvoy.schemas.pull_request.queue import QueueTurn, plan_turns
+from codeconvoy.schemas.pull_request.queue import QueuePermit, plan_permits
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.pull_request.situation import PullSituation
 from codeconvoy.schemas.pull_request.steps import PullStep, StartUpdate
@@ -19,36 +19,36 @@ MAX_FILES = 1_000
 EARLY_UPDATES = 3
 """After this many updates, a conflict waits for an acceptance. A busy base would cause them without end."""
 UNKNOWN_MS = 300_000
-"""A pull request that can't be read keeps its turn for this long, since its merge may be under way."""
+"""A pull request that can't be read keeps its place for this long, since its merge may be under way."""
 
 
-def take_turn(situation: PullSituation, paths: Collection[str], fits: Collection[str]) -> PullSituation:
-    """Return the situation with its turn, and with its entry in the memory.
+def assign_permit(situation: PullSituation, paths: Collection[str], fits: Collection[str]) -> PullSituation:
+    """Return the situation with its permit, and with its entry in the memory.
 
     Args:
         situation: what was seen, with the entries of the other pull requests.
         paths: the files that it changes.
         fits: the heads of other pull requests with which git merges it cleanly.
     """
-    situation = dataclasses.replace(situation, turn=QueueTurn())
+    situation = dataclasses.replace(situation, permit=QueuePermit())
     entry = _make_entry(situation, paths, fits)
     if entry is None:
         return dataclasses.replace(situation, memory=replace(situation.memory, entry=None))
-    turn = plan_turns([*situation.others, entry], situation.now)[entry.number]
-    if not turn.is_in_chain:
+    permit = plan_permits([*situation.others, entry], situation.now)[entry.number]
+    if not permit.is_in_chain:
         entry = replace(entry, joined_at=0)
     elif not entry.joined_at:
         last = max((other.joined_at for other in situation.others), default=0)
         entry = replace(entry, joined_at=max(situation.now, last + 1))
     if entry.need is QueueNeed.TEST and not situation.seen.is_behind:
-        turn = dataclasses.replace(turn, may_test=True)  # its own job has usually given that verdict
-    return dataclasses.replace(situation, memory=replace(situation.memory, entry=entry), turn=turn)
+        permit = dataclasses.replace(permit, may_test=True)  # its own job has usually given that verdict
+    return dataclasses.replace(situation, memory=replace(situation.memory, entry=entry), permit=permit)
 
 
 def find_trial(situation: PullSituation) -> str | None:
     """Return the head of its blocker, if a clean merge with that would let it join the chain."""
     entry = situation.memory.entry
-    blocker = situation.turn.blocker
+    blocker = situation.permit.blocker
     if entry is None or blocker is None or entry.need is QueueNeed.UPDATE:
         return None
     other = next(other for other in situation.others if other.number == blocker.number)
@@ -56,13 +56,13 @@ def find_trial(situation: PullSituation) -> str | None:
 
 
 def settle_entry(situation: PullSituation, step: PullStep) -> PullEntry | None:
-    """Return the entry to record after the last step of a visit. A stuck pull request holds no turn."""
+    """Return the entry to record after the last step of a visit. A stuck pull request holds no permit."""
     entry = situation.memory.entry
     if entry is None:
         return None
-    if isinstance(step.action, StartUpdate) and situation.turn.may_update:
+    if isinstance(step.action, StartUpdate) and situation.permit.may_update:
         return replace(_pause(entry), updated_at=situation.now)
-    if situation.turn.may_update:
+    if situation.permit.may_update:
         return replace(_pause(entry), updated_at=0)
     if entry.need is QueueNeed.UPDATE or step.stage in (PullStage.PERSON, PullStage.CHANGES_REQUESTED):
         return replace(entry, updated_at=0)
@@ -90,17 +90,17 @@ def list_others(record: PullRecord, records: Iterable[PullRecord], now: int) -> 
     return tuple(one for one in entries if one.base == link.settings.base and one.number != link.number)
 
 
-def plan_queues(records: Iterable[PullRecord], now: int) -> dict[str, QueueTurn]:
-    """Return the turns in all queues by the last reports, for each workspace that is in one."""
+def plan_queues(records: Iterable[PullRecord], now: int) -> dict[str, QueuePermit]:
+    """Return the permits in all queues by the last reports, for each workspace that is in one."""
     queues: dict[tuple[str, str], dict[str, PullEntry]] = {}
     for record in records:
         if entry := read_entry(record, now):
             queues.setdefault((record.forge_repository, entry.base), {})[record.workspace] = entry
-    turns: dict[str, QueueTurn] = {}
+    permits: dict[str, QueuePermit] = {}
     for entries in queues.values():
-        planned = plan_turns(entries.values(), now)
-        turns |= {workspace: planned[entry.number] for workspace, entry in entries.items()}
-    return turns
+        planned = plan_permits(entries.values(), now)
+        permits |= {workspace: planned[entry.number] for workspace, entry in entries.items()}
+    return permits
 
 
 def _pause(entry: PullEntry) -> PullEntry:

@@ -1,7 +1,7 @@
 """Reports a merge that the forge blocks by a rule which the fleet can't judge, such as signed commits.
 
 GitHub also reports `blocked` while an approval, a check or the retest's status is missing, and for a moment
-afterwards. So a block changes only the report, and never whether a pull request is ready or gets its turn.
+afterwards. So a block changes only the report, and never whether a pull request is ready or is next.
 """
 
 from dataclasses import replace

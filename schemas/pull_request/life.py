@@ -73,7 +73,7 @@ def next_step(situation: PullSituation) -> PullStep:
     steps = [step for transition in TRANSITIONS if (step := transition(situation))]
     is_accepted = steps[0] == PullStep(PullStage.REVIEW) and situation.may_be_merged
     lacks_only_base = situation.is_outdated and (steps[0].stage is PullStage.MERGE or is_accepted)
-    if lacks_only_base and (update := _merge_base_in_turn(situation)):
+    if lacks_only_base and (update := _merge_base_if_permitted(situation)):
         return update  # only now, since a push costs a run of CI, and often an approval
     stopped = next((step.stopped for step in steps if step.stopped), "")
     return next((step for step in steps if step.action), replace(steps[0], stopped=stopped))
@@ -105,19 +105,19 @@ def remember_draft(memory: PullMemory, record: PullRecord, seen: PullObservation
 def _due_retest(situation: PullSituation) -> AskRetest | None:
     record = situation.record
     retest = situation.retest
-    turn = situation.turn
+    permit = situation.permit
     if retest is None or situation.seen.has_conflict or record.running:
         return None
-    if not (turn.may_test and situation.follows_base):
+    if not (permit.may_test and situation.follows_base):
         return None
     if retest == record.retest:
         is_lost = retest.outcome is RetestOutcome.PENDING and situation.now >= retest.asked_at + ASK_AGAIN_MS
         if not (is_lost or (situation.unpassed_retest and situation.may_repeat(retest))):
             return None
     priority = APPROVED_PRIORITY if situation.seen.has_approval else UNAPPROVED_PRIORITY
-    if turn.is_in_chain:
+    if permit.is_in_chain:
         priority = MERGE_PRIORITY
-    return AskRetest(record.next_retest(retest.head, retest.base, situation.now, turn.ahead), priority)
+    return AskRetest(record.next_retest(retest.head, retest.base, situation.now, permit.ahead), priority)
 
 
 def _due_status(situation: PullSituation) -> ShowStatus | None:
@@ -175,27 +175,27 @@ def _needs_its_base(situation: PullSituation) -> PullStep | None:
     seen = situation.seen
     is_repaired = any(check.name in situation.memory.red_on_base for check in situation.to_fix)
     lacks_repair = situation.lasting_upkeep and is_repaired and seen.unmerged_base
-    # Without a verdict of CI it stays a draft, so nobody would review it, and its turn would never come.
+    # Without a verdict of CI it stays a draft, so nobody would review it, and it would never reach the front.
     verdict = situation.verdict
     is_held = seen.is_ci_held or (seen.has_conflict and situation.is_overdue)
     if lacks_repair or (is_held and verdict.undecided and not verdict.is_running):
         return plan_base_merge(situation)
-    return _merge_base_in_turn(situation) if seen.has_conflict else None
+    return _merge_base_if_permitted(situation) if seen.has_conflict else None
 
 
 def _fails_on_base(situation: PullSituation) -> PullStep | None:
     retest = situation.retest
     if retest is None or retest.outcome is not RetestOutcome.FAILED or not situation.seen.is_behind:
         return None
-    if (step := _merge_base_in_turn(situation)) is None:
+    if (step := _merge_base_if_permitted(situation)) is None:
         return None
     failure = describe_retest(retest, situation.record.link.settings.base)
     return replace(step, reason=f"{failure}; {step.reason}")
 
 
-def _merge_base_in_turn(situation: PullSituation) -> PullStep | None:
+def _merge_base_if_permitted(situation: PullSituation) -> PullStep | None:
     step = plan_base_merge(situation)
-    return step if situation.turn.may_update or not step.action else None
+    return step if situation.permit.may_update or not step.action else None
 
 
 def plan_base_merge(situation: PullSituation) -> PullStep:
@@ -428,8 +428,8 @@ TRANSITIONS: tuple[Callable[[PullSituation], PullStep | None], ...] = (
     _push_has_failed,  # → fix, or person. Early: the forge shows neither the work nor its checks
     _reply_is_due,  # before the next job, so that a reply names the commit of its own fix
     _review_is_due,  # after the replies, which the reviewer will want to read
-    _needs_its_base,  # → conflict, in its turn. Before red checks: the merge starts a new run anyway
-    _fails_on_base,  # → conflict, in its turn. The update gives the failure to its author
+    _needs_its_base,  # → conflict, with a permit. Before red checks: the merge starts a new run anyway
+    _fails_on_base,  # → conflict, with a permit. The update gives the failure to its author
     _may_be_flaky,  # → ci. Another run is cheaper than an agent
     _has_feedback,  # → fix, or person if the rounds or the money are used up
     _lacks_goals,  # → person. Earlier versions have pushed merges without the goals that conflicted

@@ -21,8 +21,8 @@ def awaits_queue(record: PullRecord, now: int) -> bool:
     return is_under_way and now < record.last_report.at + STALL_MS
 
 
-def measure_turn(record: PullRecord, now: int) -> int:
-    """Return the milliseconds for which a pull request has had its turn to be tested and merged; else 0.
+def measure_time_in_chain(record: PullRecord, now: int) -> int:
+    """Return the milliseconds for which a pull request has been in the queue's chain; else 0.
 
     A queued one outside the chain may wait behind a related one that needs another approval.
     """

@@ -20,7 +20,7 @@ from codeconvoy.schemas.queue_records import PullAcceptance, QueueNeed
 
 
 def next_queue_step(situation: PullSituation) -> PullStep:
-    """Return the next step of a pull request that has been given its turn."""
+    """Return the next step of a pull request that has been given its permit."""
     step = next_step(situation)
     if step.action or step.stage.has_ended or situation.record.running:
         return step
@@ -33,7 +33,7 @@ def next_queue_step(situation: PullSituation) -> PullStep:
 
 def is_mergeable(situation: PullSituation) -> bool:
     """Return whether it is first in the chain and has passed, or may be given to the forge's queue."""
-    if not situation.turn.is_in_chain:
+    if not situation.permit.is_in_chain:
         return False
     if queue := situation.seen.forge_queue:
         return not queue.has_pull

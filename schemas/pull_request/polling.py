@@ -1,7 +1,7 @@
 """Decides how often a pull request is polled. Polls slow down while nothing changes."""
 
 from codeconvoy.schemas.pull_records import CiOutcome, RetestOutcome
-from codeconvoy.schemas.pull_request.queue import QueueTurn
+from codeconvoy.schemas.pull_request.queue import QueuePermit
 from codeconvoy.schemas.pull_request.record import PullRecord
 
 REQUEST_MS = 4_000
@@ -45,18 +45,18 @@ def holds_up_others(record: PullRecord) -> bool:
     return entry.updated_at > 0 or (entry.joined_at > 0 and report.place == 1)
 
 
-def is_far_back(record: PullRecord, turn: QueueTurn) -> bool:
-    """Return whether it only waits for a distant turn, which brings a look by itself.
+def is_far_back(record: PullRecord, permit: QueuePermit) -> bool:
+    """Return whether it only waits far back in the queue. Its permit will bring a look by itself.
 
     Each merge changes its place, so it would never become quiet.
     """
-    is_waiting = record.is_reported and record.last_report.is_queued and not turn.is_active
-    return is_waiting and turn.place > _NEAR_PLACES and not _own_interval(record)
+    is_waiting = record.is_reported and record.last_report.is_queued and not permit.is_active
+    return is_waiting and permit.place > _NEAR_PLACES and not _own_interval(record)
 
 
-def depends_on_base(record: PullRecord, turn: QueueTurn) -> bool:
+def depends_on_base(record: PullRecord, permit: QueuePermit) -> bool:
     """Return whether a moved base outdates its test, its green status, or its wait for a repair."""
-    if turn.is_active or holds_up_others(record):
+    if permit.is_active or holds_up_others(record):
         return True
     outcome = record.retest.outcome if record.retest else None
     if outcome in (RetestOutcome.RED_BASE, RetestOutcome.NO_WORSE):

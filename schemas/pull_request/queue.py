@@ -1,7 +1,8 @@
 """Orders the pull requests of one base, and decides which are tested, updated or merged now.
 
-If each reacted to the base by itself, N merges would cost about N² runs. So they take turns. The queue has no
-store: `plan_turns` derives it from one entry in each record. Two are *related* if they change the same file.
+If each reacted to the base by itself, N merges would cost about N² runs. So they form a queue, in which each
+gets a *permit* for what it may do now. The queue has no store: `plan_permits` derives it from one entry in
+each record. Two are *related* if they change the same file.
 
 1. Accepted ones come first, by their first acceptance, and then the others, by age.
 2. Those that are accepted and green join the *chain*, up to four. Each is tested on the base with all that
@@ -11,7 +12,7 @@ store: `plan_turns` derives it from one entry in each record. Two are *related* 
    since they may still be rejected.
 4. An update is pushed only if no related one is in the chain, or waits with an update of its own: that merge
    would outdate it again. For the same reason, none joins the chain that conflicts with such an update.
-5. An updated one gives up that turn after a day, or to a later `/convoy merge` while it waits for people.
+5. An updated one gives up that right after a day, or to a later `/convoy merge` while it waits for people.
    If nobody has accepted it, it also gives it up to any accepted one.
 6. Of those that people merge, the first three are each tested on the base alone.
 7. With `--merge`, a conflict is also resolved before the review, but only while no accepted one is under way.
@@ -29,8 +30,8 @@ CHAIN_LENGTH = 4
 """A failure of the first one, or a person's own merge, voids at most this many runs."""
 TESTED_ALONE = 3
 UNACCEPTED_UPDATES = 3
-TURN_MS = 86_400_000
-"""A shorter turn would pass from one to the next all night, and dismiss the approval of each."""
+HOLD_MS = 86_400_000
+"""With less, the right to an update would pass from one to the next all night, and dismiss each approval."""
 CONFLICT_MS = 60_000
 """An update before the review waits this long, so that the polls find the conflicts of older ones first."""
 PLACES_SHOWN = 10
@@ -38,7 +39,7 @@ PLACES_SHOWN = 10
 
 
 @dataclass(frozen=True, slots=True)
-class QueueTurn:
+class QueuePermit:
     """What the queue allows one pull request to do now. By default, it waits."""
 
     may_test: bool = False
@@ -56,19 +57,19 @@ class QueueTurn:
         return self.may_test or self.may_update or self.is_in_chain
 
 
-def plan_turns(entries: Iterable[PullEntry], now: int) -> dict[int, QueueTurn]:
-    """Return the turn of each pull request of one base, by its number."""
+def plan_permits(entries: Iterable[PullEntry], now: int) -> dict[int, QueuePermit]:
+    """Return the permit of each pull request of one base, by its number."""
     ordered = sorted(entries, key=_rank)
     plan = _QueuePlan(ordered, now)
     members = sorted(filter(_is_member, ordered), key=lambda entry: entry.joined_at)
-    turns = {entry.number: plan.keep_in_chain(entry) for entry in members}
+    permits = {entry.number: plan.keep_in_chain(entry) for entry in members}
     for entry in sorted(ordered, key=_urgency):
-        if entry.number not in turns:
-            turns[entry.number] = plan.choose_turn(entry)
+        if entry.number not in permits:
+            permits[entry.number] = plan.choose_permit(entry)
     accepted = dict.fromkeys(entry.number for entry in (*plan.chain, *ordered) if entry.accepted_at)
     for place, number in enumerate(accepted, start=1):
-        turns[number] = replace(turns[number], place=min(place, PLACES_SHOWN + 1))
-    return turns
+        permits[number] = replace(permits[number], place=min(place, PLACES_SHOWN + 1))
+    return permits
 
 
 def are_related(entry: PullEntry, other: PullEntry) -> bool:
@@ -77,22 +78,22 @@ def are_related(entry: PullEntry, other: PullEntry) -> bool:
 
 
 class _QueuePlan:
-    """Hands out the turns one after the other, and remembers which are taken."""
+    """Hands out the permits one after the other, and remembers which are taken."""
 
     def __init__(self, ordered: Sequence[PullEntry], now: int) -> None:
         self.chain: list[PullEntry] = []
         self._open: Mapping[int, PullEntry] = {entry.number: entry for entry in ordered}
         self._now = now
-        self._holders = [entry for entry in ordered if self._holds_turn(entry)]
+        self._holders = [entry for entry in ordered if self._is_holder(entry)]
         self._next_up: list[PullEntry] = []
         self._tested_alone = 0
 
-    def keep_in_chain(self, entry: PullEntry) -> QueueTurn:
+    def keep_in_chain(self, entry: PullEntry) -> QueuePermit:
         if blocker := self._find_failure_ahead(entry):
             return _wait_for(blocker)
         return self._append(entry)
 
-    def choose_turn(self, entry: PullEntry) -> QueueTurn:
+    def choose_permit(self, entry: PullEntry) -> QueuePermit:
         match entry.need:
             case QueueNeed.MERGE | QueueNeed.ENQUEUE:
                 return self._join_chain(entry)
@@ -100,10 +101,10 @@ class _QueuePlan:
                 return self._update(entry)
             case QueueNeed.TEST:
                 self._tested_alone += 1
-                return QueueTurn(may_test=self._tested_alone <= TESTED_ALONE)
-        return QueueTurn()
+                return QueuePermit(may_test=self._tested_alone <= TESTED_ALONE)
+        return QueuePermit()
 
-    def _join_chain(self, entry: PullEntry) -> QueueTurn:
+    def _join_chain(self, entry: PullEntry) -> QueuePermit:
         clashing = (other for other in self._list_rivals(entry) if other.head not in entry.fits)
         if blocker := self._find_failure_ahead(entry) or next(clashing, None):
             return _wait_for(blocker)
@@ -111,34 +112,34 @@ class _QueuePlan:
         # The entry of a newcomer may be outdated, so nobody builds on it before it has been visited.
         if is_full or not all(member.joined_at for member in self.chain):
             self._next_up.append(entry)
-            return QueueTurn()
+            return QueuePermit()
         return self._append(entry)
 
-    def _append(self, entry: PullEntry) -> QueueTurn:
+    def _append(self, entry: PullEntry) -> QueuePermit:
         ahead = tuple(map(_name_head, self.chain))
         self.chain.append(entry)
         if entry.need is QueueNeed.ENQUEUE:
-            return QueueTurn(is_in_chain=True)
-        return QueueTurn(may_test=True, is_in_chain=True, ahead=ahead)
+            return QueuePermit(is_in_chain=True)
+        return QueuePermit(may_test=True, is_in_chain=True, ahead=ahead)
 
-    def _update(self, entry: PullEntry) -> QueueTurn:
+    def _update(self, entry: PullEntry) -> QueuePermit:
         if rivals := self._list_rivals(entry):
-            if rivals[0] in self.chain:  # its turn is near, so later ones must not keep passing it
+            if rivals[0] in self.chain:  # it is nearly at the front, so later ones must not keep passing it
                 self._next_up.append(entry)
             return _wait_for(rivals[0])
         if entry.conflict_at and (self.chain or self._now < entry.conflict_at + CONFLICT_MS):
             self._next_up.append(entry)
-            return QueueTurn()
+            return QueuePermit()
         unaccepted = [holder for holder in self._holders if not holder.accepted_at]
         if not entry.accepted_at and len(unaccepted) >= UNACCEPTED_UPDATES:
-            return QueueTurn()
+            return QueuePermit()
         self._holders.append(entry)
-        return QueueTurn(may_update=True)
+        return QueuePermit(may_update=True)
 
     def _list_rivals(self, entry: PullEntry) -> list[PullEntry]:
         """Return the related pull requests that go first."""
         first = list(self.chain)
-        if not self._holds_turn(entry):
+        if not self._is_holder(entry):
             first += [holder for holder in self._holders if not _gives_way(holder, entry)]
             first += self._next_up
         return [other for other in first if are_related(entry, other)]
@@ -150,8 +151,8 @@ class _QueuePlan:
             return unmerged[-1]
         return None
 
-    def _holds_turn(self, entry: PullEntry) -> bool:
-        is_recent = entry.updated_at > 0 and self._now < entry.updated_at + TURN_MS
+    def _is_holder(self, entry: PullEntry) -> bool:
+        is_recent = entry.updated_at > 0 and self._now < entry.updated_at + HOLD_MS
         return is_recent and entry.need is not QueueNeed.UPDATE
 
 
@@ -177,8 +178,8 @@ def _urgency(entry: PullEntry) -> tuple[int, bool]:
     return 0, False
 
 
-def _wait_for(blocker: PullEntry) -> QueueTurn:
-    return QueueTurn(blocker=_name_head(blocker))
+def _wait_for(blocker: PullEntry) -> QueuePermit:
+    return QueuePermit(blocker=_name_head(blocker))
 
 
 def _name_head(entry: PullEntry) -> QueuedHead:

@@ -20,7 +20,7 @@ from codeconvoy.schemas.pull_records import PullObservation
 from codeconvoy.schemas.queue_records import MergeAttempt, RefusalKind
 
 REFUSAL_MS = 45_000
-"""A forge may lag behind a status or a merge, so a refused one keeps its turn for this long."""
+"""A forge may lag behind a status or a merge, so a refused one keeps its place for this long."""
 _RETRY_MS = 5_000
 _LATE_RETRY_MS = 300_000
 
@@ -93,7 +93,7 @@ def review_attempt(
     is_same_kind = shown.kind is attempt.kind and shown.kind is not RefusalKind.UNKNOWN
     if is_same_kind or shown.reason == attempt.refusal:
         return replace(attempt, refusal=shown.reason, is_reply=False)
-    return None  # the new obstacle may be the retest's status, which only a turn removes
+    return None  # the new obstacle may be the retest's status, which only a permit to test removes
 
 
 def is_repeat_due(attempt: MergeAttempt, now: int) -> bool:

@@ -2,7 +2,7 @@
 
     git worker ─ RetestAsked ─▶ job's fold ─ RetestWork ─▶ runner ─ RetestEnded ─▶ record
 
-It is no job, so it has neither a cost nor a round. `queue` decides whose turn it is.
+It is no job, so it has neither a cost nor a round. `queue` decides which one is next.
 """
 
 from fnmatch import fnmatchcase

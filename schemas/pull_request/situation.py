@@ -16,7 +16,7 @@ from codeconvoy.schemas.pull_records import (
 )
 from codeconvoy.schemas.pull_request.acceptance import is_accepted, select_valid
 from codeconvoy.schemas.pull_request.ci_verdict import CiVerdict, request_for
-from codeconvoy.schemas.pull_request.queue import QueueTurn
+from codeconvoy.schemas.pull_request.queue import QueuePermit
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.pull_request.refusals import REFUSAL_MS, REMEDIES, RemedyStep, is_repeat_due
 from codeconvoy.schemas.pull_request.retest import ASK_AGAIN_MS, allows_merge, has_verdict
@@ -24,7 +24,7 @@ from codeconvoy.schemas.queue_records import MergeWish, PullEntry
 
 ENQUEUE_MS = 60_000
 """The time in which a pull request has to show up in the forge's queue."""
-_ALONE = QueueTurn(may_test=True, may_update=True)
+_ALONE = QueuePermit(may_test=True, may_update=True)
 
 
 @dataclass(frozen=True)
@@ -41,7 +41,7 @@ class PullSituation:
     """The tip of the base branch; empty if retests are to be left out of the decision."""
     others: tuple[PullEntry, ...] = ()
     """The other pull requests in the queue of its base."""
-    turn: QueueTurn = _ALONE
+    permit: QueuePermit = _ALONE
     allows_merge: bool = True
     """False if the fleet's operator forbids `--merge`."""
 
@@ -97,17 +97,17 @@ class PullSituation:
 
     @cached_property
     def retest(self) -> Retest | None:
-        """The retest of this head and base. In its turn, it is pending even before it is asked for."""
+        """The retest of this head and base. With a permit, it is pending even before it is asked for."""
         if not self.base_tip or self.seen.forge_queue:
             return None
         head = self.seen.head
         if self.seen.has_conflict:
             return Retest(head=head, base=self.base_tip, outcome=RetestOutcome.CONFLICT)
-        recorded = self.record.retest_of(head, self.base_tip, self.turn.ahead)
+        recorded = self.record.retest_of(head, self.base_tip, self.permit.ahead)
         if recorded or not self.follows_base:
             return recorded
-        if self.turn.may_test:
-            return self.record.next_retest(head, self.base_tip, self.now, self.turn.ahead)
+        if self.permit.may_test:
+            return self.record.next_retest(head, self.base_tip, self.now, self.permit.ahead)
         return self.record.retest if self._has_no_check else self.own_failure
 
     @property

@@ -66,7 +66,7 @@ def next_message(
 def list_calls(
     situation: PullSituation, step: PullStep, commands: Sequence[PullCommand]
 ) -> Iterator[PostNotice | InviteReviewer]:
-    """Yield the messages for the people whose turn it is."""
+    """Yield the messages for the people who have to act next."""
     record = situation.record
     seen = situation.seen
     yield from _report_stop(situation, commands)

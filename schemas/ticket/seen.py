@@ -62,7 +62,7 @@ class BlockerState(StrEnum):
     MERGED = "is merged"
     OPEN = "is not merged yet"
     ABANDONED = "has ended without a merge"
-    CYCLE = "waits for this issue in turn"
+    CYCLE = "itself waits for this issue"
     MISSING = "does not exist, or the fleet may not read it"
     UNCLEAR = "seems to be a blocker, but the fleet can't tell for sure what to wait for"
 

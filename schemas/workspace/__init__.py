@@ -2,7 +2,7 @@
 
 `landing` changes the `state`. It consults `proposal_checks`, `path_names` and `protection` to refuse a
 proposal, `holding` to hold it for review, and `gate` to queue it for the check. `claims` lets reworks of the
-same files take turns.
+same files run one after the other.
 """
 
 from codeconvoy.schemas.workspace.state import (

@@ -1,4 +1,4 @@
-"""Decides whose turn it is, if several tasks must redo work on the same files.
+"""Decides who goes first, if several tasks must redo work on the same files.
 
 Suppose that A, B and C edit one line, and A lands. If B and C were reworked side by side, only one could
 land, and the other would be paid a third time. So each *claims* the file, and C waits until B has landed.
@@ -10,10 +10,10 @@ land, and the other would be paid a third time. So each *claims* the file, and C
 3. A claim ends if its task lands, if its round is void or refused, or if its job releases it or closes.
 4. First turns claim nothing, and may overtake a holder. A claim that *reserves* prevents that: it is granted
    once older edits of its files have left the gate's queue, and newer ones wait to be merged after it.
-5. With a slow check, a turn may begin as soon as its rivals are queued: see `stacked_reworks`.
+5. With a slow check, a claim may be granted as soon as its rivals are queued: see `stacked_reworks`.
 
 The claims of all jobs are here, on the one log that orders their changes. Jobs decide when to claim and when
-to release: see `job.scheduling.turn_taking`.
+to release: see `job.scheduling.claiming`.
 """
 
 from collections.abc import Iterable, Sequence
@@ -29,8 +29,8 @@ from codeconvoy.schemas.workspace.state import Claim, GateState, Workspace
 _KEEPS_CLAIM = (AnswerKind.SENT_BACK, AnswerKind.HELD)
 
 
-def grant_turns(claims: Sequence[Claim], gate: GateState, offset: int) -> tuple[Claim, ...]:
-    """Return the claims, with all turns granted that can begin at this offset of the log."""
+def grant_claims(claims: Sequence[Claim], gate: GateState, offset: int) -> tuple[Claim, ...]:
+    """Return the claims, with all those granted that can begin at this offset of the log."""
     holders = [claim for claim in claims if claim.held_since is not None]
     next_in_line: list[Claim] = []
 
@@ -135,7 +135,7 @@ def update_claims(
         claims = tuple(claim for claim in claims if claim.job_id != record.job_id)
     elif isinstance(payload, FilesReleased) or (answer is not None and answer.kind not in _KEEPS_CLAIM):
         claims = tuple(one for one in claims if one.task_id != record.task_id or one.round > record.round)
-    decided = grant_turns(claims, workspace.gate, offset)
+    decided = grant_claims(claims, workspace.gate, offset)
     if isinstance(payload, FilesClaimed) and payload.is_repeat:
         # A grant may have been lost. If a release was, the holder's job answers its grant with another one.
         answered = [claim for claim in decided if claim.is_granted or claim.task_id == record.task_id]

@@ -19,7 +19,7 @@ from codeconvoy.schemas.gate_records import (
     HeadChecked,
     Stamp,
 )
-from codeconvoy.schemas.workspace.state import GateState, QueueEntry, RunningCheck, Turn, Workspace
+from codeconvoy.schemas.workspace.state import GateState, NextInBatch, QueueEntry, RunningCheck, Workspace
 
 MAX_MISLED_JOBS = 16
 
@@ -37,7 +37,7 @@ def dequeue(gate: GateState, task_ids: Collection[str]) -> GateState:
     return replace(gate, queue=queue, running=running)
 
 
-def is_in_turn(gate: GateState, stamp: Stamp, head: int) -> bool:
+def is_in_order(gate: GateState, stamp: Stamp, head: int) -> bool:
     """Return whether a stamped proposal would land on the tree on which it was stacked.
 
     Change numbers alone can't show that: a person's commit or another worker's batch may have taken the
@@ -45,13 +45,13 @@ def is_in_turn(gate: GateState, stamp: Stamp, head: int) -> bool:
     """
     if stamp.position == 1:
         return stamp.head == head
-    return gate.turn == Turn(batch=stamp.batch, position=stamp.position, head=head)
+    return gate.next_in_batch == NextInBatch(batch=stamp.batch, position=stamp.position, head=head)
 
 
 def after_landing(gate: GateState, stamp: Stamp, head: int) -> GateState:
     """Return the gate after a stamped proposal has landed. `head` includes it."""
-    turn = Turn(batch=stamp.batch, position=stamp.position + 1, head=head)
-    gate = replace(gate, turn=turn if stamp.position < stamp.size else None)
+    successor = NextInBatch(batch=stamp.batch, position=stamp.position + 1, head=head)
+    gate = replace(gate, next_in_batch=successor if stamp.position < stamp.size else None)
     if stamp.is_green:
         return _on_pass(gate, head, stamp.is_fresh)
     return gate

@@ -15,7 +15,7 @@ So every replica, every rebuild and every audit agrees. The rules, in this order
    one is a rework, or none is left, the proposal is sent back. A rework for which the task has no round is
    skipped. A merge that its author has to confirm is sent back at once.
 6. With a gate, a proposal joins the queue instead of landing by rule 4. The gate's worker takes it out again:
-   with a stamp it lands in its turn, without one rules 3 to 5 apply again, and `CheckFailed` sends it back.
+   with a stamp it lands in order, without one rules 3 to 5 apply again, and `CheckFailed` sends it back.
 7. A proposal that is stacked on queued ones need not fit the head to join the queue. If it does not fit
    exactly when it leaves the queue, it is sent back. A stacked rework is sent back only if those have not
    landed: otherwise the gate proposes it as an ordinary one.
@@ -553,10 +553,10 @@ def _has_gate(workspace: Workspace) -> bool:
 def _on_dequeued(
     workspace: Workspace, record: ProposalRecord, known: Round, proposed: Proposed, offset: int
 ) -> tuple[Workspace, Verdict]:
-    """Decide a queued proposal that the gate proposes again. A record out of turn changes nothing."""
+    """Decide a queued proposal that the gate proposes again. A record out of order changes nothing."""
     if known.queued == NOT_QUEUED or proposed.dequeues != known.queued:
         return workspace, IGNORED
-    if proposed.stamp is not None and not gate.is_in_turn(workspace.gate, proposed.stamp, workspace.changes):
+    if proposed.stamp is not None and not gate.is_in_order(workspace.gate, proposed.stamp, workspace.changes):
         return workspace, IGNORED
     return _on_proposed(workspace, record, known, proposed, offset)
 

@@ -1,7 +1,7 @@
 """Decides when a rework may begin on top of queued proposals, so that no agent idles through a slow check.
 
-    B's rework joins the queue   C gets its turn at once, in a checkout with B's change
-    C's rework joins the queue   D gets its turn, with both. The gate may check all three in one run
+    B's rework joins the queue   C gets its claim at once, in a checkout with B's change
+    C's rework joins the queue   D gets its claim, with both. The gate may check all three in one run
     B fails the check            C and D are sent back for free, and all present claims stop stacking
 
 A proposal that does not land wastes the turn of each rework on top of it. So nothing is stacked on one that

@@ -63,11 +63,11 @@ class Round(_State, frozen=True, kw_only=True):
     queued: int = NOT_QUEUED
     """The offset of the round's proposal while it is in the gate's queue. A `conflict` is merged by then."""
     edited: tuple[str, ...] = ()
-    """The `claims.list_edited` of the task's last proposal, if it takes turns and has not landed."""
+    """The `claims.list_edited` of the task's last proposal, if it may claim files and has not landed."""
 
 
 class Claim(_State, frozen=True, kw_only=True):
-    """A task's turn on some files, or its place in line: see `FilesClaimed`."""
+    """A task's claim on some files, or its place in line: see `FilesClaimed`."""
 
     job_id: str
     task_id: str
@@ -85,7 +85,7 @@ class Claim(_State, frozen=True, kw_only=True):
     stacked_on: tuple[int, ...] = ()
     """The offsets of the proposals on which the rework builds, and which have not landed."""
     is_overtaken: bool = False
-    """Another change of its files has landed during its turn."""
+    """Another change of its files has landed while it held the claim."""
 
 
 class JobEnd(_State, frozen=True, kw_only=True):
@@ -161,7 +161,7 @@ class QueueEntry(_State, frozen=True, kw_only=True):
     """See `Round.edited`."""
 
 
-class Turn(_State, frozen=True, kw_only=True):
+class NextInBatch(_State, frozen=True, kw_only=True):
     """The proposal that may continue a batch, and the head on which it may land."""
 
     batch: str
@@ -187,7 +187,7 @@ class GateState(_State, frozen=True, kw_only=True):
 
     queue: tuple[QueueEntry, ...] = ()
     """The waiting proposals, the oldest first."""
-    turn: Turn | None = None
+    next_in_batch: NextInBatch | None = None
     green: int | None = None
     """The last change whose snapshot has passed the check; None: none has."""
     red: int | None = None
@@ -253,7 +253,7 @@ class Workspace(_State, frozen=True, kw_only=True):
     applied: AppliedChanges = NOTHING_APPLIED
     choices: Choices = NO_CHOICES
     claims: tuple[Claim, ...] = ()
-    """The tasks that take turns, the oldest first."""
+    """The tasks that claim files, the oldest first."""
 
     def file(self, path: str) -> File:
         """Return the current version of a path."""

@@ -32,7 +32,7 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
         git(repo, "config", "merge.convoy.driver", f"{program} merge %O %A %B --path=%P --output %A")
         (repo / ".git" / "info").mkdir()
         taken: dict[str, list[float]] = {"merge=convoy": [], "merge": []}
-        for _ in range(runs):  # by turns: both see the same load
+        for _ in range(runs):  # alternately: both see the same load
             for driver, seconds in taken.items():
                 (repo / ".git" / "info" / "attributes").write_text(f"*.py {driver}\n")
                 seconds.append(_merge(repo))

@@ -101,7 +101,7 @@ class Measured:
 
 
 def measure(testbed: BenchTestbed) -> Iterator[Figure]:
-    """Measure both sides in turns.
+    """Measure both sides alternately.
 
     Raises:
         Wrong: a task was lost, doubled, or overtook another one of its key.

@@ -31,7 +31,7 @@ LOOP = "loop"
 
 
 def measure(testbed: BenchTestbed) -> Iterator[Figure]:
-    """Measure both sides in turns.
+    """Measure both sides alternately.
 
     Raises:
         Wrong: the projection does not show each file's last change.

@@ -10,12 +10,12 @@ from codeconvoy.workers.runtime.projection.change_feed import ChangeFeed, Change
 from tests.contract.bus_world import run
 from tests.support.waits import WAIT_SECONDS
 
-TURNS = range(1, 80)
-"""Turns of the event loop before the cancellation: more than a connection and some commands take."""
+ITERATIONS = range(1, 80)
+"""Iterations of the event loop before the cancellation: more than a connection and some commands take."""
 
 
-async def turns(count: int) -> None:
-    """Let the event loop turn."""
+async def iterate(count: int) -> None:
+    """Let the event loop run."""
     for _ in range(count):
         await asyncio.sleep(0)
 
@@ -24,8 +24,8 @@ async def cancelled(task: "asyncio.Task[None]", count: int) -> None:
     """Cancel it once, and see that it ends of that."""
     task.cancel()
     _, pending = await asyncio.wait([task], timeout=WAIT_SECONDS)
-    assert not pending, f"cancelled after {count} turns, it goes on"
-    assert task.cancelled(), f"cancelled after {count} turns, it goes on"
+    assert not pending, f"cancelled after {count} iterations, it goes on"
+    assert task.cancelled(), f"cancelled after {count} iterations, it goes on"
 
 
 async def ask(redis: Redis, key: str) -> None:
@@ -38,9 +38,9 @@ def test_whoever_asks_ends_when_it_is_cancelled(redis_url: str, prefix: str) -> 
     async def go() -> None:
         redis = open_redis(redis_url)
         await redis.set(f"{prefix}:text", "as it was")
-        for count in TURNS:
+        for count in ITERATIONS:
             asking = asyncio.create_task(ask(redis, f"{prefix}:count"))
-            await turns(count)
+            await iterate(count)
             await cancelled(asking, count)
             # Nobody is given a reply that was meant for the one that has gone.
             assert await redis.get(f"{prefix}:text") == b"as it was"
@@ -59,13 +59,13 @@ def test_a_deadline_that_passes_at_any_moment_ends_what_it_bounds(redis_url: str
 
     async def go() -> None:
         redis = open_redis(redis_url)
-        for count in TURNS:
+        for count in ITERATIONS:
             deadlines: list[asyncio.Timeout] = []
             asking = asyncio.create_task(bounded(redis, deadlines))
-            await turns(count)
+            await iterate(count)
             deadlines[0].reschedule(asyncio.get_running_loop().time())
             _, pending = await asyncio.wait([asking], timeout=WAIT_SECONDS)
-            assert not pending, f"its deadline passed after {count} turns, it goes on"
+            assert not pending, f"its deadline passed after {count} iterations, it goes on"
             asking.result()
         await redis.aclose()
 
@@ -76,12 +76,12 @@ def test_a_deadline_that_passes_at_any_moment_ends_what_it_bounds(redis_url: str
 def test_whoever_listens_ends_when_it_is_cancelled(redis_url: str, prefix: str) -> None:
     async def go() -> None:
         for warm in (False, True):  # the first connection of a process, and one that there was
-            for count in TURNS:
+            for count in ITERATIONS:
                 redis = open_redis(redis_url)
                 if warm:
                     await redis.ping()
                 listening = asyncio.create_task(ChangeFeed(redis, prefix).listen(ChangeWaiters()))
-                await turns(count)
+                await iterate(count)
                 await cancelled(listening, count)
                 await redis.aclose()
 

@@ -73,9 +73,9 @@ def test_a_newer_client_is_refused_and_a_newer_process_waits(settings, prefix, m
             assert "Install the fleet's version, 0.5.0" in await refusal(settings)
             assert not await refusal(settings, "worker git")
             health = Health(time.monotonic)
-            began = health.turned_at
+            began = health.iterated_at
             waiting = asyncio.create_task(upgrade.wait_for_upgrade(fleet, [health], asyncio.Event()))
-            while health.turned_at == began:
+            while health.iterated_at == began:
                 await asyncio.sleep(0)
                 assert not waiting.done()
             await publish_version(fleet.redis, prefix)

@@ -27,12 +27,12 @@ FIRING = 'count by (alertname) (ALERTS{alertstate="firing"})'
 
 
 @contextmanager
-def watching(fleet, directory, turn_seconds):
+def watching(fleet, directory, front_seconds):
     """Run a Prometheus whose alerts about backlogs are pending for seconds instead of minutes."""
     rules = []
     for rule in alerts().values():
         is_of_backlog = "convoy_ticket" in rule["expr"] or "convoy_merge_queue" in rule["expr"]
-        shortened = {"for": "10s", "expr": rule["expr"].replace("> 7200", f"> {turn_seconds}")}
+        shortened = {"for": "10s", "expr": rule["expr"].replace("> 7200", f"> {front_seconds}")}
         rules.append({**rule, **shortened} if is_of_backlog else rule)
     file = directory.with_suffix(".yml")
     file.write_text(yaml.safe_dump({"groups": [{"name": "codeconvoy", "rules": rules}]}))
@@ -77,7 +77,7 @@ def work_without_alerts(watcher, maintainer, project):
     project.approve(project.list_awaiting_review()[0])
     expect(watcher, panels["Tickets merged in the last 24 hours"], {GROUP: 1})
     expect(watcher, waits, {f"{GROUP},person": 1})
-    expect(watcher, panels["Longest turn in a merge queue"], {"": 0})
+    expect(watcher, panels["Longest time at the front of a merge queue"], {"": 0})
     money = {f"cost,{GROUP}": 2 * features.REPLY_USD, f"budget,{GROUP}": BUDGET_USD}
     expect(watcher, panels["Cost against the budget"], pytest.approx(money, abs=0.01))
     until(lambda: all(map(watcher.values, panels.values())), "each panel has data")
@@ -101,10 +101,10 @@ def test_each_stop_raises_one_alert_and_healthy_work_none(kafka, redis_url, pref
         project = Project(maintainer, SHOP, tmp_path / SHOP, {**FILES, "convoy.toml": SETTINGS.encode()})
         access = forge_access(account, tmp_path)
         start_fleet(fleet, access, features.ROLE, f"{SHOP} --budget {BUDGET_USD} --interval 2")
-        with watching(fleet, tmp_path / "healthy", turn_seconds=7200) as watcher:
+        with watching(fleet, tmp_path / "healthy", front_seconds=7200) as watcher:
             work_without_alerts(watcher, maintainer, project)
 
-        with watching(fleet, tmp_path / "faults", turn_seconds=1) as watcher:
+        with watching(fleet, tmp_path / "faults", front_seconds=1) as watcher:
             issue = label_issue(maintainer, project, 15)
             expect(watcher, FIRING, {"ConvoyBacklogOutOfBudget": 1})
             maintainer("PATCH", issue, state="closed")

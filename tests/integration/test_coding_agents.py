@@ -152,7 +152,7 @@ def test_agents_resolve_their_conflicts_in_their_sessions_also_on_other_workers(
     place.run(sed("sed -i 's/^one$/sed/' notes.txt"))
     resolving = server.model = Held(lambda asked: "Resolve the merge conflicts" in str(asked.messages))
     held.release.set()
-    until(lambda: resolving.held, "the first has its turn to resolve the conflict")
+    until(lambda: resolving.held, "the first holds the claim to resolve the conflict")
     assert all("cat docs/usage.md" in str(asked.body) for asked in resolving.held), "the session goes on"
     names = [name for name in fleet.members if name.partition("/")[0] in REAL_ROLES and fleet[name].runs]
     for name in names:

@@ -26,7 +26,7 @@ class OneAtATime:
 
     def __init__(self, *, drops: bool) -> None:
         self._drops = drops
-        self._turn = 0
+        self._latest = 0
         self._changed = threading.Condition()
         self._busy = threading.Lock()
 
@@ -37,10 +37,10 @@ class OneAtATime:
 
     def _dropping(self, asked: Asked) -> Step:
         with self._changed:
-            self._turn += 1
-            mine = self._turn
+            self._latest += 1
+            mine = self._latest
             self._changed.notify_all()
-            is_dropped = self._changed.wait_for(lambda: self._turn != mine, THINKING_SECONDS)
+            is_dropped = self._changed.wait_for(lambda: self._latest != mine, THINKING_SECONDS)
         if is_dropped:
             return CUT
         return helpful(LINE)(asked)

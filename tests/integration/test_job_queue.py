@@ -55,7 +55,7 @@ def test_a_burst_waits_in_order_although_redis_is_lost(kafka, redis_url, prefix,
         cancelled, second, *rest = processes.ask(fill_queue)
         wait_for_start(processes.ask(lambda fleet: write_submission(fleet, job_of("bob"), "other")))
         until(lambda: processes["orchestrator"].metric("convoy_queued_jobs") == 4, "the queue is counted")
-        listed, cancelling = processes.in_turn(["jobs"], ["cancel", cancelled])
+        listed, cancelling = processes.run_in_order(["jobs"], ["cancel", cancelled])
         assert listed.good().out.count("queued") == 4
         cancelling.good()
         assert not processes.ended(cancelled).tasks

@@ -208,7 +208,7 @@ def test_an_empty_account_ends_the_agent_after_one_request(place, api, error):
 @pytest.mark.parametrize(("api", "sent"), [("messages", 1), ("messages", 4), ("responses", 1), ("chat", 2)])
 def test_a_broken_stream_costs_about_as_much_as_a_whole_one(place, api, sent):
     place.budget = Budget(usd=100)
-    turns = [{"role": "user", "content": "word " * 80_000}]
+    history = [{"role": "user", "content": "word " * 80_000}]
     said = Said("done", usage=(100_000, 99_000, 1_000))
     place.server.script.extend((said, stream(api, *events(api, said)[:sent])))
     costs = []
@@ -216,10 +216,10 @@ def test_a_broken_stream_costs_about_as_much_as_a_whole_one(place, api, sent):
     async def test():
         async with place.client(api) as client:
             for text in ("first", "second"):
-                turns.append({"role": "user", "content": text})
+                history.append({"role": "user", "content": text})
                 body = {**client.body(model=MODELS[api]), LIMITS[api]: 50_000}
                 with suppress(httpx2.RemoteProtocolError):
-                    await client.http.post(client.path(), json={**body, INPUTS.get(api, "messages"): turns})
+                    await client.http.post(client.path(), json={**body, INPUTS.get(api, "messages"): history})
         costs.extend(fact.spent.usd for fact in place.log.facts if isinstance(fact, CallEnded))
 
     run(place, test)
@@ -619,14 +619,14 @@ def test_an_added_limit_fits_into_the_tokens_per_minute(place, rate, limits):
 
 
 def test_another_worker_knows_the_size_of_a_conversation(place):
-    turns = [{"role": role, "content": "word " * 40_000} for role in ("user", "assistant")]
+    history = [{"role": role, "content": "word " * 40_000} for role in ("user", "assistant")]
     place.server.model = lambda asked: Said("done", usage=(80_000, 0, 10))
 
     async def test():
         for task in ("first", "retried"):
-            turns.append({"role": "user", "content": task})
+            history.append({"role": "user", "content": task})
             async with place.client("messages", task) as client:
-                await client.ask(model=MODELS["messages"], messages=turns)
+                await client.ask(model=MODELS["messages"], messages=history)
 
     run(place, test)
     assert 80_000 < place.log.facts[2].worst.tokens < 81_000

@@ -236,10 +236,10 @@ def test_agents_at_once_never_overshoot_their_budget(place: Place, api: str) -> 
 
     async def agent(name: str) -> AgentCalls:
         async with place.client(api, name) as client:
-            turns: list[str] = []
+            history: list[str] = []
             while client.calls.failure is None:
-                turns.append("x" * 500)
-                body = client.body("".join(turns))
+                history.append("x" * 500)
+                body = client.body("".join(history))
                 del body.get("generationConfig", body)[LIMITS[api]]
                 got = await client.http.post(client.path(), json=body)
                 assert got.status_code == 200 or client.calls.failure is not None, got.text

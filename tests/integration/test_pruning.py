@@ -72,7 +72,7 @@ def places_with_secret(fleet):
 
 
 def check_clean(fleet):
-    for done in fleet.in_turn(["audit"], ["rebuild"]):
+    for done in fleet.run_in_order(["audit"], ["rebuild"]):
         done.good()
 
 

@@ -53,7 +53,7 @@ def fleet(recording, server, kafka, redis_url, prefix):
 
 def run(fleet, outputs):
     """Run recorded commands. Yield the values that each printed then and now, by their paths."""
-    ended = fleet.in_turn(*([*recorded["arguments"], "-o", "json"] for recorded in outputs))
+    ended = fleet.run_in_order(*([*recorded["arguments"], "-o", "json"] for recorded in outputs))
     for recorded, done in zip(outputs, ended, strict=True):
         name = recorded["arguments"][0]
         assert done.status == recorded["status"], (recorded["arguments"], done, fleet.logs())

@@ -20,7 +20,7 @@ from typing import Any
 import pytest
 
 from codeconvoy.orchestrator.fleet import fleet as parts
-from codeconvoy.orchestrator.views.history.conversations import ModelCall, turns_of
+from codeconvoy.orchestrator.views.history.conversations import ModelCall, read_calls
 from codeconvoy.schemas.job_facts import RoundAnswered
 from codeconvoy.workers.redact import MARK
 from tests.support.models.llm_server import Asked, Fault, ModelServer, status
@@ -166,7 +166,7 @@ def test_no_record_on_any_topic_holds_a_secret(ran: Ran) -> None:
 
 def test_nothing_in_redis_holds_a_secret(ran: Ran) -> None:
     fleet = ran.fleet
-    until(lambda: len(turns(ran)) >= len(FILES), "the calls of the tasks are kept")
+    until(lambda: len(kept_calls(ran)) >= len(FILES), "the calls of the tasks are kept")
     kinds = set[str]()
     found = list[str]()
     own = list[str]()
@@ -187,12 +187,12 @@ def tasks_of(ran: Ran) -> list[str]:
     return [task_id for task_id, each in state.tasks.items() if each.task.role in MODELS]
 
 
-def turns(ran: Ran) -> list[ModelCall]:
+def kept_calls(ran: Ran) -> list[ModelCall]:
     """What is kept of the calls of all tasks."""
     tasks = tasks_of(ran)
 
     async def look(fleet: parts.Fleet) -> list[ModelCall]:
-        return [turn for task in tasks for turn in await turns_of(fleet.prompts(), WORKSPACE, task)]
+        return [one for task in tasks for one in await read_calls(fleet.prompts(), WORKSPACE, task)]
 
     return ran.fleet.ask(look)
 
@@ -250,9 +250,9 @@ def test_the_result_and_what_is_told_of_failures_hold_a_mark_where_the_secrets_w
     assert any("HTTP 401" in reason for reason in failed), failed
     assert any("HTTP 400" in reason and MARK in reason for reason in failed), failed
     assert any("WRONG_API_KEY" in reason and MARK in reason for reason in failed), failed
-    kept = turns(ran)
-    assert {"finished", "key", "rejected"} <= {turn.call.outcome for turn in kept}
-    asked = "".join(message.content for turn in kept if turn.prompt for message in turn.prompt.messages)
+    kept = kept_calls(ran)
+    assert {"finished", "key", "rejected"} <= {one.call.outcome for one in kept}
+    asked = "".join(message.content for one in kept if one.prompt for message in one.prompt.messages)
     assert f'GITHUB = "{MARK}"' in asked
 
 

@@ -366,7 +366,7 @@ class PullStatus(Shape, source=pull_status.PullStatus):
     """The fleet's latest report on a pull request."""
 
 
-class PullTurn(Shape, source=pull_status.PullTurn):
+class PullTurn(Shape, source=pull_status.PullActor):
     """Who has to act next on a pull request."""
 
 

@@ -135,7 +135,7 @@ def test_a_stacked_round_that_is_delivered_again_continues_its_draft(fleet, tmp_
     assert StackedJob(fleet, tmp_path, monkeypatch).finish() == [1, 2, 3]
 
 
-def test_agents_that_write_the_line_from_memory_take_turns_too(fleet, tmp_path, monkeypatch):
+def test_agents_that_write_the_line_from_memory_claim_it_too(fleet, tmp_path, monkeypatch):
     holds_gate = AsyncMock(return_value=True)
     monkeypatch.setattr(Gate, "_expects_more", holds_gate)
     late = "until test -e line; do sleep 0.1; done; "

@@ -2,7 +2,7 @@
 
 A key's state is how many records it has seen, a digest of their order, the last task among them, and
 until when it waits for a fact about time. Each record is answered by a count; every third one by a
-record for another key, which is folded in its turn, as the detector's notes to other files are.
+record for another key, which is folded in its order, as the detector's notes to other files are.
 """
 
 import zlib

@@ -48,7 +48,7 @@ _TRAITS = dict.fromkeys(Trait, 1) | {Trait.SOUND: 12, Trait.BROKEN: 4, Trait.NUM
 
 @dataclass(frozen=True, slots=True)
 class Goal:
-    """An agent, which proposes these versions of its file in turn, and then repeats the last."""
+    """An agent, which proposes these versions of its file one by one, and then repeats the last."""
 
     path: str
     ends_at: float
@@ -82,7 +82,7 @@ class GateJob(GateWorld):
         self._working = {goal.path for goal in goals}
         self._queued: dict[str, bytes] = {}
         self._answers: dict[str, asyncio.Future[Answer]] = {}
-        self._turns: dict[str, asyncio.Event] = {}
+        self._grants: dict[str, asyncio.Event] = {}
         self._work = asyncio.Queue()
         self._lives = lives
         checks = RecordedChecks(self, self.writer)
@@ -137,7 +137,7 @@ class GateJob(GateWorld):
         for round_ in range(1, LAST_ROUND + 1):
             answer = await self._propose(goal, round_, terms, seen)
             if answer.contested:
-                await self._wait_for_turn(goal, round_ + 1, answer)
+                await self._wait_for_claim(goal, round_ + 1, answer)
             seen = dict(self._tree)
             if answer.kind is AnswerKind.LANDED or answer.is_head_red:
                 return
@@ -146,11 +146,11 @@ class GateJob(GateWorld):
         if not (self.project.flakiness or self._is_unknowable()):
             self.problems.append(f"{goal.path} never lands")
 
-    async def _wait_for_turn(self, goal: Goal, round_: int, answer: Answer) -> None:
+    async def _wait_for_claim(self, goal: Goal, round_: int, answer: Answer) -> None:
         self._working.discard(goal.path)
-        self._turns[goal.path] = asyncio.Event()
+        self._grants[goal.path] = asyncio.Event()
         self.log.add(self.record(FilesClaimed(paths=answer.contested), goal.path, round_))
-        await self._turns[goal.path].wait()
+        await self._grants[goal.path].wait()
         self._working.add(goal.path)
 
     def _is_unknowable(self) -> bool:
@@ -218,7 +218,7 @@ class GateJob(GateWorld):
         was_green = self.state.green is not None
         verdict = self._fold(record)
         for claim in verdict.claims:
-            self._turns[claim.task_id].set()
+            self._grants[claim.task_id].set()
         if verdict.answer is None or verdict.is_repeat:
             return verdict
         payload = record.payload

@@ -67,7 +67,7 @@ class MigrationFleet:
         return [job for job in self.jobs.values() if job.member.is_working]
 
     async def work(self):
-        """Let each job take a step, and the git worker a turn if the index lists the group."""
+        """Let each job take a step, and the git worker a look if the index lists the group."""
         for job in self.working:
             if job.state.is_cancel_requested:
                 job.end(JobStatus.CANCELLED)

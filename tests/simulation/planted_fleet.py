@@ -133,9 +133,9 @@ PLANTED_IN_FLEET: Mapping[str, FleetBug] = {
     "needs ignored": FleetBug(
         {"codeconvoy.schemas.job.scheduling.needs.unmet_needs": lambda job, state: ()}, ["_needs"]
     ),
-    "batch lands out of turn": FleetBug(
+    "batch lands out of order": FleetBug(
         {
-            "codeconvoy.schemas.workspace.gate.is_in_turn": lambda gate, stamp, head: True,
+            "codeconvoy.schemas.workspace.gate.is_in_order": lambda gate, stamp, head: True,
             "codeconvoy.workers.gate.gate.Gate._is_current": AsyncMock(return_value=True),
         },
         ["_gate"],

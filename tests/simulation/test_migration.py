@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.views.groups.group import view_group
-from codeconvoy.schemas.group.life import WhoseTurn, plan_group, plan_resumption
+from codeconvoy.schemas.group.life import TargetActor, plan_group, plan_resumption
 from codeconvoy.schemas.group.totals import plan_erasure
 from codeconvoy.schemas.group.wishes import request_all, restate
 from codeconvoy.schemas.group_records import GroupRecord, StartCause, StatedCommand, TargetRequest
@@ -105,7 +105,7 @@ class Migration:
         for _ in range(MAX_CALM_STEPS):
             await self.step()
             table = self.checked_table()
-            if not (left := [row for row in table.targets if row.turn is not WhoseTurn.NOBODY]):
+            if not (left := [row for row in table.targets if row.turn is not TargetActor.NOBODY]):
                 return table
             await self.follow(table)
         raise AssertionError(f"the advice {table.next!r} comes to no end: {left[0]}")
@@ -170,8 +170,10 @@ class Migration:
                 self.drop(self.random.choice(active + self.random.sample(self.repositories, 5)))
             case "retry one":
                 steps = plan_group(fleet.group, fleet.pulls)
-                turns = {path for path, step in steps.items() if step.needs_retry or step.state == "closed"}
-                stuck = [one for one in self.repositories if one.is_dropped or one.path in turns]
+                for_user = {
+                    path for path, step in steps.items() if step.needs_retry or step.state == "closed"
+                }
+                stuck = [one for one in self.repositories if one.is_dropped or one.path in for_user]
                 await self.retry(self.random.choice(stuck or self.repositories))
             case request:
                 for job_id, wish in request_all(fleet.group, request).items():
@@ -274,7 +276,7 @@ class Migration:
                 assert row.state not in ("ready", "published", "applied"), row
         if row.state in ("open", "closed"):
             assert row.problems == repository.counted, row
-        elif row.turn is WhoseTurn.NOBODY and not repository.is_dropped:
+        elif row.turn is TargetActor.NOBODY and not repository.is_dropped:
             assert row.problems == repository.counted == 0, row
 
 

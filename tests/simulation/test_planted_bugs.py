@@ -38,7 +38,7 @@ FOUND_AT: Mapping[str, int] = {
     "answered round forgotten": 0,
     "end of a job forgotten": 0,
     "needs ignored": 28,
-    "batch lands out of turn": 0,
+    "batch lands out of order": 0,
     "green inside a batch": 0,
     "blame without checking the head": 2,
     "approval survives any merge": 2,

@@ -1,4 +1,4 @@
-"""People work on issues at random, while two intakes take turns, meet outages, and are killed.
+"""People work on issues at random, while two intakes alternate, meet outages, and are killed.
 
 Jobs are models here. `tests/sandbox/test_growing_branches.py` checks the files and commits of real updates.
 """

@@ -47,7 +47,7 @@ class Engine(Protocol):
     """Either engine."""
 
     async def run(self, stop: asyncio.Event) -> None:
-        """Turn until told to stop."""
+        """Iterate until told to stop."""
         ...
 
 

@@ -50,7 +50,7 @@ class OwnFleetSoak:
         }
 
     def run(self, seconds: float) -> None:
-        """Strike with every kind of fault in turn until the time is over, at least once. Then audit."""
+        """Strike with every kind of fault, one by one, until the time is over, at least once. Then audit."""
         random = Random(f"own fleet {self._report.seed}")
         report = self._report
         last: Run | None = None

@@ -1,4 +1,4 @@
-"""The soak of a cluster: workers are added, restarted in turn and removed, and Redis fails over.
+"""The soak of a cluster: workers are added, restarted one by one and removed, and Redis fails over.
 
 Claude Code works all the time, on tasks of which some end within a worker's grace period and others don't.
 Its vendor refuses a fifth of the requests and breaks a tenth of the streams.

@@ -40,7 +40,7 @@ def is_much_cheaper(warm_seconds: float, scratch_seconds: float) -> bool:
 def wait_alone(scratch_seconds: float) -> float:
     """Return how long a single change waits for a second one before its run begins.
 
-    Agents with equal work end seconds apart however short the check is, since they get checkouts in turn.
+    Agents with equal work end seconds apart however short the check is, since they get checkouts one by one.
     """
     return min(ROUND_SECONDS, scratch_seconds / 2)
 

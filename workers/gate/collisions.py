@@ -1,7 +1,7 @@
 """Recognises failed changes whose repairs would collide, as with three migrations of one number. Pure.
 
-If the second and the third were repaired side by side, both would take the next number. So they take turns:
-see `workspace.claims`. A wrong answer here decides no landing and no blame.
+If the second and the third were repaired side by side, both would take the next number. So each claims
+the folder: see `workspace.claims`. A wrong answer here decides no landing and no blame.
 """
 
 from collections.abc import Iterable

@@ -563,7 +563,7 @@ class Gate:
             was_green=has_ever_passed(head),
             is_pass_inherited=is_pass_inherited,
             has_head_passed=gate.green == head.changes,
-            is_half_landed=gate.turn is not None and gate.turn.head == head.changes,
+            is_half_landed=gate.next_in_batch is not None and gate.next_in_batch.head == head.changes,
             # `recheck` can't run the tests of another directory.
             can_recheck=bool(_settings(head).recheck) and not _settings(head).other_checks,
             prefers_warm=may_be_warm and is_much_cheaper(memory.warm, memory.latest),

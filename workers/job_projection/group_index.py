@@ -3,7 +3,7 @@
 ~d:NAME OWNER ~         the group's own `GroupRecord`
 ~g:NAME OWNER JOB       the job is in the working set of this group; holds its `GroupMember`
 ~k:OWNER KEY NAME JOB   it is for a ticket with this key, finished or not; holds its `GroupMember`
-~q:NAME OWNER JOB       it waits for its turn, or the fleet has yet to look at its change; `~`: the record's
+~q:NAME OWNER JOB       it waits to start, or the fleet has yet to look at its change; `~`: the record's
 ~e:NAME OWNER RANK JOB  on an old log, it holds a history of this group, as a `GroupRecord`; `~`: a mark does
 """
 

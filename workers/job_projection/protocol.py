@@ -94,7 +94,7 @@ class Jobs(Protocol):
         ...
 
     async def waiting_groups(self) -> set[tuple[str, str]]:
-        """Return the owner and the name of each group in which a job waits for its turn, or has changed."""
+        """Return the owner and the name of each group in which a job waits to start, or has changed."""
         ...
 
     async def spec(self, job_id: str) -> JobSpec | None:

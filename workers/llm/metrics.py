@@ -29,7 +29,7 @@ class ModelMetrics:
         )
         self.calls = counter("model_calls", "HTTP requests to models, by outcome", "model", "outcome")
         self.seconds = histogram("model_call_seconds", "Duration of a request to a model, in seconds")
-        self.line_seconds = histogram("rate_limit_wait_seconds", "Seconds that a request waited for its turn")
+        self.line_seconds = histogram("rate_limit_wait_seconds", "Seconds that a rate limit held a request")
         self.replies = counter(
             "recorded_replies",
             "Calls answered from a recorded reply (hit) or by an equal call (wait), made (miss), or made "

@@ -46,7 +46,7 @@ IDLE_SECONDS = 120.0
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """One turn of a conversation."""
+    """One message of a conversation."""
 
     role: str
     """user or assistant."""

@@ -180,7 +180,7 @@ class ProposalWriter:
         await self._report(task, ids.derived("retested", task.task_id, task.round), RetestEnded(retest=ended))
 
     async def report_waiting(self, waits: Sequence[tuple[Task, int]]) -> None:
-        """Write to the log of each task's job that its tasks wait for their turn, with `waited_ms`."""
+        """Write to the log of each task's job that its tasks wait for a slot, with `waited_ms`."""
         facts = []
         for task, waited_ms in waits:
             fact_id = ids.derived("waiting", task.job_id, self.source, self.now())

@@ -1,4 +1,4 @@
-"""Reports to jobs that their tasks wait for their turn, so that the wait costs them no round.
+"""Reports to jobs that their tasks wait for a slot, so that the wait costs them no round.
 
 A job can't tell a long queue from a missing worker or a lost record. Only the worker with its tasks can.
 A report renews each deadline of these tasks once, so if the worker dies or hangs, their rounds still end.
@@ -95,7 +95,7 @@ class QueueReports:
             # A task that has just started needs its whole time, which only a recent report leaves it.
             has_started = len(left) < len(job.records) and now - job.reported_at >= GRACE_SECONDS / 2
             if has_started or (left and now >= job.due_at):
-                with suppress(Undecodable):  # it is dealt with in its turn
+                with suppress(Undecodable):  # it is dealt with when it is next
                     due.append((job, self._codec.decode(next(reversed(job.records.values())).value, Task)))
         self._looked_at = now
         self._served = {record.headers.get(JOB_HEADER) for record in self._running}

@@ -252,7 +252,7 @@ def apply_together(parts: Sequence[PendingApply], options: ApplyOptions) -> Appl
                 if error.field != "result":
                     raise
                 commands = _commands_for(parts)
-                remedy = f"Nothing was changed. These jobs are separate, so apply them in turn: {commands}"
+                remedy = f"Nothing was changed. These jobs are separate, so apply them one by one: {commands}"
                 raise ResultRefused(error.field, error.reason, remedy, RefusalCause.SEPARATE) from error
             if done[-1].conflicts:
                 break

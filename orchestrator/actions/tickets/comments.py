@@ -59,7 +59,7 @@ _PHASES = {
 _MERGE_STEPS = {
     TicketMerging.ON_APPROVAL: "To have it merged, approve it. To ask for a change, comment `/convoy TEXT`.",
     TicketMerging.ACCEPTED: "It is accepted. The pull request shows what it still waits for.",
-    TicketMerging.QUEUED: "Nothing: it is tested and merged in its turn.",
+    TicketMerging.QUEUED: "Nothing: it is tested and merged at the front of the queue.",
     TicketMerging.HELD: "Once it may be merged, remove the label that holds the pull request.",
 }
 _NOTICES = {

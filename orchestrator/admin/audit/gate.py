@@ -21,7 +21,7 @@ from codeconvoy.workers.runtime.bus.records import decoded
 
 @dataclass(slots=True)
 class GateHistory:
-    """The history of one workspace's gate, as read from its records. It does not rely on the fold's turns."""
+    """The history of one workspace's gate, as read from its records. It does not rely on the fold's order."""
 
     passed: set[int] = field(default_factory=set)
     """The snapshots that have passed the check."""

@@ -26,7 +26,7 @@ def begin_drain(stop: asyncio.Event, slow: float = SLOW_SECONDS, longest: float 
         return
     stop.set()
     asyncio.get_running_loop().call_later(slow, _tell_what_is_left, slow)
-    # A thread that needs neither a turn of the event loop nor Python's lock.
+    # A thread that needs neither the event loop nor Python's lock.
     faulthandler.dump_traceback_later(longest, exit=True)
 
 

@@ -63,7 +63,7 @@ async def wait_for_upgrade(fleet: Fleet, healths: Sequence[Health], stop: asynci
     )
     while current.is_older_than(own) and not stop.is_set():
         for health in healths:
-            health.turned(progressed=False, behind=False)
+            health.note_iteration(progressed=False, behind=False)
         await sleep_unless(stop, POLL_SECONDS)
         with suppress(*_OUTAGES):
             current = await read_version(fleet.redis, fleet.redis_prefix) or current

@@ -28,7 +28,7 @@ class Timelines:
 
     def __init__(self, fleet: Fleet) -> None:
         self._log = reader_of(fleet)
-        self._turn = asyncio.Lock()  # a reader has one position
+        self._reading = asyncio.Lock()  # a reader has one position
         self._jobs = LRUCache[tuple[str, int], _Reading](MAX_TIMELINES)
         """By id and time of submission, since the id of a forgotten job can be used again."""
 
@@ -56,7 +56,7 @@ class Timelines:
     async def _catch_up(self, reading: _Reading) -> None:
         log = self._log
         job_id = reading.timeline.job.job_id
-        async with self._turn:
+        async with self._reading:
             async for record, fact in log.of_key(log.topics.jobs, job_id, JobFact, reading.offset):
                 reading.timeline.add(fact)
                 reading.offset = record.offset + 1

@@ -60,7 +60,7 @@ class FixWatch:
         return self._problems
 
     async def _ask_all(self, fleet: Fleet, workspaces: Sequence[str]) -> None:
-        """Single requests take turns, each with the rest of the budget. Lasting ones get equal shares."""
+        """Single requests run one by one, each with the rest of the budget. Lasting ones share equally."""
         usd = self._budget
         if usd and workspaces and self._options.is_lasting:
             usd /= len(workspaces)

@@ -27,7 +27,7 @@ class IntakeMonitor:
     def __init__(self, owner: str, group: str, interval: int, now: int) -> None:
         self.registry = CollectorRegistry()
         self._metrics = TicketMetrics(self.registry, group, now)
-        self._health = Health(time.monotonic, turn_limit=interval + HANGING_POLL_SECONDS)
+        self._health = Health(time.monotonic, iteration_limit=interval + HANGING_POLL_SECONDS)
         self.healths = {self.name: self._health}
         text = "1 while the polls of `convoy tickets` end, and 0 if one hangs"
         up = Gauge("convoy_ticket_intake_up", text, ["owner", "group"], registry=self.registry)
@@ -54,7 +54,7 @@ class IntakeMonitor:
         self._metrics.count_poll(
             has_problems=bool(report.problems), is_refused=report.is_refused, has_failed=report.has_failed
         )
-        self._health.turned(progressed=True, behind=False)
+        self._health.note_iteration(progressed=True, behind=False)
 
     @contextmanager
     def serving(self, host: str, port: int | None) -> Iterator[None]:

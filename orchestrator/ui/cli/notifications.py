@@ -95,7 +95,7 @@ class Notifier:
         self._sent: set[str] = set()
         self._terminal = sys.stderr  # the live view replaces it later, and would hold the bell back
         self._running: list[asyncio.Task[None]] = []
-        self._turn = asyncio.Lock()
+        self._sending = asyncio.Lock()
 
     def update(self, job: JobState, *, is_new: bool = False) -> None:
         """Notify of what is new in a job. A job that has ended before the first call must be `is_new`."""
@@ -118,7 +118,7 @@ class Notifier:
         await asyncio.gather(*self._running)
 
     async def _send(self, notification: Notification, job: JobState) -> None:
-        async with self._turn:
+        async with self._sending:
             values = await read_payload(self._fleet, notification, job)
             if await self._claim(notification.key):
                 payload = msgspec.json.encode(values) + b"\n"

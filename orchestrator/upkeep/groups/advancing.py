@@ -30,7 +30,7 @@ from codeconvoy.schemas.job_facts import (
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.pull_request.record import REASON_CHARS, PullRecord
 
-STARTS_PER_TURN = 8
+STARTS_PER_ITERATION = 8
 """Planning a job may fetch its base, and admissions wait meanwhile."""
 AddressedFact = tuple[str, FactPayload]
 """A job's id or the group's key, and a fact for its log."""
@@ -90,7 +90,7 @@ async def _take_steps(fleet: GroupFleet, group: JobGroup, pulls: Mapping[str, Pu
                 starts.append((target, cause))
     if facts:
         await fleet.write(facts)
-    for target, cause in starts[:STARTS_PER_TURN]:
+    for target, cause in starts[:STARTS_PER_ITERATION]:
         try:
             if not await fleet.start(group, target, cause):
                 served = TargetChanged(request=TargetRequest.SERVED)

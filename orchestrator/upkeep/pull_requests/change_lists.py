@@ -15,7 +15,7 @@ _FEW = 2
 
 
 class ChangeLists:
-    """The last list of each repository on a host. The repositories take turns."""
+    """The last list of each repository on a host. The repositories are listed one after the other."""
 
     def __init__(self) -> None:
         self._next_at = 0

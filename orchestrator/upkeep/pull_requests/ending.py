@@ -13,7 +13,7 @@ from codeconvoy.schemas.pull_records import PullRequestState, ReviewState
 from codeconvoy.schemas.pull_request.ci_verdict import remember
 from codeconvoy.schemas.pull_request.life import remember_weakening
 from codeconvoy.schemas.pull_request.merge_verdict import why_not_ready
-from codeconvoy.schemas.pull_request.queue import QueueTurn
+from codeconvoy.schemas.pull_request.queue import QueuePermit
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.pull_request.situation import PullSituation
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
@@ -92,8 +92,8 @@ class PullEnding:
         last = record.last_report
         memory = remember(last.memory, last.seen, seen, self.now(), observed.inherited)
         memory = remember_weakening(memory, record, seen)
-        # Without a turn, an update that the fleet would make is no obstacle.
-        situation = PullSituation(record, seen, memory, self.now(), turn=QueueTurn())
+        # Without a permit, an update that the fleet would make is no obstacle.
+        situation = PullSituation(record, seen, memory, self.now(), permit=QueuePermit())
         login = await forge.own_login()
         obstacle = seen.hold or why_not_ready(situation) or await _doubt_access(forge, record, login)
         # Until the queue has updated it and set its status, the forge may refuse for those reasons.

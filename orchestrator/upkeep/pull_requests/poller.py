@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.upkeep.pull_requests.polls import HostPolls, Polled
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.pull_request.record import PullRecord
 
-TURN_SECONDS = 1.0
+ITERATION_SECONDS = 1.0
 IDLE_SECONDS = 2.0
 LEASE_SECONDS = 15.0
 """Another worker takes over this long after the polling one has died."""
@@ -58,15 +58,15 @@ class PullPoller:
                     for host in set(map(host_of, records)):
                         if host not in polling or polling[host].done():
                             polling[host] = tasks.create_task(self._poll(host, records))
-                    await asyncio.sleep(TURN_SECONDS)
+                    await asyncio.sleep(ITERATION_SECONDS)
         finally:
             self._count(())
             with suppress(*_OUTAGES):
-                async with asyncio.timeout(TURN_SECONDS):
+                async with asyncio.timeout(ITERATION_SECONDS):
                     await lease.release()
 
     async def _renew(self, lease: Lock) -> Sequence[PullRecord]:
-        async with asyncio.timeout(LEASE_SECONDS - TURN_SECONDS):
+        async with asyncio.timeout(LEASE_SECONDS - ITERATION_SECONDS):
             records = await self._work.open_records()
             await lease.reacquire()
         return records

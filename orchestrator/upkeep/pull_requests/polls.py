@@ -34,7 +34,7 @@ from codeconvoy.schemas.pull_request.polling import (
     may_glance,
     poll_seconds,
 )
-from codeconvoy.schemas.pull_request.queue import PLACES_SHOWN, QueueTurn
+from codeconvoy.schemas.pull_request.queue import PLACES_SHOWN, QueuePermit
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.queue_records import QueueNeed
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
@@ -42,12 +42,12 @@ from codeconvoy.workers.redact import Redact
 
 VISIT_SECONDS = 900.0
 """The time limit of a visit, which may fetch a repository and several logs."""
-_VISITS_PER_TURN = 10
+_VISITS_PER_ITERATION = 10
 """After these, the records are read again, so that a user's request need not wait for all the others."""
-_TURN_MS = 2_000
+_ITERATION_MS = 2_000
 """The same happens after this time, or on a slow forge each step of a queue would wait for ten visits."""
 _REQUESTS_PER_MERGE = 14
-_SHARE_OF_TURNS = 2
+_MAX_BUSY_IF_URGENT = 2
 """One that holds up others is polled as if at most this many were busy."""
 
 logger = logging.getLogger(__name__)
@@ -81,7 +81,7 @@ class _LastPoll:
     """The poll of another pull request has shown that."""
     is_touched: bool = False
     """The list of its repository has shown a change."""
-    turn: QueueTurn | None = None
+    permit: QueuePermit | None = None
     wish: str = ""
     """The key of the `convoy pr merge` that was waiting for it."""
 
@@ -102,7 +102,7 @@ class HostPolls:
         self._redact = redact
         self._last: dict[str, _LastPoll] = {}
         self._records: dict[str, PullRecord] = {}
-        self._turns: dict[str, QueueTurn] = {}
+        self._permits: dict[str, QueuePermit] = {}
         self._window = RequestWindow()
         self._lists = ChangeLists()
         self._rate_limit: Unavailable | None = None
@@ -118,7 +118,7 @@ class HostPolls:
         busy = [record for record in records if not self._can_wait(record)]
         visited = set[str]()
         began = self._now()
-        while len(visited) < _VISITS_PER_TURN:  # each visit may give another one its turn
+        while len(visited) < _VISITS_PER_ITERATION:  # each visit may give another one its permit
             rest = [record for record in self._records.values() if record.workspace not in visited]
             due = self._due([record for record in rest if not self._can_wait(record)], len(busy))
             if not due or not self._window.has_room(self._now(), looks=2):  # one is left for the quiet ones
@@ -126,7 +126,7 @@ class HostPolls:
             visited.add(due[0].workspace)
             went_first = self._goes_first(due[0])
             await self._poll(due[0])
-            if not went_first and self._now() >= began + _TURN_MS:  # so the others get a visit in each turn
+            if not went_first and self._now() >= began + _ITERATION_MS:  # the others always get a visit
                 break
         if not self._window.has_room(self._now(), looks=1):
             return
@@ -151,34 +151,34 @@ class HostPolls:
             self._last[record.workspace].is_touched = True
 
     def _plan(self, changed: Iterable[PullRecord]) -> None:
-        """Take in newer records, and derive the turns. The projection may lag behind the reports."""
+        """Take in newer records, and derive the permits. The projection may lag behind the reports."""
         records = {name: record for name, record in self._records.items() if name in self._last}
         for record in changed:
             known = records.get(record.workspace, record)
             if record.last_report.number >= known.last_report.number:
                 records[record.workspace] = record
         self._records = records
-        self._turns = plan_queues(records.values(), self._now())
+        self._permits = plan_queues(records.values(), self._now())
 
-    def _turn_of(self, record: PullRecord) -> QueueTurn:
-        return self._turns.get(record.workspace) or QueueTurn()
+    def _permit_of(self, record: PullRecord) -> QueuePermit:
+        return self._permits.get(record.workspace) or QueuePermit()
 
     def _has_news(self, record: PullRecord) -> bool:
         """Return whether a full look is due at once. A moved base leaves those alone that wait anyway."""
         last = self._last[record.workspace]
-        if last.has_base_moved and depends_on_base(record, self._turn_of(record)):
+        if last.has_base_moved and depends_on_base(record, self._permit_of(record)):
             return True
-        if last.is_touched or self._actionable_turn(record) not in (None, last.turn):
+        if last.is_touched or self._actionable_permit(record) not in (None, last.permit):
             return True
         return last.retest != record.retest or last.wish != self._read_wish(record)
 
-    def _actionable_turn(self, record: PullRecord) -> QueueTurn | None:
-        """Return its turn, without the place, if a visit may have something to do about it."""
-        turn = self._turn_of(record)
+    def _actionable_permit(self, record: PullRecord) -> QueuePermit | None:
+        """Return its permit, without the place, if a visit may have something to do about it."""
+        permit = self._permit_of(record)
         entry = record.last_report.memory.entry
-        may_fit = entry is not None and entry.need is not QueueNeed.UPDATE and turn.place <= PLACES_SHOWN
-        if turn.is_active or (turn.blocker and may_fit):
-            return dataclasses.replace(turn, place=0)
+        may_fit = entry is not None and entry.need is not QueueNeed.UPDATE and permit.place <= PLACES_SHOWN
+        if permit.is_active or (permit.blocker and may_fit):
+            return dataclasses.replace(permit, place=0)
         return None
 
     def _read_wish(self, record: PullRecord) -> str:
@@ -189,12 +189,12 @@ class HostPolls:
         last = self._last[record.workspace]
         last.at = self._now()
         last.revision = record.revision
-        if self._has_news(record) or self._turn_of(record).place != record.last_report.place:
+        if self._has_news(record) or self._permit_of(record).place != record.last_report.place:
             last.pull = None
         last.retest = record.retest
         last.has_base_moved = False
         last.is_touched = False
-        last.turn = self._actionable_turn(record)
+        last.permit = self._actionable_permit(record)
         last.wish = self._read_wish(record)
         if (current := await self._fleet.current(record.workspace)) is None:
             return
@@ -207,7 +207,7 @@ class HostPolls:
         if current != record:
             self._records[record.workspace] = current
             self._plan(())
-            last.turn = self._actionable_turn(current)
+            last.permit = self._actionable_permit(current)
 
     async def _is_unchanged(
         self, forge: Forge, record: PullRecord, pull: PullRequest, last: _LastPoll
@@ -233,11 +233,11 @@ class HostPolls:
         last = self._last[record.workspace]
         if not last.at or self._has_news(record) or holds_up_others(record):
             return False
-        return is_quiet(record, self._now()) or is_far_back(record, self._turn_of(record))
+        return is_quiet(record, self._now()) or is_far_back(record, self._permit_of(record))
 
     def _goes_first(self, record: PullRecord) -> bool:
-        turn = self._turn_of(record)
-        return turn.is_in_chain or turn.may_update or holds_up_others(record)
+        permit = self._permit_of(record)
+        return permit.is_in_chain or permit.may_update or holds_up_others(record)
 
     def _due(self, records: Sequence[PullRecord], busy: int) -> list[PullRecord]:
         return sorted((record for record in records if self._is_due(record, busy)), key=self._urgency)
@@ -250,13 +250,13 @@ class HostPolls:
         last = self._last[record.workspace]
         now = self._now()
         if holds_up_others(record):
-            busy = min(busy, _SHARE_OF_TURNS)
+            busy = min(busy, _MAX_BUSY_IF_URGENT)
         seconds = poll_seconds(record, busy * self._look_seconds, now)
         return last.revision != record.revision or self._has_news(record) or now >= last.at + 1000 * seconds
 
     def _urgency(self, record: PullRecord) -> tuple[float, ...]:
         """The chain goes first, in its order, since each member builds on those ahead of it."""
-        turn = self._turn_of(record)
+        permit = self._permit_of(record)
         is_awaited = record.upkeep is not None and not record.is_reported
         last = self._last[record.workspace]
         is_routine = last.revision == record.revision and not self._has_news(record)
@@ -265,8 +265,8 @@ class HostPolls:
         # Those of one `convoy pr merge` get their places in the order of these visits.
         wish_rank = math.inf if last.wish == self._read_wish(record) else record.link.number
         return (
-            not turn.is_in_chain,
-            len(turn.ahead),
+            not permit.is_in_chain,
+            len(permit.ahead),
             wish_rank,
             not self._goes_first(record),
             not is_awaited,

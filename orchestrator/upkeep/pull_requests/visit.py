@@ -42,7 +42,7 @@ from codeconvoy.schemas.pull_records import (
 from codeconvoy.schemas.pull_request.acceptance import remember_acceptances
 from codeconvoy.schemas.pull_request.base_status import list_remarks
 from codeconvoy.schemas.pull_request.ci_verdict import remember, request_for, required_names
-from codeconvoy.schemas.pull_request.entries import find_trial, list_others, settle_entry, take_turn
+from codeconvoy.schemas.pull_request.entries import assign_permit, find_trial, list_others, settle_entry
 from codeconvoy.schemas.pull_request.forge_block import find_block_start
 from codeconvoy.schemas.pull_request.life import remember_draft, remember_weakening
 from codeconvoy.schemas.pull_request.merging import is_mergeable, is_queued, next_queue_step
@@ -176,7 +176,7 @@ class PullVisit:
                 others,
                 allows_merge=self._work.allows_merge,
             )
-            situation = await self._take_turn(situation, observed)
+            situation = await self._assign_permit(situation, observed)
             self.memory = situation.memory
             step = next_queue_step(situation)
             self._pass_over_old(observed, situation, step)
@@ -251,10 +251,12 @@ class PullVisit:
                 return replace(situation.seen, is_draft=False)
         return situation.seen
 
-    async def _take_turn(self, situation: PullSituation, observed: ObservedPull) -> PullSituation:
-        """Give the pull request its turn. It need not wait for a related one with which git can merge it."""
+    async def _assign_permit(self, situation: PullSituation, observed: ObservedPull) -> PullSituation:
+        """Add its permit. A pull request need not wait for a related one with which git can merge it."""
         while True:
-            placed = take_turn(situation, observed.paths, [head for head, fits in self._fits.items() if fits])
+            placed = assign_permit(
+                situation, observed.paths, [head for head, fits in self._fits.items() if fits]
+            )
             head = find_trial(placed)
             if head is None or head in self._fits:
                 return placed
@@ -446,7 +448,7 @@ class PullVisit:
             unsent=self._unsent,
             seen=situation.seen,
             memory=self.memory,
-            place=situation.turn.place,
+            place=situation.permit.place,
             is_queued=is_queued(situation) and step.stage is not PullStage.PERSON,
             mergeable_base=situation.base_tip if situation.wish and is_mergeable(situation) else "",
         )

@@ -21,18 +21,18 @@ class ModelCall:
     reply: str | None
 
 
-async def turns_of(store: PromptStore, workspace: str, task_id: str) -> Sequence[ModelCall]:
+async def read_calls(store: PromptStore, workspace: str, task_id: str) -> Sequence[ModelCall]:
     """Return all calls of a task that are kept, in order.
 
     Raises:
         Unavailable: Redis can't be reached.
     """
-    turns = []
+    kept = []
     for call in await store.calls(workspace, task_id):
         prompt = await store.prompt(workspace, call.prompt)
         reply = await store.reply(workspace, call.reply) if call.reply else ""
-        turns.append(ModelCall(call, prompt, reply))
-    return turns
+        kept.append(ModelCall(call, prompt, reply))
+    return kept
 
 
 async def follow_transcript(fleet: Fleet, task: Task) -> AsyncIterator[TranscriptEntry | TaskState]:

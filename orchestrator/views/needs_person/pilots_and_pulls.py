@@ -6,7 +6,7 @@ from codeconvoy.orchestrator.views.groups.group import count_held_by_pilot
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus, read_group_pulls, status_of
 from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.pull_request.whose_turn import PullTurn
+from codeconvoy.schemas.pull_request.next_actor import PullActor
 from codeconvoy.workers.job_projection.protocol import Jobs
 
 
@@ -20,7 +20,7 @@ class WaitingPilot:
 
 @dataclass(frozen=True, slots=True)
 class WaitingPull:
-    """A pull request on which it is the user's turn."""
+    """A pull request on which the user has to act next."""
 
     first_job: JobState
     status: PullStatus
@@ -42,7 +42,7 @@ async def read_waiting_pulls(projection: Jobs) -> list[WaitingPull]:
     records = (await projection.open_pull_requests()).values()
     statuses = {record.jobs[0].job_id: status_of(record) for record in records if record.link.number}
     jobs = await projection.load(
-        [job_id for job_id, status in statuses.items() if status.turn is PullTurn.USER]
+        [job_id for job_id, status in statuses.items() if status.turn is PullActor.USER]
     )
     pulls = (WaitingPull(job, statuses[job.job_id]) for job in jobs)
     return sorted(pulls, key=lambda pull: pull.status.reported_at, reverse=True)

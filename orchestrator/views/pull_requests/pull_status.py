@@ -15,8 +15,8 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.pull_records import PullStage
+from codeconvoy.schemas.pull_request.next_actor import PullActor, decide_next_actor
 from codeconvoy.schemas.pull_request.record import PullRecord
-from codeconvoy.schemas.pull_request.whose_turn import PullTurn, decide_turn
 from codeconvoy.workers.job_projection.protocol import Jobs
 
 _COMMENTS_NAMED = 3
@@ -60,7 +60,7 @@ class PullStatus(msgspec.Struct, frozen=True, kw_only=True):
     """A line for each reason why comments have started no agent. It names them, and the remedy."""
     optional_failures: tuple[str, ...] = ()
     """The names of the red checks that are not required."""
-    turn: PullTurn | None = None
+    turn: PullActor | None = None
     """Who has to act next, unless it has ended or its state is unknown."""
     remarks: tuple[str, ...] = ()
     """What the person who merges should know, although the pull request does not wait for it."""
@@ -103,7 +103,7 @@ def status_of(record: PullRecord, audience: Audience | None = None) -> PullStatu
     return PullStatus(
         url=record.link.url,
         stage=report.stage,
-        turn=decide_turn(record),
+        turn=decide_next_actor(record),
         detail=report.explain(audience),
         remarks=report.remarks,
         place=report.place,

@@ -62,7 +62,7 @@ class BranchInbox(BranchResult):
     def facts_left_by(self, job: JobState) -> ResultFacts:
         """Return the facts on the stopped work of one job.
 
-        If that work is next in turn, they are the result's own facts, and so give the same step.
+        If that work is next, they are the result's own facts, and so give the same step.
         """
         if not job.ended:
             return facts_of_ended(job)

@@ -36,9 +36,9 @@ def facts_of(result: BranchResult) -> ResultFacts:
 
 
 def _with_open_work(facts: ResultFacts, result: BranchResult) -> ResultFacts:
-    in_turn = _stopped_job(result) or result.job
+    next_job = _stopped_job(result) or result.job
     waiting = (goal for goal in result.goals if goal.state is ResultState.NEEDS_YOU)
-    goals = (goal for goal in waiting if not goal.job.ended or goal.job is in_turn)
+    goals = (goal for goal in waiting if not goal.job.ended or goal.job is next_job)
     authors = [task.state for goal in goals for task in goal.view.authors]
     jobs = [view.job for view in result.open_views]
     group = jobs[-1].membership.group if jobs and jobs[-1].waits_for_group else None

@@ -64,7 +64,7 @@ class TaskView:
     @property
     def waiting(self) -> str:
         """The reason of a wait that neither the task's status nor its trouble explains."""
-        if self.wait is not None and self.wait.cause in (WaitCause.NEEDS, WaitCause.GATE, WaitCause.TURN):
+        if self.wait is not None and self.wait.cause in (WaitCause.NEEDS, WaitCause.GATE, WaitCause.CLAIM):
             return self.wait.reason
         if self.activity:
             return self.activity.waiting

@@ -72,7 +72,7 @@ class WaitCause(Enum):
     ANSWER = auto()
     VOTE = auto()
     RESOLUTION = auto()
-    TURN = auto()
+    CLAIM = auto()
     """Another task, which redoes its work on the same files first."""
 
 
@@ -105,7 +105,7 @@ class Observations:
     now: int = field(default=0, compare=False)
     """The time of the observation, in milliseconds since the epoch."""
     claims: tuple[Claim, ...] = ()
-    """The tasks of all jobs that take turns in the job's workspace."""
+    """The tasks of all jobs that claim files in the job's workspace."""
 
     @cached_property
     def places(self) -> Mapping[str, str]:
@@ -156,7 +156,7 @@ def wait_of(job: JobState, state: TaskState, observed: Observations = NOTHING_OB
     if state.waits_for_needs:
         return Wait(WaitCause.NEEDS, f"waits for {', '.join(need.name for need in unmet_needs(job, state))}")
     if state.waits_for_turn:
-        return Wait(WaitCause.TURN, _describe_turn(state, observed.claims))
+        return Wait(WaitCause.CLAIM, _describe_claim(state, observed.claims))
     if waits_for_money(job, state):
         return Wait(WaitCause.MONEY, "waits for money: the rest of the budget is reserved for running goals")
     if awaits_vote(state):
@@ -166,8 +166,8 @@ def wait_of(job: JobState, state: TaskState, observed: Observations = NOTHING_OB
     return _WAITS[state.status]
 
 
-def _describe_turn(state: TaskState, claims: tuple[Claim, ...]) -> str:
-    """Return a phrase such as `waits for its turn on uv.lock, after “Add retries”`."""
+def _describe_claim(state: TaskState, claims: tuple[Claim, ...]) -> str:
+    """Return a phrase such as `waits for the claim on uv.lock, after “Add retries”`."""
     paths = list(state.merge.files if state.merge else state.claim.paths)
     after = ""
     if blocked := find_blocker(claims, state.task.task_id):
@@ -175,7 +175,7 @@ def _describe_turn(state: TaskState, claims: tuple[Claim, ...]) -> str:
         after = f", after “{short_goal(rival.title)}”"
         if rival.job_id != state.task.job_id:
             after += f" of job {rival.job_id[:SHORT_ID]}"
-    return plain(f"waits for its turn on {first_names(paths, 2)}{after}")
+    return plain(f"waits for the claim on {first_names(paths, 2)}{after}")
 
 
 def _wait_of_dispatched(state: TaskState, observed: Observations, pool: str) -> Wait | None:
@@ -335,7 +335,7 @@ def _standstill_reasons(job: JobState, observed: Observations) -> Iterator[str]:
         if state.open_question:
             yield f"An agent waits for: {reply_command(state)}"
         if state.waits_for_turn:
-            yield f"{plain(label_of(state))} {_describe_turn(state, observed.claims)}"
+            yield f"{plain(label_of(state))} {_describe_claim(state, observed.claims)}"
     for decision in open_decisions(job):
         what = "new version" if decision.rejection else "split vote"
         yield f"A {what} waits for you. See `convoy task show {decision.task_id[:SHORT_ID]}`"

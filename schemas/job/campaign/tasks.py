@@ -49,7 +49,7 @@ REMEMBERED_LISTS = 100
 MIN_ATTEMPTS = 2
 """The lower bound on the number of tasks that may fail on one problem."""
 MAX_ATTEMPTS = 3
-"""The most tasks that may fail on one problem. Up to here, each of the campaign's roles gets a turn."""
+"""The most tasks that may fail on one problem. Up to here, each of the campaign's roles gets a try."""
 CAUSE_SECONDS = 55
 """The seconds that problems wait for the task that looks for their cause: just under a heartbeat."""
 _WITHOUT_AGENT = (TaskStatus.QUEUED, TaskStatus.HELD, TaskStatus.HUMAN, TaskStatus.ASKING)
@@ -264,10 +264,10 @@ def _start_task(step: Step, share: Share) -> None:
     campaign = step.job.campaign
     earlier = step.tasks.get(share.follows)
     roles = spec.pipeline.generate
-    turn = campaign.started
+    position = campaign.started
     if earlier is not None and earlier.task.role in roles:
-        turn = roles.index(earlier.task.role) + 1
-    role = roles[turn % len(roles)]
+        position = roles.index(earlier.task.role) + 1
+    role = roles[position % len(roles)]
     task_id, unit_id = _open_task(step, role, share)
     goal = goal_of(spec, share, why_resisted(step, share.follows))
     step.send(task_id, role, "", guided_work(step), unit=unit_id, goal=goal, claims=share.claims)

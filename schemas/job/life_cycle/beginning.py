@@ -187,8 +187,8 @@ def _take_settings(step: Step, settings: JobSettings) -> None:
         step.restart_deadline()
     switches = step.job.switches.updated(has_fresh_check=spec.fresh_check, paces_goals=spec.budget.usd > 0)
     step.change(spec=spec, switches=switches)
-    if settings.goals and (turns := step.job.turns) and UNKNOWN_ROLE in turns:
-        step.change(turns={**dict.fromkeys(settings.goals.agents, turns[UNKNOWN_ROLE]), **turns})
+    if settings.goals and (ordinals := step.job.turns) and UNKNOWN_ROLE in ordinals:
+        step.change(turns={**dict.fromkeys(settings.goals.agents, ordinals[UNKNOWN_ROLE]), **ordinals})
 
 
 def on_imported(step: Step, state: TaskState, result: Imported) -> None:

@@ -106,7 +106,7 @@ def reply(step: Step) -> None:
     """Answer the waiting submissions, once it is known whether the job can begin."""
     job = step.job
     refusal = refusal_of(job)
-    is_accepted = job.imported is not None or job.awaits_admission  # its turn may be days away
+    is_accepted = job.imported is not None or job.awaits_admission  # its start may be days away
     if job.submissions.unanswered and (refusal is not None or is_accepted):
         step.commands += [
             AnswerSubmission(submission, _refusal_for(job, submission))
@@ -122,7 +122,7 @@ def refuse(step: Step, refusal: Refusal) -> None:
 
 
 def was_refused(job: JobState) -> bool:
-    """Return whether a job's submitter has got a refusal. One that waits for its turn is accepted at once."""
+    """Return whether a job's submitter has got a refusal. One that waits in a queue is accepted at once."""
     has_waited = job.membership.group is not None or job.membership.queued_at > 0
     return job.refusal is not None and not has_waited
 

@@ -121,7 +121,7 @@ def _pace(step: Step, working: Sequence[str], queue: Sequence[str]) -> frozenset
     active = [task_id for task_id in running if task_id not in behind]
     waiting = _goals(step, queue)
     costs = _without_ended(step, slots.costs)
-    # A goal that was sent back competes with those that work. A paused one does not, or two would take turns.
+    # A goal that was sent back competes with those that work. A paused one does not, or two would alternate.
     ahead = [goal for goal in waiting if active and tasks[goal].reason and rank(goal) < rank(active[-1])]
     leading = [*sorted((*active, *ahead), key=rank), *behind]
     waiting = [goal for goal in waiting if goal not in ahead]
@@ -156,7 +156,7 @@ def _pace(step: Step, working: Sequence[str], queue: Sequence[str]) -> frozenset
 
 
 def _is_landing(step: Step, unit_id: str) -> bool:
-    """Return whether a goal is being landed or waits for its turn, and so may need more money soon."""
+    """Return whether a goal is being landed or waits for a claim, and so may need more money soon."""
     for author in (step.tasks[task_id] for task_id in step.units[unit_id].authors):
         if author.status in (TaskStatus.MERGING, TaskStatus.QUEUED) or author.waits_for_turn:
             return True

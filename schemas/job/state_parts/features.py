@@ -68,7 +68,7 @@ class Switches(Part, frozen=True, kw_only=True):
     names_sections: bool = False
     """Agents are asked for a section of their last message, and not for the marker `REASON:`."""
     takes_turns: bool = False
-    """Reworks of the same files take turns and cost no round, and landings extend the default deadline."""
+    """Reworks claim their files and cost no round, and landings extend the default deadline."""
     pauses_late: bool = False
     """Only a shortfall of money pauses goals, and their workers do that between two model calls."""
 
@@ -110,7 +110,7 @@ class AgentSlots(Part, frozen=True, kw_only=True):
 
 
 class JobClaims(Part, frozen=True, kw_only=True):
-    """The tasks of a job that take turns. The rules are in `turn_taking`."""
+    """The tasks of a job that claim files. The rules are in `claiming`."""
 
     tasks: tuple[str, ...] = ()
     """The ids of the open tasks that have claimed files, the oldest first."""
@@ -326,13 +326,13 @@ class ClaimStatus(StrEnum):
     """The status of a task's claim."""
 
     RELEASED = "released"
-    """The task has no turn, and waits for none."""
+    """The task holds no claim, and waits for none."""
     WAITING = "waiting"
     HOLDING = "holding"
 
 
 class ClaimState(Part, frozen=True, kw_only=True):
-    """A task's turn on the files in which others were quicker. The rules are in `turn_taking`."""
+    """A task's claim on the files in which others were quicker. The rules are in `claiming`."""
 
     paths: tuple[str, ...] = ()
     tests: tuple[str, ...] = ()

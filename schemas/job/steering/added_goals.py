@@ -23,7 +23,7 @@ def listed_goals(job: JobState) -> tuple[TaskSpec, ...]:
 
 
 def add_goal(step: Step, goal: str, attachments: tuple[Attachment, ...] = ()) -> None:
-    """Give a goal to the role whose turn it is.
+    """Give a goal to the role that is next.
 
     Raises:
         BadInput: the job has no list of goals, or the list is full.

@@ -6,7 +6,7 @@ from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.branch.gate import on_late_gate
 from codeconvoy.schemas.job.life_cycle.ending import ask_to_close, give_up
 from codeconvoy.schemas.job.life_cycle.prepare_runs import on_preparing
-from codeconvoy.schemas.job.scheduling.turn_taking import claim_files
+from codeconvoy.schemas.job.scheduling.claiming import claim_files
 from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job.state_parts.delay_causes import most_frequent
@@ -97,7 +97,7 @@ def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
     if is_dispatched and not any(trouble.round == fact.round for trouble in state.troubles):
         if (
             job.answered.get(role, 0) > state.wait.answered_before
-        ):  # its queue moves: it may not have had its turn yet
+        ):  # its queue moves: it may not have been started yet
             step.put_task(msgspec.structs.replace(state, deadline=step.no_deadline_yet))
             return
         queue = queue_of(state.task, job.pool)

@@ -63,8 +63,8 @@ def installed_agents(name: str = "") -> Path:
     lock = b"".join(file.read_bytes() for file in sorted(packages.iterdir()))
     place = jar_cache() / f"agents-{hashlib.sha256(lock).hexdigest()[:12]}"
     place.mkdir(parents=True, exist_ok=True)
-    with (place / "lock").open("w") as turn:
-        fcntl.flock(turn, fcntl.LOCK_EX)
+    with (place / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
         if not (place / "installed").exists():
             _install(packages, place)
             (place / "installed").touch()

@@ -320,7 +320,7 @@ class Handler(BaseHTTPRequestHandler):
                 self.close_connection = True
                 try:
                     self._fail(step)
-                except ConnectionError:  # the client gave up before this thread had its turn
+                except ConnectionError:  # the client gave up before this thread could run
                     self.owner.closed_by_client.set()
             elif isinstance(step, Raw):
                 self._raw(step.content, step.http, {"content-type": step.kind})
@@ -458,21 +458,21 @@ _SHAPELESS = {
 
 
 def _asked(api: str, body: dict[str, Any], headers: dict[str, str]) -> Asked:
-    turns = [
-        (turn.get("role", "user"), _text(turn.get("content", turn.get("output"))))
-        for turn in body.get("messages", body.get("input", []))
+    messages = [
+        (one.get("role", "user"), _text(one.get("content", one.get("output"))))
+        for one in body.get("messages", body.get("input", []))
     ]
     match api:
         case "responses":
             system = body.get("instructions", "")
         case "chat":
-            system = turns.pop(0)[1] if turns[0][0] != "user" else ""
+            system = messages.pop(0)[1] if messages[0][0] != "user" else ""
         case "gemini":
-            turns = [(turn["role"], _text(turn["parts"])) for turn in body["contents"]]
+            messages = [(one["role"], _text(one["parts"])) for one in body["contents"]]
             system = _text((body.get("systemInstruction") or {}).get("parts"))
         case _:
             system = _text(body.get("system"))
-    return Asked(api, system, tuple(turns), body, headers)
+    return Asked(api, system, tuple(messages), body, headers)
 
 
 def _text(content: object) -> str:

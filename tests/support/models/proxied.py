@@ -56,10 +56,10 @@ class Client:
         if self.api == "gemini":
             config = {"temperature": 0, "maxOutputTokens": 100}
             return {"contents": [{"role": "user", "parts": [{"text": text}]}], "generationConfig": config}
-        turns = [{"role": "user", "content": text}]
+        messages = [{"role": "user", "content": text}]
         limit = {"max_tokens": 100} if self.api != "responses" else {"max_output_tokens": 100}
         name = "input" if self.api == "responses" else "messages"
-        return {"model": "m", name: turns, "stream": stream, **limit, **more}
+        return {"model": "m", name: messages, "stream": stream, **limit, **more}
 
     async def ask(self, text: str = "do it", *, stream: bool = True, **more: Any) -> httpx2.Response:
         return await self.http.post(self.path(stream=stream), json=self.body(text, stream=stream, **more))

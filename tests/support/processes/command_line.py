@@ -160,7 +160,7 @@ class Command:
             self.kill()
 
 
-def run_in_turn(
+def run_in_order(
     directory: Path, commands: Sequence[Sequence[str]], environment: Mapping[str, str]
 ) -> list[tuple[int, str, str]]:
     """Run commands in one process. Return the exit status, stdout and stderr of each."""

@@ -2,7 +2,7 @@
 
     CONVOY_FAULT_SEED=7 pytest tests/faults/test_faults.py -k schedule
 
-Every schedule scales a role from one worker to four and back, and restarts every process in turn;
+Every schedule scales a role from one worker to four and back, and restarts every process one by one;
 what is killed, stopped or restarted besides, at which step and when, is drawn.
 """
 

@@ -47,7 +47,7 @@ from codeconvoy.schemas.topics import Topics, file_key
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.runtime.bus.kafka.client import GROUP_REQUEST_SECONDS, admin_settings
 from codeconvoy.workers.runtime.projection.projector import WORKSPACES
-from tests.support.processes.command_line import Command, ForkedProcess, run_command_line, run_in_turn
+from tests.support.processes.command_line import Command, ForkedProcess, run_command_line, run_in_order
 from tests.support.servers.services import delete_topics
 from tests.support.waits import WAIT_SECONDS, pause_after_waiting
 
@@ -411,9 +411,9 @@ class ProcessFleet:
         with ThreadPoolExecutor(max_workers=AT_ONCE) as pool:
             return list(pool.map(lambda arguments: self.convoy(*arguments), commands))
 
-    def in_turn(self, *commands: Sequence[str]) -> list[Done]:
+    def run_in_order(self, *commands: Sequence[str]) -> list[Done]:
         """Run commands one after the other in one process, which is cheaper than a process for each."""
-        ended = run_in_turn(self.directory, commands, self.environment)
+        ended = run_in_order(self.directory, commands, self.environment)
         return [Done(*one) for one in ended]
 
     def job_file(self, job: Mapping[str, object] | str, name: str = "job.yaml") -> str:

@@ -118,8 +118,8 @@ def descriptions() -> tuple[Description, ...]:
     """Return the descriptions of github.com and of GitHub Enterprise Server, after fetching them once."""
     place = jar_cache() / f"github-openapi-{VERSION}"
     place.mkdir(parents=True, exist_ok=True)
-    with (place / "lock").open("w") as turn:
-        fcntl.flock(turn, fcntl.LOCK_EX)
+    with (place / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
         if not (place / "installed").exists():
             _extract(place)
             (place / "installed").touch()

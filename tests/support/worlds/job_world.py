@@ -89,7 +89,7 @@ class JobWorld:
         self.now = 1_000
         self.changes = 0
         """The number of the workspace's last change."""
-        self.grants_turns = True
+        self.grants_claims = True
         """Whether every claim of files is granted at once."""
         if job is not None:
             self.say(submit(job))
@@ -125,13 +125,13 @@ class JobWorld:
                 self.queue.append(task)
             case Propose():
                 self.proposed.append(command)
-                if isinstance(command.payload, FilesClaimed) and self.grants_turns:
+                if isinstance(command.payload, FilesClaimed) and self.grants_claims:
                     self._fold(self.grant_of(command.task_id))
             case Say(payload=payload):
                 self._fold(payload)
 
     def grant_of(self, task_id: str) -> ClaimAnswered:
-        """Return the fact that gives the open round of a task its turn."""
+        """Return the fact that gives the open round of a task its claim."""
         task = self.state.tasks[task_id].task
         return ClaimAnswered(task_id=task_id, round=task.round, workspace=task.workspace, change=self.changes)
 

@@ -66,7 +66,7 @@ from tests.support.waits import WAIT_SECONDS, pause_after_waiting
 from tests.support.worlds.offline_fleet import NoActivities, OfflineFleet
 
 CODEC = Codec.create()
-TURN_SECONDS = 0.005
+ITERATION_SECONDS = 0.005
 IDLE_SECONDS = 0.1
 """How long an engine waits for a record. One that arrives wakes it, so a shorter wait only costs CPU time."""
 
@@ -250,7 +250,9 @@ class MemoryFleet:
         return handlers.for_executor(tasks)
 
     def _pool(self, role: str) -> PoolEngine:
-        limits = PoolLimits(poll_seconds=IDLE_SECONDS, beat_seconds=TURN_SECONDS, retry_seconds=TURN_SECONDS)
+        limits = PoolLimits(
+            poll_seconds=IDLE_SECONDS, beat_seconds=ITERATION_SECONDS, retry_seconds=ITERATION_SECONDS
+        )
         context = self._context(f"worker.{role}")
         topic = self.topics.tasks(role)
         return PoolEngine(self._handler(role), context, topic, MemoryAttempts(), NoLeases(), limits)
@@ -282,7 +284,7 @@ class MemoryFleet:
         while not (found := await happened()):
             waited = time.monotonic() - began
             assert waited < WAIT_SECONDS, "it did not happen"
-            await asyncio.sleep(pause_after_waiting(waited, TURN_SECONDS))
+            await asyncio.sleep(pause_after_waiting(waited, ITERATION_SECONDS))
         return found
 
     async def do(self, job_id: str, spec: JobSpec) -> JobState:

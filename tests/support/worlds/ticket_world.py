@@ -390,7 +390,7 @@ class TicketWorld:
         )
 
     def settle(self):
-        """Let the intake and the group take turns, and return the last poll's report."""
+        """Let the intake and the group alternate, and return the last poll's report."""
         for _ in range(4):
             report = asyncio.run(self.intake.poll())
             self.jobs.advance()

@@ -92,7 +92,7 @@ def test_what_was_left_out_is_named_and_not_counted(run_ci):
 
 
 @pytest.mark.extended
-def test_commits_take_the_soaks_in_turn_and_one_option_runs_everything(run_ci, pytestconfig):
+def test_commits_take_the_soaks_one_by_one_and_one_option_runs_everything(run_ci, pytestconfig):
     done = run_ci("--all")
     suites = [option.replace("SUITE=", "tests/") for option in steps(done, "test-extended")]
     assert sorted(suites) == sorted(pytestconfig.getini("testpaths"))

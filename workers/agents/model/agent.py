@@ -165,7 +165,7 @@ class ModelAgent(Agent):
         except (AgentError, ModelUnavailable) as error:
             error.usage = total(usages)
             if isinstance(error, Unusable) and context.merge is not None:
-                # A merge has its tries in all, not with each provider: the next strategy's turn.
+                # A merge has its tries in all, not with each provider: the next strategy follows.
                 error.is_answer = True
             raise
         return replace(answer, usage=total(usages))

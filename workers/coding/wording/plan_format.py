@@ -71,7 +71,7 @@ def plan_message(task: Task, roles: Sequence[str], briefing: Briefing, path: str
 
 
 def parse_plan(content: bytes, roles: Sequence[str]) -> tuple[TaskSpec, ...]:
-    """Return the tasks of a plan. The roles take turns at tasks that name none.
+    """Return the tasks of a plan. The roles share the tasks that name none.
 
     Raises:
         BadInput, msgspec.DecodeError: the plan is not valid.

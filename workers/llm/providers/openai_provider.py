@@ -102,7 +102,7 @@ def chat_body(request: Call) -> dict[str, Any]:
     stream_options = None if STREAM in request.left_out else {"include_usage": True}
     return {
         "model": request.model,
-        "messages": _turns(request),
+        "messages": _join_messages(request),
         **({limit: request.max_output_tokens} if limit else {}),
         **supported_fields(
             request,
@@ -115,18 +115,18 @@ def chat_body(request: Call) -> dict[str, Any]:
     }
 
 
-def _turns(request: Call) -> Sequence[dict[str, str]]:
+def _join_messages(request: Call) -> Sequence[dict[str, str]]:
     """Return the messages, with the system text in a role that the server knows."""
     roles = {SYSTEM: "system", DEVELOPER: "developer"}
     role = next((name for feature, name in roles.items() if feature not in request.left_out), "user")
-    turns: list[dict[str, str]] = []
+    joined: list[dict[str, str]] = []
     for message in (Message(role, request.system), *request.messages):
-        if turns and turns[-1]["role"] == message.role:
+        if joined and joined[-1]["role"] == message.role:
             # The templates of many models want the roles to alternate.
-            turns[-1]["content"] += f"\n\n{message.content}"
+            joined[-1]["content"] += f"\n\n{message.content}"
         else:
-            turns.append({"role": message.role, "content": message.content})
-    return turns
+            joined.append({"role": message.role, "content": message.content})
+    return joined
 
 
 def features(request: Call, sent: dict[str, Any]) -> frozenset[str]:

@@ -94,7 +94,7 @@ class RedisAtomicMap(AtomicMap[S]):
         self._kind = kind
         self._keep = keep_seconds
         self._read, self._set = map(redis.register_script, self._scripts)
-        self._turns: dict[str, asyncio.Lock] = {}
+        self._locks: dict[str, asyncio.Lock] = {}
         """Serialises this process's retries on each key, which would otherwise conflict with each other."""
 
     @override
@@ -103,7 +103,7 @@ class RedisAtomicMap(AtomicMap[S]):
         is_done, answer = await self._try(key, change)
         if is_done:
             return answer
-        async with self._turns.setdefault(name, asyncio.Lock()):
+        async with self._locks.setdefault(name, asyncio.Lock()):
             for attempt in range(1, TRIES):
                 is_done, answer = await self._try(key, change)
                 if is_done:

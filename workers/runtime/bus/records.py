@@ -40,7 +40,7 @@ def decoded(codec: Codec, record: Record, kind: type[R]) -> R:
 def outgoing_task(
     codec: Codec, topics: Topics, task: Task, partition: int | None = None, *, pool: str = ""
 ) -> Outgoing:
-    """Return the record that puts a task on its queue, with the headers that decide its turn."""
+    """Return the record that puts a task on its queue, with the headers that decide its place."""
     value = codec.encode(task)
     headers = {PRIORITY_HEADER: task.priority, OWNER_HEADER: task.owner, JOB_HEADER: task.job_id}
     given = {name: str(header).encode() for name, header in headers.items() if header}

@@ -17,7 +17,7 @@ One record
 A task with the key `shop:cart.py` is at offset 7 of a partition of `tasks.isort`. The pool engine:
 
 1. Polls it into the lane of its key. A lane runs one task at a time (`lanes`).
-2. Starts it when the lane and a slot are free (`turns`), after recording the start in Redis (`starter`).
+2. Starts it when the lane and a slot are free (`fair_shares`), after noting the start in Redis (`starter`).
 3. Writes the proposal that the handler returns. Once that is acknowledged, the lane goes on (`pool_tasks`).
 4. Commits the lowest offset that is not done (`committer`). If task 6 still runs, that is 6, and the commit's
    metadata marks 7 as done (`done_offsets`).

@@ -30,7 +30,7 @@ class Committer:
         """Partitions whose offsets have moved."""
         self._ended: list[At] = []
         self._something = asyncio.Event()
-        self._turn = asyncio.Lock()
+        self._committing = asyncio.Lock()
         self._is_refused = False
 
     def done(self, delivery: Delivery) -> None:
@@ -57,7 +57,7 @@ class Committer:
         Raises:
             BusError: the client is of no use any more.
         """
-        async with self._turn:
+        async with self._committing:
             moved = self._moved & self._assigned.keys()
             ended = self._ended
             self._moved = set()

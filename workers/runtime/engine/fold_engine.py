@@ -76,7 +76,7 @@ class FoldEngine(Generic[S]):
         self._consumer = consumer
         try:
             with woken_by(stop, consumer):
-                await self._turn(stop, consumer, producer)
+                await self._iterate(stop, consumer, producer)
             await self._commit(consumer)
         finally:
             for number in self._partitions:
@@ -85,7 +85,7 @@ class FoldEngine(Generic[S]):
             await producer.close()
             await self._states.close()
 
-    async def _turn(self, stop: asyncio.Event, consumer: Consumer, producer: Producer) -> None:
+    async def _iterate(self, stop: asyncio.Event, consumer: Consumer, producer: Producer) -> None:
         context = self._context
         limits = self._limits
         clock = asyncio.get_running_loop().time
@@ -104,7 +104,7 @@ class FoldEngine(Generic[S]):
             with self._commit_seconds.time() if batches else nullcontext():
                 await self._write(producer, batches)
             await self._states.archive()
-            context.health.turned(progressed=bool(batches), behind=bool(records))
+            context.health.note_iteration(progressed=bool(batches), behind=bool(records))
             if batches:
                 self._active_at = began
             if batches and len(records) < limits.batch:
@@ -135,7 +135,7 @@ class FoldEngine(Generic[S]):
         return starts
 
     async def revoked(self, partitions: Sequence[TopicPartition]) -> None:
-        """Drop the partitions. Each turn has stored its states, so nothing is left to store."""
+        """Drop the partitions. Each iteration has stored its states, so nothing is left to store."""
         for at in partitions:
             self._states.forget(at.partition)
             self._partitions.pop(at.partition, None)

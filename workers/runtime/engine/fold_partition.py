@@ -1,4 +1,4 @@
-"""The state of one partition in the fold engine, and of one turn of its loop."""
+"""The state of one partition in the fold engine, and of one iteration of its loop."""
 
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field
@@ -88,7 +88,7 @@ class Partition:
 
 @dataclass(slots=True)
 class Batch(Generic[S]):
-    """The states and outputs that one turn produces on one partition."""
+    """The states and outputs that one iteration produces on one partition."""
 
     position: int
     """The next offset to fold after this batch."""

@@ -36,7 +36,7 @@ class Handler(Protocol):
         ...
 
     async def report_waiting(self, records: Sequence[Record]) -> None:
-        """Take note of all tasks that wait for their turn. Called every `PoolLimits.report_seconds`.
+        """Take note of all tasks that wait for a slot. Called every `PoolLimits.report_seconds`.
 
         Raises:
             Unavailable, BusError: a service is down.
@@ -53,7 +53,7 @@ class PoolLimits:
     slots: int = 4
     """Tasks in flight at once."""
     look_ahead: int = 50_000
-    """The number of unfinished records at which a partition is paused. Unread tasks get no turn."""
+    """The number of unfinished records at which a partition is paused. Unread tasks get no slot."""
     look_ahead_bytes: int = 256 * 2**20
     """Pause all reading while the unfinished records take this much memory."""
     batch: int = 500

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 
-TURN_LIMIT = 30.0
-"""Seconds that a loop may need for one turn."""
+ITERATION_LIMIT = 30.0
+"""Seconds that a loop may need for one iteration."""
 PROGRESS_LIMIT = 120.0
 """Seconds that a loop with pending work may need to make progress."""
 FAILING_SECONDS = 60.0
@@ -25,9 +25,9 @@ class Health:
     """The health that an engine reports about itself. Times are seconds of `clock`."""
 
     clock: Callable[[], float]
-    turn_limit: float = TURN_LIMIT
+    iteration_limit: float = ITERATION_LIMIT
     progress_limit: float = PROGRESS_LIMIT
-    turned_at: float = field(init=False)
+    iterated_at: float = field(init=False)
     progressed_at: float = field(init=False)
     behind: bool = False
     is_broker_down: bool = False
@@ -41,12 +41,12 @@ class Health:
     """Why the worker has left its consumer group. It is not ready, and a restart would not help."""
 
     def __post_init__(self) -> None:
-        self.turned_at = self.clock()
-        self.progressed_at = self.turned_at
+        self.iterated_at = self.clock()
+        self.progressed_at = self.iterated_at
 
     def started(self) -> None:
-        self.turned_at = self.clock()
-        self.progressed_at = self.turned_at
+        self.iterated_at = self.clock()
+        self.progressed_at = self.iterated_at
         self.behind = False
         self.failure = ""
         self.interruption = ""
@@ -55,12 +55,12 @@ class Health:
     def interrupted(self, why: str) -> None:
         self.interruption = why
         self.interrupted_at = self.clock()
-        self.turned(progressed=False, behind=True)
+        self.note_iteration(progressed=False, behind=True)
 
-    def turned(self, *, progressed: bool, behind: bool) -> None:
-        """Note one turn of the loop. `behind` is true if work is pending."""
+    def note_iteration(self, *, progressed: bool, behind: bool) -> None:
+        """Note one iteration of the loop. `behind` is true if work is pending."""
         now = self.clock()
-        self.turned_at = now
+        self.iterated_at = now
         is_failing = bool(self.interruption) and now - self.interrupted_at < FAILING_SECONDS
         self.behind = behind or is_failing
         if progressed or not self.behind:
@@ -74,7 +74,7 @@ class Health:
 
     @property
     def is_hanging(self) -> bool:
-        return not self.failure and self.clock() - self.turned_at > self.turn_limit
+        return not self.failure and self.clock() - self.iterated_at > self.iteration_limit
 
     def problems(self) -> tuple[str, ...]:
         stopped = (f"{at.topic}/{at.partition} is stopped: {why}" for at, why in self.stopped.items())
@@ -89,7 +89,7 @@ class Health:
         now = self.clock()
         reasons = []
         if self.is_hanging:
-            reasons.append(f"the loop has been blocked for {now - self.turned_at:.0f} s")
+            reasons.append(f"the loop has been blocked for {now - self.iterated_at:.0f} s")
         if self.behind and now - self.progressed_at > self.progress_limit:
             why = f": {self.interruption}" if self.interruption else " although work is pending"
             reasons.append(f"no progress for {now - self.progressed_at:.0f} s{why}")

@@ -17,7 +17,7 @@ from codeconvoy.workers.relocation import FailedTry
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
 from codeconvoy.workers.runtime.engine.crash_counts import UNSUSPECTED, Attempt
 from codeconvoy.workers.runtime.engine.done_offsets import Offsets
-from codeconvoy.workers.runtime.engine.turns import SlotShare, Turns
+from codeconvoy.workers.runtime.engine.fair_shares import FairShares, SlotShare
 
 Key = tuple[int, str]
 """Partition and record key."""
@@ -120,7 +120,7 @@ class Lanes:
         self._slots = slots
         self._reserve_slots = reserve_slots
         self._lanes: dict[Key, Lane] = {}
-        self._ready = Turns[Lane]()
+        self._ready = FairShares[Lane]()
         self._suspects: deque[Lane] = deque()
         self._moving: dict[Key, Lane] = {}
         self._blocked: list[tuple[float, int, Lane]] = []
@@ -323,7 +323,7 @@ class Lanes:
                 yield lane
 
     def in_line(self) -> list[Record]:
-        """Return the tasks that wait for their turn, and not for a retry or for their borrower."""
+        """Return the tasks that wait for a slot, and not for a retry or for their borrower."""
         lanes = (lane for lane in self._lanes.values() if lane.blocked_until is None)
         return [
             delivery.record for lane in lanes for delivery in lane.waiting if not delivery.is_with_borrower

@@ -36,7 +36,7 @@ class Families:
         )
         self.agents = Gauge(
             "convoy_agents",
-            "Agents by state: working on a task, waiting for their turn, or stuck, since their task needs "
+            "Agents by state: working on a task, waiting for a slot, or stuck, since their task needs "
             "something that is unavailable",
             ["role", "state"],
             registry=registry,

@@ -168,7 +168,7 @@ class PoolEngine:
     async def _consume(self, stop: asyncio.Event) -> None:
         while not stop.is_set():
             with woken_by(stop, self._consumer):
-                await self._turn(lambda: stop.is_set() or self._peers.should_leave, self._consumer)
+                await self._iterate(lambda: stop.is_set() or self._peers.should_leave, self._consumer)
             if not stop.is_set():
                 await self._stay_out(stop)
 
@@ -200,7 +200,7 @@ class PoolEngine:
                 logger.debug("failed to report the waiting tasks, will retry: %s", error)
 
     def _run_beside(self, stack: AsyncExitStack, work: Coroutine[Any, Any, None]) -> None:
-        """Run endless work until the stack unwinds. If it fails, the next turn raises its error."""
+        """Run endless work until the stack unwinds. If it fails, the next iteration raises its error."""
         self._helpers.append(asyncio.create_task(work))
         stack.push_async_callback(_cancel, self._helpers[-1])
 
@@ -225,7 +225,7 @@ class PoolEngine:
     async def _commit(self, offsets: Mapping[TopicPartition, Committed]) -> None:
         await self._consumer.commit(offsets)
 
-    async def _turn(self, is_over: Callable[[], bool], consumer: Consumer) -> None:
+    async def _iterate(self, is_over: Callable[[], bool], consumer: Consumer) -> None:
         looked_at = 0.0
         clock = asyncio.get_running_loop().time
         self._polled_at = clock()
@@ -327,7 +327,7 @@ class PoolEngine:
         )
         # A model may take minutes: a task in flight has a deadline of its own.
         is_at_work = lanes.running > 0 or any(assignment.leased for assignment in self._assigned.values())
-        self._context.health.turned(progressed=progressed or is_at_work, behind=len(lanes) > 0)
+        self._context.health.note_iteration(progressed=progressed or is_at_work, behind=len(lanes) > 0)
 
     async def _try_skips(self, consumer: Consumer) -> None:
         for at, offset in (await self._stops.skipped()).items():

@@ -40,7 +40,7 @@ def owned_by(owner: str, known: Sequence[WorkspaceView], *, may_adopt: bool) -> 
 
 
 def with_successors(name: str, known: Sequence[WorkspaceView]) -> list[WorkspaceView]:
-    """Return a workspace and those that have replaced it in turn, the oldest first."""
+    """Return a workspace and those that have replaced it one after the other, the oldest first."""
     line: dict[str, WorkspaceView] = {}
     for view in known:
         if view.name == name or view.base.follows in line:

@@ -193,5 +193,5 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: An accepted pull request has had its turn for two hours, and is not merged
+          summary: An accepted pull request has been at the front of its queue for two hours, and is not merged
           runbook: docs/guides/runbook.md#a-merge-queue-has-stalled

@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.ui.board.pages.drafts import draft_version, split_p
 from codeconvoy.orchestrator.ui.board.pages.job_lanes import read_lane, read_view
 from codeconvoy.orchestrator.ui.board.review.shown import read_author_review
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
-from codeconvoy.orchestrator.views.history.conversations import turns_of
+from codeconvoy.orchestrator.views.history.conversations import read_calls
 from codeconvoy.orchestrator.views.jobs.goals import goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import continuations, find_earlier_turns
@@ -93,7 +93,7 @@ async def show(visit: Visit) -> PageView:
         "entries": entries[len(entries) - paged.end : len(entries) - paged.first],
         "paged": paged,
         "has_transcript": bool(transcript),
-        "calls": () if transcript else await turns_of(fleet.prompts(), task.workspace, task.task_id),
+        "calls": () if transcript else await read_calls(fleet.prompts(), task.workspace, task.task_id),
         "diffs": sections,
         "review": await read_author_review(visit, recipient, [diff for _, _, diff in sections]),
         "recipient": recipient,

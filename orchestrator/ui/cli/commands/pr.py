@@ -63,7 +63,7 @@ def fix(
 
     A comment on a line goes to the agent that wrote the line, in its own conversation. The fix passes the
     job's reviews and check, is pushed, and the comment gets a reply. With --watch, the base is merged
-    into the pull request in its turn, if the two conflict. This command does not merge the pull request.
+    into the pull request when it is next, if the two conflict. This command does not merge the pull request.
 
     The fleet does this work. Ctrl-C ends it; if the terminal is killed, it goes on until `convoy cancel`.
     With a group and --watch, each open pull request gets an equal share of --budget.

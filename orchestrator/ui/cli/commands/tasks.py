@@ -24,10 +24,10 @@ from codeconvoy.orchestrator.ui.cli.common import (
 )
 from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_lines
-from codeconvoy.orchestrator.ui.cli.terminal.model_calls import turn_json, turn_lines
+from codeconvoy.orchestrator.ui.cli.terminal.model_calls import call_json, call_lines
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines, task_lines, unique_length
-from codeconvoy.orchestrator.views.history.conversations import ModelCall, follow_transcript, turns_of
+from codeconvoy.orchestrator.views.history.conversations import ModelCall, follow_transcript, read_calls
 from codeconvoy.orchestrator.views.jobs.as_json import task_json
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, read_job_views
 from codeconvoy.orchestrator.views.lookup import UNFINISHED, find_earlier_turns, find_job, find_task
@@ -141,19 +141,19 @@ def show(
     async def work(fleet: Fleet) -> tuple[TaskView, Sequence[ModelCall], Sequence[TaskView]]:
         job, state = await find_task(fleet.jobs(), task)
         (of_job,) = await read_job_views(fleet, [job])
-        calls = await turns_of(fleet.prompts(), state.task.workspace, state.task.task_id)
+        calls = await read_calls(fleet.prompts(), state.task.workspace, state.task.task_id)
         family = await family_of(fleet.jobs(), job) if state.task.continues else ()
         continued = [TaskView(one.job, one.state) for one in find_earlier_turns(state.task, family)]
         return of_job.task(state), calls, continued
 
-    view, turns, continued = with_fleet(work)
+    view, calls, continued = with_fleet(work)
     if output is Output.JSON:
         print_json(
             task_json(view)
-            | {"votes": view.votes, "calls": [turn_json(turn, texts=prompts) for turn in turns]}
+            | {"votes": view.votes, "calls": [call_json(call, texts=prompts) for call in calls]}
         )
         return
-    for line in (*task_lines(view, turns, continued), *(turn_lines(turns, texts=prompts))):
+    for line in (*task_lines(view, calls, continued), *(call_lines(calls, texts=prompts))):
         stdout().print(plain(line), soft_wrap=True)
 
 

@@ -14,9 +14,9 @@ from codeconvoy.orchestrator.ui.cli.arguments import AtOption, WorkspaceOption
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, when
 from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.orchestrator.ui.cli.terminal.file_events import about
-from codeconvoy.orchestrator.ui.cli.terminal.model_calls import turn_json, turn_lines
+from codeconvoy.orchestrator.ui.cli.terminal.model_calls import call_json, call_lines
 from codeconvoy.orchestrator.views.history.branches import change_on_branch
-from codeconvoy.orchestrator.views.history.conversations import ModelCall, turns_of
+from codeconvoy.orchestrator.views.history.conversations import ModelCall, read_calls
 from codeconvoy.orchestrator.views.history.history import Causes, causes_of, change_at, locate
 from codeconvoy.orchestrator.views.jobs.cost import cost_of
 from codeconvoy.orchestrator.views.titles import describe_overlap, first_line, job_title
@@ -59,19 +59,19 @@ def why(
         if branch is not None:
             moment = await change_on_branch(fleet, place, path, repository, branch)
         causes = await causes_of(fleet, reader_of(fleet), place, path, int(number), moment)
-        turns = await turns_of(fleet.prompts(), place, causes.change.task_id)
-        return causes, [turn for turn in turns if turn.call.round == causes.round]
+        calls = await read_calls(fleet.prompts(), place, causes.change.task_id)
+        return causes, [kept for kept in calls if kept.call.round == causes.round]
 
-    explanation, turns = with_fleet(work)
+    explanation, calls = with_fleet(work)
     if output is Output.JSON:
-        print_json(why_json(explanation) | {"calls": [turn_json(turn, texts=prompt) for turn in turns]})
+        print_json(why_json(explanation) | {"calls": [call_json(kept, texts=prompt) for kept in calls]})
         return
-    for line in (*why_lines(explanation, turns), *(turn_lines(turns, texts=True) if prompt else ())):
+    for line in (*why_lines(explanation, calls), *(call_lines(calls, texts=True) if prompt else ())):
         stdout().print(plain(line))
 
 
-def why_lines(causes: Causes, turns: Sequence[ModelCall] = ()) -> list[str]:
-    """Format the causes of a line. `turns` are the kept model calls of the change's round."""
+def why_lines(causes: Causes, calls: Sequence[ModelCall] = ()) -> list[str]:
+    """Format the causes of a line. `calls` are the kept model calls of the change's round."""
     change = causes.change
     proposed = causes.proposed
     usage = causes.proposed.usage if causes.proposed else None
@@ -98,7 +98,7 @@ def why_lines(causes: Causes, turns: Sequence[ModelCall] = ()) -> list[str]:
     if proposed is not None and proposed.reads:
         rows.append(("had read", ", ".join(proposed.reads)))
     if usage is not None:
-        kept = any(turn.prompt and turn.call.prompt == usage.prompt_sha256 for turn in turns)
+        kept = any(one.prompt and one.call.prompt == usage.prompt_sha256 for one in calls)
         state = "kept, see --prompt" if kept else "not kept any more"
         rows.append(("model", f"{usage.provider} {usage.model}"))
         rows.append(("cost", cost_of(usage)))

@@ -88,7 +88,7 @@ def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
         yield from _pull_goal_rows(inbox, records[pull.url])
         yield from job_rows[pull.url]
         if pull.turn:
-            yield "turn", pull.turn.phrase
+            yield "awaits", pull.turn.phrase
     if inbox.pull_request is not None and all(pull.url != inbox.pull_request.url for pull in inbox.pulls):
         yield "pr", one_line(inbox.pull_request.url)
     yield from (("note", one_line(note)) for note in (*inbox.presumptions, *_lost_branch_notes(inbox)))

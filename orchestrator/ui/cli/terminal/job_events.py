@@ -153,7 +153,7 @@ def _milestone(goal: GoalView) -> str:
         return ""
     if goal.state is GoalState.WAITING:
         wait = goal.authors[0].wait if goal.authors else None
-        if wait and wait.cause is WaitCause.TURN:
+        if wait and wait.cause is WaitCause.CLAIM:
             author = goal.authors[0]
             is_blocked = find_blocker(author.observed.claims, author.state.task.task_id) is not None
             return "in line" if is_blocked else ""  # not again for each goal before it

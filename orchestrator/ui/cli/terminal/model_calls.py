@@ -12,16 +12,16 @@ HASH_CHARS = 12
 """The number of characters that are shown of a hash."""
 
 
-def turn_lines(turns: Sequence[ModelCall], *, texts: bool) -> Iterator[str]:
-    for turn in turns:
-        yield _call_line(turn)
+def call_lines(calls: Sequence[ModelCall], *, texts: bool) -> Iterator[str]:
+    for kept in calls:
+        yield _call_line(kept)
         if texts:
-            yield from _text_lines(turn)
+            yield from _text_lines(kept)
 
 
-def _call_line(turn: ModelCall) -> str:
-    call = turn.call
-    usage = turn.call.usage
+def _call_line(kept: ModelCall) -> str:
+    call = kept.call
+    usage = kept.call.usage
     parts = [
         f"round {call.round}",
         datetime.fromtimestamp(call.at / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC"),
@@ -33,18 +33,18 @@ def _call_line(turn: ModelCall) -> str:
         guessed = ", a guess" if call.usage_estimated else ""
         payment_note = "nothing paid, " if call.recorded else ""
         parts.append(f"{payment_note}{cost_of(usage)}{guessed}")
-    expiry_note = "" if turn.prompt else " (not kept any more)"
+    expiry_note = "" if kept.prompt else " (not kept any more)"
     parts.append(f"sha256 {call.prompt[:HASH_CHARS]}" + expiry_note)
     return "  " + "  ".join(parts)
 
 
-def _text_lines(turn: ModelCall) -> Iterator[str]:
-    if turn.prompt is not None:
-        yield from _message_lines("system", turn.prompt.system)
-        for message in turn.prompt.messages:
+def _text_lines(kept: ModelCall) -> Iterator[str]:
+    if kept.prompt is not None:
+        yield from _message_lines("system", kept.prompt.system)
+        for message in kept.prompt.messages:
             yield from _message_lines(message.role, message.content)
-    if turn.call.usage is not None:
-        reply_text = "(not kept any more)" if turn.reply is None else turn.reply
+    if kept.call.usage is not None:
+        reply_text = "(not kept any more)" if kept.reply is None else kept.reply
         yield from _message_lines("reply", reply_text)
     yield ""
 
@@ -54,8 +54,8 @@ def _message_lines(by: str, text: str) -> Iterator[str]:
     yield from (f"    {line}" for line in text.splitlines())
 
 
-def turn_json(turn: ModelCall, *, texts: bool) -> dict[str, Any]:
-    call = turn.call
+def call_json(kept: ModelCall, *, texts: bool) -> dict[str, Any]:
+    call = kept.call
     values: dict[str, Any] = {name: getattr(call, name) for name in call.__struct_fields__}
-    values["kept"] = turn.prompt is not None
-    return values | ({"asked": turn.prompt, "answered": turn.reply} if texts else {})
+    values["kept"] = kept.prompt is not None
+    return values | ({"asked": kept.prompt, "answered": kept.reply} if texts else {})

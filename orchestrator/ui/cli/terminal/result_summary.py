@@ -100,9 +100,9 @@ def _wrap(start: Text, text: str, console: Console) -> list[Text]:
 
 
 def _shorten(rows: Sequence[list[Text]], room: int) -> list[list[Text]]:
-    """Give each row one line, and then further ones in turn while there is room."""
-    turns = sorted((number, index) for index, lines in enumerate(rows) for number in range(len(lines)))
-    counts = Counter(index for _, index in turns[: max(room, len(rows))])
+    """Give each row one line, and then further ones evenly while there is room."""
+    order = sorted((number, index) for index, lines in enumerate(rows) for number in range(len(lines)))
+    counts = Counter(index for _, index in order[: max(room, len(rows))])
     shown = [lines[: counts[index]] for index, lines in enumerate(rows)]
     for kept, lines in zip(shown, rows, strict=True):
         if kept != lines:

@@ -34,14 +34,14 @@ def question_lines(state: TaskState) -> Iterator[str]:
 
 
 def task_lines(
-    view: TaskView, turns: Sequence[ModelCall], continued: Sequence[TaskView] = ()
+    view: TaskView, kept_calls: Sequence[ModelCall], continued: Sequence[TaskView] = ()
 ) -> Iterator[str]:
     """Yield the facts of a task. The votes include those on the `continued` tasks of its goal."""
     job = view.job
     state = view.state
     task = view.state.task
     reason = state.reason or view.trouble or view.waiting
-    calls = f"{len(turns)} kept" if turns else "none kept: none was made, or they have expired"
+    calls = f"{len(kept_calls)} kept" if kept_calls else "none kept: none was made, or they have expired"
     yield f"task    {task.task_id}, round {view.agent_round}: {title_of(task.goal)}"
     if task.continues:
         yield f"goal    {task.goal_id}"

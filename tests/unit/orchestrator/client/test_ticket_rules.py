@@ -174,7 +174,7 @@ def test_a_dependant_waits_for_the_merge_in_another_repository(world):
 
 @pytest.mark.parametrize(
     ("blocker", "reason"),
-    [(2, "in turn"), (3, "without a merge"), (4, "does not exist"), ("paging", "seems to be")],
+    [(2, "itself waits"), (3, "without a merge"), (4, "does not exist"), ("paging", "seems to be")],
 )
 def test_a_dependency_that_will_not_be_merged_asks_a_person(world, blocker, reason):
     world.shop.file(f"Depends-On: #{blocker}")

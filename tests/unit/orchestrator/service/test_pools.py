@@ -20,7 +20,7 @@ from codeconvoy.orchestrator.hosting.processes.components import ComponentMaker
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.orchestrator.service.orchestrator import Orchestrator
 from codeconvoy.orchestrator.service.output_writer import OutputWriter
-from codeconvoy.orchestrator.service.spread import turns_in
+from codeconvoy.orchestrator.service.spread import read_ordinals
 from codeconvoy.orchestrator.service.submissions import Submissions
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.job_view import read_job_view, with_absent_roles
@@ -85,7 +85,7 @@ def test_a_submission_records_the_first_pool_that_matches():
 
 
 def test_the_jobs_of_another_pool_take_no_partitions_away():
-    first, _, second = (turns_in(output.headers)["codex"] for output in submit(API, WEB, API))
+    first, _, second = (read_ordinals(output.headers)["codex"] for output in submit(API, WEB, API))
     assert second == first + 1
 
 

@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 from codeconvoy.orchestrator.service.orchestrator import Orchestrator
-from codeconvoy.orchestrator.service.spread import TURNS_HEADER
+from codeconvoy.orchestrator.service.spread import ORDINALS_HEADER
 from codeconvoy.orchestrator.service.submissions import Submissions
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job_facts import JobFact
@@ -66,7 +66,7 @@ def test_every_partition_gets_its_share_of_each_role(partitions):
         assert Counter(job.partitions(role)) == dict.fromkeys(range(partitions), 2)
 
 
-def test_small_jobs_continue_each_others_turns():
+def test_small_jobs_continue_each_others_ordinals():
     small = jobs(12, *(goals(count) for count in (1, 1, 4, 1, 3, 1, 1)))
     assert sorted(partition for job in small for partition in job.partitions()) == list(range(12))
 
@@ -83,7 +83,7 @@ def test_the_key_decides_for_a_task_with_a_path():
     assert job.partitions() == [None]
 
 
-@pytest.mark.parametrize("headers", [{}, {TURNS_HEADER: b"\xff"}, {TURNS_HEADER: b'{"codex": "x"}'}])
-def test_the_key_decides_in_a_job_without_turns(headers):
+@pytest.mark.parametrize("headers", [{}, {ORDINALS_HEADER: b"\xff"}, {ORDINALS_HEADER: b'{"codex": "x"}'}])
+def test_the_key_decides_in_a_job_without_ordinals(headers):
     (job,) = jobs(12, goals(2), headers=headers)
     assert job.partitions() == [None, None]

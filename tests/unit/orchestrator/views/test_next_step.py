@@ -129,7 +129,7 @@ def test_the_user_has_to_mend_a_branch_that_fails_by_itself(jobs):
 
 
 @pytest.mark.extended
-def test_separate_jobs_are_tried_in_turn_and_then_told(jobs):
+def test_separate_jobs_are_tried_one_by_one_and_then_told(jobs):
     git(jobs.repo, "switch", "--detach")
     first = jobs.run("a")
     commit(jobs.repo, RENAMED)

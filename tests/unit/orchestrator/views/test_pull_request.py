@@ -96,7 +96,7 @@ def test_a_job_fails_if_its_pull_request_is_missing():
     world = begun("one")
     world.writes(world.one(EditWork), "a.py")
     world.closes()
-    assert lane_of(world.one(PublishWork)[0]) == "w", "the updates of one pull request take turns"
+    assert lane_of(world.one(PublishWork)[0]) == "w", "the updates of one pull request run one by one"
     link = PullRequestLink(problem="the forge is down")
     world.answer(world.one(PublishWork)[0], result=replace(PUBLISHED, pull_request=link))
     world.ended(JobStatus.FAILED, "the work is on b, but the forge is down")

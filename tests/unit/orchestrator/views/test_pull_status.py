@@ -122,7 +122,7 @@ def test_only_a_pull_request_that_is_known_to_be_open_gets_more_work(asked, stag
 
 @pytest.mark.parametrize(("has_lease", "expected"), [(True, [0, 2, 0]), (False, [0, 0, 0])])
 def test_pull_requests_are_counted_only_while_a_process_polls_them(monkeypatch, has_lease, expected):
-    monkeypatch.setattr(poller, "TURN_SECONDS", 0)
+    monkeypatch.setattr(poller, "ITERATION_SECONDS", 0)
     monkeypatch.setattr(poller, "IDLE_SECONDS", 0)
     monkeypatch.setattr(poller, "HostPolls", lambda *_: AsyncMock())
     registry = CollectorRegistry()
@@ -151,7 +151,7 @@ def test_pull_requests_are_counted_only_while_a_process_polls_them(monkeypatch, 
 @pytest.mark.parametrize(
     ("stage", "joined_at", "seconds"), [("merge", 2_000, 7), ("merge", 0, 0), ("person", 2_000, 0)]
 )
-def test_only_a_turn_that_needs_no_person_counts_as_a_wait_of_the_queue(stage, joined_at, seconds):
+def test_only_a_stage_that_needs_no_person_counts_as_a_wait_of_the_queue(stage, joined_at, seconds):
     registry = CollectorRegistry()
     memory = PullMemory(entry=PullEntry(number=1, base="main", joined_at=joined_at))
     accepted = reported(stage, is_queued=stage == "merge", memory=memory)
@@ -248,7 +248,7 @@ def test_each_pull_request_has_its_own_remarks_goals_and_job(jobs):
         "          lint failed (not required)",
         "          a person has edited the title",
         "goals     “a.txt”",
-        "turn      the reviewer's",
+        "awaits    the reviewer",
         "pr        pulls/2",
         "          closed (reported just now)",
         f"dropped   “b.txt”. To keep that work: convoy apply {second.job_id[:8]}",

@@ -46,12 +46,12 @@ def opened(*, is_approved, ci=MERGING, tests="succeeded"):
     ("is_approved", "expected"),
     [(False, (0, "reviewer", "reviewers", "on_approval")), (True, (1, "fleet", "fleet", "queued"))],
 )
-def test_an_approval_makes_it_the_turn_of_the_fleet(is_approved, expected):
+def test_an_approval_makes_the_fleet_act_next(is_approved, expected):
     pull = opened(is_approved=is_approved)
     status = status_of(pull.record)
     backlog = TicketBacklog(JobGroup([TICKET]), {"url": pull.record})
     [ticket] = backlog.records.values()
-    assert (status.place, status.turn, ticket.step.turn, ticket.merging) == expected
+    assert (status.place, status.turn, ticket.step.next_actor, ticket.merging) == expected
     assert status.is_queued is backlog.is_busy(pull.world.now) is is_approved
     assert ("place 1" in ticket.pull_phrase) is is_approved
     assert ticket.is_pull_approved is is_approved
@@ -81,7 +81,7 @@ def test_the_submitter_learns_that_a_fleet_has_to_run(ci, is_own_fleet):
     assert (UNSEEN_APPROVALS in notes) is (ci is MERGING and is_own_fleet)
 
 
-def test_a_label_makes_it_the_turn_of_people_again():
+def test_a_label_makes_people_act_next_again():
     pull = opened(is_approved=True)
     pull.labels = ("hold",)
     pull.world.wait(60)

@@ -118,7 +118,7 @@ def test_the_fleet_starts_the_job_that_a_target_lacks(jobs, cause):
 
 
 @pytest.mark.parametrize(
-    ("jobs", "state", "turn", "is_success"),
+    ("jobs", "state", "actor", "is_success"),
     [
         ([OPEN | RETRY], "open", "reviewers", True),
         ([OPEN | OPTION, FOLLOWS | {"cause": Cause.APPLY}], "open", "reviewers", True),
@@ -174,9 +174,9 @@ def test_the_fleet_starts_the_job_that_a_target_lacks(jobs, cause):
         ([RUNS, WAITS | {"is_upkeep": True}], "working", "fleet", False),
     ],
 )
-def test_a_target_rests(jobs, state, turn, is_success):
+def test_a_target_rests(jobs, state, actor, is_success):
     step = plan_group(group_of(*jobs), PULLS)["/a"]
-    assert (step.action, step.state, step.turn, step.is_success) == (None, state, turn, is_success)
+    assert (step.action, step.state, step.next_actor, step.is_success) == (None, state, actor, is_success)
 
 
 @pytest.mark.parametrize(
@@ -222,11 +222,11 @@ def test_the_retry_of_one_target_continues_where_it_has_stopped(job, cause):
 
 
 @pytest.mark.parametrize(
-    ("stage", "ended", "turn", "is_success"),
+    ("stage", "ended", "actor", "is_success"),
     [("fix", (), "fleet", False), ("fix", ("own",), "you", False), ("review", (), "reviewers", True)],
 )
-def test_a_red_pull_request_is_the_fleets_turn_during_its_upkeep_which_a_retry_renews(
-    stage, ended, turn, is_success
+def test_a_red_pull_request_awaits_the_fleet_during_its_upkeep_which_a_retry_renews(
+    stage, ended, actor, is_success
 ):
     first = PullJob(
         job_id="0", workspace="w", status=JobStatus.SUCCEEDED, own_upkeep=Upkeep(id="own", ci=CiSpec())
@@ -237,7 +237,7 @@ def test_a_red_pull_request_is_the_fleets_turn_during_its_upkeep_which_a_retry_r
     )
     pulls = {"review": PullRecord([replace(first, notes=PullNotes(report=report)), fix])}
     step = plan_group(group_of(OPEN), pulls)["/a"]
-    assert (step.turn, step.is_success) == (turn, is_success)
+    assert (step.next_actor, step.is_success) == (actor, is_success)
     assert plan_group(group_of(OPEN | RETRY), pulls)["/a"].action == (
         StartJob(Cause.APPLY) if ended else None
     )

@@ -16,7 +16,7 @@ def authors(world):
     return [(state.task.role, state.task.goal) for state in world.state.tasks.values() if state.unit]
 
 
-def test_a_goal_is_added_once_before_or_after_the_start_and_the_roles_take_turns():
+def test_a_goal_is_added_once_before_or_after_the_start_and_the_roles_alternate():
     world = two_goals()
     cast(world, BANNER)
     world.imports()

@@ -10,7 +10,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.globs import matches
-from codeconvoy.schemas.job.state import NO_TURN
+from codeconvoy.schemas.job.state import NO_ORDINAL
 from codeconvoy.schemas.job.user_rules import check_rules
 from codeconvoy.schemas.job.work_kinds import kind_of, lane_of, queue_of
 from codeconvoy.schemas.job_facts import JobAdmitted, MergeBegun, MessageSent
@@ -101,13 +101,13 @@ def test_an_author_is_bound_by_the_finder_and_by_all_protected_files():
     assert author.terms.protect == ("own", "linked", f"/{ACCEPTED_FILE}")
 
 
-def test_only_tasks_without_a_path_take_turns_and_each_keeps_its_own():
+def test_only_tasks_without_a_path_get_ordinals_and_each_keeps_its_own():
     world = JobWorld(goal_spec(tasks=(*goal_spec(2).tasks, TaskSpec(role="coder", path="a"))))
     world.state = replace(world.state, turns={})
     answer_import(world)
     world.send_back(world.one(EditWork)[0])
     first = partition_of("job", 2**31)
-    assert sorted(task_state(world, task).turn for task in world.waiting()) == [NO_TURN, first, first + 1]
+    assert sorted(task_state(world, task).turn for task in world.waiting()) == [NO_ORDINAL, first, first + 1]
 
 
 def test_a_round_for_a_message_has_no_feedback_that_was_dealt_with():

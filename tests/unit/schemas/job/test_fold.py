@@ -334,7 +334,7 @@ def test_a_merge_that_its_worker_can_not_make_is_given_up_for_the_next_strategy(
     began = world.now
     for _ in range(2):
         world.pass_deadline()
-    assert world.now == began + 40_000 * 3, "its time begins when it has its turn"
+    assert world.now == began + 40_000 * 3, "its time begins when it gets a slot"
     reason = "not done within 10 s: no call can be made"
     unmerged = Unmerged(merge=MergeTry(strategy=Strategy.THREE_WAY, number=1), reason=reason)
     assert [command.payload for command in world.proposed] == [unmerged] * 2, "until it is answered"

@@ -1,4 +1,4 @@
-"""A merge that the forge blocks is not reported as due, and keeps its turn."""
+"""A merge that the forge blocks is not reported as due, and keeps its place."""
 
 from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.pull_records import PullStage, ReviewState
@@ -37,7 +37,7 @@ def test_a_missing_approval_and_the_lag_after_it_are_no_block():
     assert pull.outcome is PullOutcome.NEEDS_PERSON
 
 
-def test_a_required_retest_gets_its_turn_despite_the_block():
+def test_a_required_retest_gets_its_permit_despite_the_block():
     world = QueueWorld()
     pull = world.offer(is_blocked=True, required=("convoy/base",), review=ReviewState.NOT_NEEDED)
     world.wait(900)

@@ -41,7 +41,7 @@ def test_a_held_one_shows_why_lets_a_related_one_pass_and_is_merged_after_its_re
     assert world.merged == [2, 1]
 
 
-def test_a_held_one_gives_up_the_turn_of_its_update():
+def test_a_held_one_gives_up_the_right_to_its_update():
     world, held, other = offer(LOG, LOG, dismisses=False)
     world.commit(Work("colleague", **LOG))
     approve(held, other)

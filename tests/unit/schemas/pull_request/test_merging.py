@@ -81,7 +81,7 @@ def test_nobody_adapts_to_work_that_is_then_rejected():
     assert (world.merged, len(clashing.jobs)) == ([2], 1)
 
 
-def test_a_dismissed_approval_is_asked_for_and_keeps_its_turn_overnight():
+def test_a_dismissed_approval_is_asked_for_and_keeps_its_place_overnight():
     world, first, second, third, unrelated = offer(LOG, LOG, LOG, {})
     approve(first, second, third)
     wait(world, 25)
@@ -229,7 +229,7 @@ def test_one_that_cannot_be_read_lets_the_others_pass(error):
     assert world.merged == [2]
 
 
-def test_a_failed_update_gives_up_its_turn():
+def test_a_failed_update_gives_up_its_place():
     world, stuck, other = offer(LOG, LOG)
     world.commit(Work("colleague", **LOG))
     approve(stuck, other)
@@ -365,7 +365,7 @@ def test_updates_follow_the_order_of_the_approvals_and_not_the_age():
     assert (first, second) == (world.now - 1000, world.now)
 
 
-def test_an_updated_one_that_cannot_be_read_gives_up_its_turn():
+def test_an_updated_one_that_cannot_be_read_gives_up_its_place():
     world, lost, other = offer(LOG, LOG)
     world.commit(Work("colleague", **LOG))
     approve(lost, other)

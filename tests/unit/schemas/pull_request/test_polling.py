@@ -17,7 +17,7 @@ from codeconvoy.schemas.pull_request.polling import (
     may_glance,
     poll_seconds,
 )
-from codeconvoy.schemas.pull_request.queue import QueueTurn
+from codeconvoy.schemas.pull_request.queue import QueuePermit
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from tests.support.worlds.queue_world import QueueWorld, Work
 
@@ -56,21 +56,21 @@ def test_the_interval_grows_within_its_limits_unless_a_user_has_set_one(upkeep, 
 
 
 @pytest.mark.parametrize(
-    ("pull", "turn", "expected"),
+    ("pull", "permit", "expected"),
     [
-        (record(is_queued=True), QueueTurn(place=3), True),
-        (record(is_queued=True), QueueTurn(place=2), False),
-        (record(is_queued=True), QueueTurn(place=3, may_update=True), False),
-        (record(), QueueTurn(place=3), False),
-        (record(is_queued=True, revision="earlier"), QueueTurn(place=3), False),
-        (record(OWN_INTERVAL, is_queued=True), QueueTurn(place=3), False),
+        (record(is_queued=True), QueuePermit(place=3), True),
+        (record(is_queued=True), QueuePermit(place=2), False),
+        (record(is_queued=True), QueuePermit(place=3, may_update=True), False),
+        (record(), QueuePermit(place=3), False),
+        (record(is_queued=True, revision="earlier"), QueuePermit(place=3), False),
+        (record(OWN_INTERVAL, is_queued=True), QueuePermit(place=3), False),
     ],
 )
-def test_only_one_that_waits_for_a_distant_turn_is_far_back(pull, turn, expected):
-    assert is_far_back(pull, turn) == expected
+def test_only_one_that_waits_at_a_late_place_is_far_back(pull, permit, expected):
+    assert is_far_back(pull, permit) == expected
 
 
-def test_on_a_slow_forge_the_updated_one_goes_first_and_the_others_take_turns():
+def test_on_a_slow_forge_the_updated_one_goes_first_and_the_others_alternate():
     world = QueueWorld()
     *_, updated = [world.offer(line=line) for line in ("", "", "", "log")]
     world.commit(Work("colleague", "log"))

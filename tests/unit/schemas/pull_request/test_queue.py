@@ -1,11 +1,11 @@
-"""The turns of the pull requests of one base."""
+"""The permits of the pull requests of one base."""
 
 import pytest
 
-from codeconvoy.schemas.pull_request.queue import TURN_MS, plan_turns
+from codeconvoy.schemas.pull_request.queue import HOLD_MS, plan_permits
 from codeconvoy.schemas.queue_records import PullEntry, QueueNeed
 
-NOW = 2 * TURN_MS
+NOW = 2 * HOLD_MS
 MERGE = {"need": QueueNeed.MERGE, "accepted_at": 5, "is_ready": True}
 MEMBER = {**MERGE, "joined_at": 5}
 UPDATE = {"need": QueueNeed.UPDATE, "accepted_at": 5}
@@ -17,21 +17,21 @@ SHARED = {"files": (1,)}
 
 def plan(entries):
     numbered = [PullEntry(number=n, head=f"h{n}", **fields) for n, fields in enumerate(entries, start=1)]
-    return [turn for _, turn in sorted(plan_turns(reversed(numbered), NOW).items())]
+    return [permit for _, permit in sorted(plan_permits(reversed(numbered), NOW).items())]
 
 
-def name(turn):
-    if turn.is_in_chain:
-        return "chain" + "".join(str(one.number) for one in turn.ahead)
-    if turn.blocker:
-        return f"after{turn.blocker.number}"
-    if turn.may_update:
+def name(permit):
+    if permit.is_in_chain:
+        return "chain" + "".join(str(one.number) for one in permit.ahead)
+    if permit.blocker:
+        return f"after{permit.blocker.number}"
+    if permit.may_update:
         return "update"
-    return "test" if turn.may_test else "wait"
+    return "test" if permit.may_test else "wait"
 
 
 @pytest.mark.parametrize(
-    ("entries", "turns"),
+    ("entries", "permits"),
     [
         ([MEMBER] * 4 + [MERGE], "chain chain1 chain12 chain123 wait"),
         ([MERGE | {"accepted_at": 1}, MEMBER], "chain2 chain"),
@@ -48,7 +48,7 @@ def name(turn):
         ([HOLDER | SHARED, UPDATE | {"files": (1, 2)}, MERGE | {"files": (2,)}], "wait after1 chain"),
         ([UPDATE | SHARED, HOLDER | SHARED, MERGE | SHARED], "after2 wait after2"),
         ([HOLDER | SHARED, HOLDER | MERGE | SHARED], "wait chain"),
-        ([HOLDER | SHARED | {"updated_at": NOW - TURN_MS}, UPDATE | SHARED], "wait update"),
+        ([HOLDER | SHARED | {"updated_at": NOW - HOLD_MS}, UPDATE | SHARED], "wait update"),
         ([HOLDER | SHARED | {"accepted_at": 0}, UPDATE | SHARED], "wait update"),
         ([HOLDER | SHARED | {"accepted_at": 0}, UNACCEPTED | SHARED], "wait after1"),
         ([HOLDER | SHARED, UPDATE | SHARED | {"asked_at": NOW}], "wait update"),
@@ -59,9 +59,9 @@ def name(turn):
         ([TEST | {"is_ready": False}] + [TEST] * 3, "wait test test test"),
     ],
 )
-def test_turns(entries, turns):
-    assert " ".join(map(name, plan(entries))) == turns
+def test_permits(entries, permits):
+    assert " ".join(map(name, plan(entries))) == permits
 
 
 def test_the_chain_has_the_first_places_and_late_places_are_not_told_apart():
-    assert [turn.place for turn in plan([TEST, *[UPDATE] * 11, MEMBER])] == [0, *range(2, 12), 11, 1]
+    assert [permit.place for permit in plan([TEST, *[UPDATE] * 11, MEMBER])] == [0, *range(2, 12), 11, 1]

@@ -1,4 +1,4 @@
-"""Which comments start an agent, and whose turn it is afterwards."""
+"""Which comments start an agent, and who acts next afterwards."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Each command on a pull request has an effect or an answer, and people hear when it is their turn."""
+"""Each command on a pull request has an effect or an answer, and people hear when they have to act."""
 
 import pytest
 from msgspec.structs import replace

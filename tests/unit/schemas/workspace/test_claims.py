@@ -1,4 +1,4 @@
-"""Whose turn it is, and what waits for a reservation."""
+"""Who holds a claim, and what waits for a reservation."""
 
 import pytest
 from msgspec.structs import replace
@@ -25,7 +25,7 @@ class Crowd(ProposalLog):
             self.workspace = replace(self.workspace, base=base)
 
     def write(self, task, payload, round_=2):
-        """Return the tasks that get their turn by a record."""
+        """Return the tasks that get their claim by a record."""
         verdict = self.add(record(payload, task, round_, job=task))
         return [claim.task_id for claim in verdict.claims if claim.is_granted]
 
@@ -48,7 +48,7 @@ def test_the_oldest_claim_follows_a_landing_and_other_files_are_not_held_up():
 
 
 @pytest.mark.parametrize("end", [FilesReleased(), Void(reason="dead"), Close(number=1)])
-def test_a_holder_that_will_not_land_loses_its_turn(end):
+def test_a_holder_that_will_not_land_loses_its_claim(end):
     log = Crowd()
     log.claim("a", "f")
     log.claim("b", "f")

@@ -88,7 +88,7 @@ def jobs(tmp_path, monkeypatch):
         yield running
 
 
-def run_in_turn(jobs, *goals, **fields):
+def run_in_order(jobs, *goals, **fields):
     return [goal_ids(jobs.run(goal, **fields))[goal] for goal in goals]
 
 
@@ -139,7 +139,7 @@ def take_back(jobs, goal_id):
 @pytest.mark.parametrize("subset", rotated(SUBSETS, 2, once_failed=["time"]))
 def test_any_goals_are_kept_without_a_model_and_with_one_check_for_each_choice(jobs, subset, way):
     kept = subset.split()
-    goals = dict(zip(NAMES, run_in_turn(jobs, *NAMES), strict=True))
+    goals = dict(zip(NAMES, run_in_order(jobs, *NAMES), strict=True))
     order = random.Random(f"{subset} {seeds(1)}").sample(NAMES, len(NAMES))
     runs = count_runs(jobs)
     if way == "apply each":
@@ -168,7 +168,7 @@ def test_any_goals_are_kept_without_a_model_and_with_one_check_for_each_choice(j
 
 @pytest.mark.smoke
 def test_one_goal_is_dropped_one_is_applied_and_a_later_job_keeps_the_third(jobs):
-    csv, _, math = run_in_turn(jobs, "csv", "json", "math")
+    csv, _, math = run_in_order(jobs, "csv", "json", "math")
     jobs.undo(csv)
     with pytest.raises(BadInput, match=f"convoy retry {csv[:8]}"):
         jobs.apply(csv)
@@ -183,7 +183,7 @@ def test_one_goal_is_dropped_one_is_applied_and_a_later_job_keeps_the_third(jobs
 
 
 def test_a_goal_is_dropped_after_its_neighbour_was_applied_alone(jobs):
-    csv, _, math = run_in_turn(jobs, "csv", "json", "math")
+    csv, _, math = run_in_order(jobs, "csv", "json", "math")
     jobs.apply(math)
     jobs.undo(csv)
     jobs.apply()
@@ -197,7 +197,7 @@ def edited_lines(patch):
 
 @pytest.mark.parametrize("is_last_dropped", [False, True])
 def test_the_diff_lacks_a_goal_that_was_applied_from_between_its_neighbours(jobs, is_last_dropped):
-    _, json, _, time = run_in_turn(jobs, *NAMES)
+    _, json, _, time = run_in_order(jobs, *NAMES)
     jobs.apply(json)
     if is_last_dropped:
         jobs.undo(time)
@@ -209,7 +209,7 @@ def test_the_diff_lacks_a_goal_that_was_applied_from_between_its_neighbours(jobs
 
 @pytest.mark.parametrize(("verb", "is_mixed"), [("note", False), ("sign", True)])
 def test_a_goals_diff_has_a_neighbours_work_only_if_they_share_a_line(jobs, verb, is_mixed):
-    csv, _ = run_in_turn(jobs, f"{verb} csv", f"{verb} json")
+    csv, _ = run_in_order(jobs, f"{verb} csv", f"{verb} json")
     jobs.tell(csv, f"{verb} math")
     diff = jobs.wait(read_diff(jobs.fleet, csv, jobs.repo))
     edits = "".join(edited_lines(diff.patch.decode()))
@@ -219,14 +219,14 @@ def test_a_goals_diff_has_a_neighbours_work_only_if_they_share_a_line(jobs, verb
 
 def test_a_union_merge_brings_no_line_of_a_neighbour(jobs):
     commit(jobs.repo, {".gitattributes": b"CHANGELOG.md merge=union\n"})
-    _, json = run_in_turn(jobs, "csv", "json")
+    _, json = run_in_order(jobs, "csv", "json")
     jobs.apply(json, squash=True)
     assert "csv" not in git(jobs.repo, "log", "--patch")
     assert states(jobs) == ["ready", "applied"]
 
 
 def test_a_goal_is_applied_beside_the_users_own_line_and_later_its_follow_up(jobs):
-    _, json = run_in_turn(jobs, "csv", "json")
+    _, json = run_in_order(jobs, "csv", "json")
     commit(jobs.repo, {"CHANGELOG.md": with_features(["array"])["CHANGELOG.md"].encode()}, "array")
     jobs.apply(json)
     jobs.tell(json, "time")
@@ -236,7 +236,7 @@ def test_a_goal_is_applied_beside_the_users_own_line_and_later_its_follow_up(job
 
 
 def test_rules_that_need_a_check_are_not_used_without_one(jobs):
-    csv, json = run_in_turn(jobs, "csv", "json", check="")
+    csv, json = run_in_order(jobs, "csv", "json", check="")
     with pytest.raises(BadInput, match="other pending work"):
         jobs.apply(json)
     with pytest.raises(GoalNeeded):
@@ -244,7 +244,7 @@ def test_rules_that_need_a_check_are_not_used_without_one(jobs):
 
 
 def test_goals_are_chosen_while_another_agent_works(jobs):
-    csv, json, _ = run_in_turn(jobs, "csv", "json", "math")
+    csv, json, _ = run_in_order(jobs, "csv", "json", "math")
     jobs.wait(jobs.memory.pause.acquire())
     running = jobs.submit(jobs.spec("time"))
 
@@ -263,7 +263,7 @@ def test_goals_are_chosen_while_another_agent_works(jobs):
 
 
 def test_two_goals_are_dropped_at_once(jobs):
-    csv, json, _ = run_in_turn(jobs, "csv", "json", "math")
+    csv, json, _ = run_in_order(jobs, "csv", "json", "math")
 
     async def drop_both():
         await asyncio.gather(steer(jobs).undo(csv), steer(jobs).undo(json))
@@ -275,7 +275,7 @@ def test_two_goals_are_dropped_at_once(jobs):
 
 @pytest.mark.parametrize("verb", ["migrate", "sign"])
 def test_without_consent_a_needed_goal_stays_and_nothing_is_paid(jobs, verb):
-    first, second = run_in_turn(jobs, f"{verb} a", f"{verb} b")
+    first, second = run_in_order(jobs, f"{verb} a", f"{verb} b")
     with pytest.raises(GoalNeeded) as refused:
         jobs.undo(first)
     if verb == "migrate":  # the check refuses this one
@@ -295,7 +295,7 @@ def test_without_consent_a_needed_goal_stays_and_nothing_is_paid(jobs, verb):
     ("verb", "edit"), [("migrate", {"b.sql": "names"}), ("sign", {"names": "names: b\n"})]
 )
 def test_only_the_agent_whose_goal_needs_a_dropped_one_adapts_it(jobs, verb, edit, fields):
-    first, _, _ = run_in_turn(jobs, f"{verb} a", "csv", f"{verb} b", **fields)
+    first, _, _ = run_in_order(jobs, f"{verb} a", "csv", f"{verb} b", **fields)
     with pytest.raises(GoalNeeded):
         jobs.undo(first, keeps_drop=True)
     follow_advice(jobs)
@@ -315,7 +315,7 @@ def test_only_the_agent_whose_goal_needs_a_dropped_one_adapts_it(jobs, verb, edi
 
 @pytest.mark.parametrize(("verb", "turns"), [("migrate", 1), ("sign", 2)])
 def test_a_goal_that_needs_an_earlier_one_is_adapted_and_applied_before_it(jobs, verb, turns):
-    _, second = run_in_turn(jobs, f"{verb} a", f"{verb} b")
+    _, second = run_in_order(jobs, f"{verb} a", f"{verb} b")
     with pytest.raises(GoalRefused, match=f"“{verb} a”"):
         jobs.apply(second)
     assert jobs.finish(put_first_on_board(jobs, second)).status == "succeeded"
@@ -339,7 +339,7 @@ def test_a_goal_that_needs_an_earlier_one_is_adapted_and_applied_before_it(jobs,
     ],
 )
 def test_the_command_asks_what_becomes_of_a_needed_goal(jobs, monkeypatch, answer, error, expected, turns):
-    first, second = run_in_turn(jobs, "sign a", "sign b", check="")
+    first, second = run_in_order(jobs, "sign a", "sign b", check="")
     monkeypatch.chdir(jobs.repo)
     monkeypatch.setattr(typer, "prompt", Mock(side_effect=["what?", answer, second]))
     monkeypatch.setattr(undo_command, "is_attended", lambda: "script" not in str(answer))
@@ -357,7 +357,7 @@ def test_the_command_asks_what_becomes_of_a_needed_goal(jobs, monkeypatch, answe
 
 
 def test_a_drop_ends_when_the_goals_that_need_it_go_too(jobs):
-    first, second, third, _ = run_in_turn(jobs, "sign a", "sign b", "sign c", "csv")
+    first, second, third, _ = run_in_order(jobs, "sign a", "sign b", "sign c", "csv")
     for needed in (first, second):
         with pytest.raises(GoalNeeded):
             jobs.undo(needed, keeps_drop=True)
@@ -371,7 +371,7 @@ def test_a_drop_counts_from_its_start_even_if_its_command_dies(jobs, monkeypatch
     async def die(*arguments, **options):
         raise Unavailable("git worker", "it is gone", "Start it")
 
-    csv, _ = run_in_turn(jobs, "csv", "json")
+    csv, _ = run_in_order(jobs, "csv", "json")
     first_job = status(jobs).views[0].job.job_id
     monkeypatch.setattr(undoing, "run_task", die)
     with pytest.raises(Unavailable):
@@ -388,7 +388,7 @@ def test_a_drop_counts_from_its_start_even_if_its_command_dies(jobs, monkeypatch
 
 
 def test_the_last_goal_of_a_named_workspace_is_not_restored(jobs):
-    [csv] = run_in_turn(jobs, "csv", workspace="named")
+    [csv] = run_in_order(jobs, "csv", workspace="named")
     jobs.undo(csv)
     assert not status(jobs).can_restore(status(jobs).history[0])
     for command in (jobs.apply, partial(take_back, jobs)):
@@ -401,7 +401,7 @@ def test_the_last_goal_of_a_named_workspace_is_not_restored(jobs):
     ("names", "fields"), [(["csv"], {}), (["csv", "json"], {}), (["csv", "json"], {"workspace": "named"})]
 )
 def test_a_drop_is_taken_back_without_a_model(jobs, names, fields):
-    csv, *_ = run_in_turn(jobs, *names, **fields)
+    csv, *_ = run_in_order(jobs, *names, **fields)
     jobs.undo(jobs.tell(csv, "migrate a").job_id)
     for _ in range(2):
         jobs.undo(csv)
@@ -415,7 +415,7 @@ def test_a_drop_is_taken_back_without_a_model(jobs, names, fields):
 
 
 def test_an_open_drop_is_taken_back_without_a_job(jobs):
-    first, _ = run_in_turn(jobs, "sign a", "sign b")
+    first, _ = run_in_order(jobs, "sign a", "sign b")
     with pytest.raises(GoalNeeded):
         jobs.undo(first, keeps_drop=True)
     take_back(jobs, first)
@@ -425,7 +425,7 @@ def test_an_open_drop_is_taken_back_without_a_job(jobs):
 
 
 def test_several_drops_are_taken_back_after_updates(jobs):
-    csv, json, _ = run_in_turn(jobs, "csv", "json", "math")
+    csv, json, _ = run_in_order(jobs, "csv", "json", "math")
     jobs.undo(csv)
     jobs.update(status(jobs).job)
     jobs.undo(json)
@@ -439,7 +439,7 @@ def test_several_drops_are_taken_back_after_updates(jobs):
 
 
 def test_a_drop_is_taken_back_after_other_work_was_adapted_to_it(jobs):
-    first, _ = run_in_turn(jobs, "sign a", "sign b")
+    first, _ = run_in_order(jobs, "sign a", "sign b")
     with pytest.raises(GoalNeeded):
         jobs.undo(first, keeps_drop=True)
     jobs.update(status(jobs).job)
@@ -449,7 +449,7 @@ def test_a_drop_is_taken_back_after_other_work_was_adapted_to_it(jobs):
 
 
 def test_after_its_result_is_applied_only_its_agent_brings_a_dropped_goal_back(jobs):
-    csv, _ = run_in_turn(jobs, "csv", "json")
+    csv, _ = run_in_order(jobs, "csv", "json")
     jobs.undo(csv)
     jobs.apply()
     with pytest.raises(BadInput, match="convoy tell"):
@@ -470,7 +470,7 @@ def test_goals_on_one_changelog_share_the_runs_of_the_check(jobs, count, fields,
         return count_runs(jobs) - before
 
     names = [f"n{number:02}" for number in range(count)]
-    goals = run_in_turn(jobs, *(f"note {name}" for name in names), **fields)
+    goals = run_in_order(jobs, *(f"note {name}" for name in names), **fields)
     assert runs_of(jobs.undo, goals[0]) == 1
     assert runs_of(jobs.apply, goals[2]) == 1
     log = add_feature(texts_of(jobs.repo, "HEAD"), "mine")["CHANGELOG.md"]
@@ -485,7 +485,7 @@ def test_goals_on_one_changelog_share_the_runs_of_the_check(jobs, count, fields,
 
 def test_a_dropped_line_of_a_union_file_never_returns(jobs):
     commit(jobs.repo, {".gitattributes": b"names merge=union\n"})
-    first, _, third, _ = run_in_turn(jobs, "list a", "list b", "list c", "list d")
+    first, _, third, _ = run_in_order(jobs, "list a", "list b", "list c", "list d")
     jobs.undo(first)
     jobs.apply(third)
     assert texts_of(jobs.repo, "HEAD")["names"] == "names:\nc\n"
@@ -496,7 +496,7 @@ def test_a_dropped_line_of_a_union_file_never_returns(jobs):
 
 
 def test_a_goal_of_a_named_workspace_is_not_advised_to_go_first(jobs):
-    _, second = run_in_turn(jobs, "sign a", "sign b", workspace="named", check="")
+    _, second = run_in_order(jobs, "sign a", "sign b", workspace="named", check="")
     with pytest.raises(GoalRefused) as refused:
         jobs.apply(second)
     assert "--adapt" not in refused.value.remedy
@@ -505,7 +505,7 @@ def test_a_goal_of_a_named_workspace_is_not_advised_to_go_first(jobs):
 
 
 def test_a_refusal_names_a_carried_goal_by_its_own_id(jobs):
-    first, second = run_in_turn(jobs, "sign a", "sign b", check="")
+    first, second = run_in_order(jobs, "sign a", "sign b", check="")
     commit(jobs.repo, {"names": b"names: mine\n"})
     jobs.update(status(jobs).job)
     with pytest.raises(GoalNeeded, match=second[:8]):
@@ -513,7 +513,7 @@ def test_a_refusal_names_a_carried_goal_by_its_own_id(jobs):
 
 
 def test_adapt_is_refused_if_it_would_have_no_effect(jobs, monkeypatch):
-    [csv] = run_in_turn(jobs, "csv", check="")
+    [csv] = run_in_order(jobs, "csv", check="")
     monkeypatch.chdir(jobs.repo)
     monkeypatch.setattr(apply_command, "stored_fleet", nullcontext)
     for module, command, option in (
@@ -529,7 +529,7 @@ def test_adapt_is_refused_if_it_would_have_no_effect(jobs, monkeypatch):
 
 def test_among_goals_that_are_checked_together_only_the_failing_one_goes_to_its_agent(jobs):
     kept = ["note csv", "note and migrate json", "note math", "note time"]
-    first, *_ = run_in_turn(jobs, "migrate a", *kept)
+    first, *_ = run_in_order(jobs, "migrate a", *kept)
     with pytest.raises(GoalNeeded):
         jobs.undo(first, keeps_drop=True)
     follow_advice(jobs)
@@ -540,7 +540,7 @@ def test_among_goals_that_are_checked_together_only_the_failing_one_goes_to_its_
 
 
 def test_a_restored_goal_that_was_applied_is_not_reverted_by_the_next_update(jobs):
-    csv, *_ = run_in_turn(jobs, "note csv", "sign a", check="")
+    csv, *_ = run_in_order(jobs, "note csv", "sign a", check="")
     jobs.undo(csv)
     take_back(jobs, csv)
     jobs.apply(csv)

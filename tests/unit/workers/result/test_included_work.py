@@ -178,7 +178,7 @@ def test_further_jobs_get_only_their_own_files_and_are_applied_together(repo, jo
 def test_the_second_of_two_conflicting_jobs_is_updated(repo, jobs):
     first = jobs.run("sign bob")
     second = run(jobs, "sign cay")
-    with pytest.raises(BadInput, match="in turn"):
+    with pytest.raises(BadInput, match="one by one"):
         jobs.apply()
     jobs.apply(first.job_id)
     jobs.update(second)

@@ -216,7 +216,7 @@ def test_jobs_on_a_detached_head_are_applied_together_or_not_at_all(repo, jobs, 
         assert added(repo) == {"mine", "bob", "cay"}
         assert shown(jobs)[1] == ""
     else:
-        with pytest.raises(BadInput, match="apply them in turn"):
+        with pytest.raises(BadInput, match="apply them one by one"):
             jobs.apply()
         assert git(repo, "rev-parse", "HEAD") == head
     assert git(repo, "status", "--porcelain") == ""

@@ -250,7 +250,7 @@ def test_a_delegate_gains_no_budget_by_a_commit_after_its_call(jobs):
     assert jobs.finish(short).spec.budget.usd == 7
 
 
-def test_consecutive_jobs_take_turns_although_they_name_no_agent(jobs):
+def test_consecutive_jobs_are_spread_although_they_name_no_agent(jobs):
     partitions = jobs.fleet.topics.partitions
     for number in range(partitions):
         produce(jobs, f"ticket-{number}", goals=[f"page {number}"], check="", prepare="")
@@ -259,7 +259,7 @@ def test_consecutive_jobs_take_turns_although_they_name_no_agent(jobs):
 
 
 @pytest.mark.parametrize("check", [CHECK, None])
-def test_a_target_of_a_group_reads_the_file_when_its_turn_comes(jobs, check):
+def test_a_target_of_a_group_reads_the_file_when_it_starts(jobs, check):
     spec = JobSpec(repository=str(jobs.repo), goals=("page bad",), group=GroupSpec(name="tickets", usd=9))
     job_id = jobs.submit(sent(jobs, spec))
     jobs.wait(jobs.memory.settle())

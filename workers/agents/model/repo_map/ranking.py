@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from codeconvoy.workers.agents.model.repo_map.outline import Definition, Outline
 
 DAMPING = 0.85
-TURNS = 40
+ITERATIONS = 40
 """Limit on the iterations of the walk: 0.85^40 is 0.0015."""
 CLOSE_ENOUGH = 1e-4
 MAX_DEFINERS = 40
@@ -154,7 +154,7 @@ def _summed(edges: Iterable[_Edge]) -> list[tuple[int, float]]:
 def _walk(edges: Sequence[Sequence[tuple[int, float]]], seeds: Sequence[float]) -> list[float]:
     """Compute personalised PageRank by power iteration. A node without edges restarts the walk."""
     ranks = list(seeds)
-    for _ in range(TURNS):
+    for _ in range(ITERATIONS):
         lost = sum(rank for rank, out in zip(ranks, edges, strict=True) if not out)
         restart = 1.0 - DAMPING + DAMPING * lost
         after = [restart * seed for seed in seeds]

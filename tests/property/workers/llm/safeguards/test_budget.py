@@ -1,7 +1,7 @@
-"""A budget is never overshot, however its workers take turns, die, and lose the state they share.
+"""A budget is never overshot, however its workers interleave, die, and lose the state they share.
 
 Each worker makes calls, a step at a time: hold, write to the log, look once more, send, write what it
-cost, settle. Between any two steps another worker may take its turn, die for ever, the time may go on, or
+cost, settle. Between any two steps another worker may take a step, die for ever, the time may go on, or
 the cell may be lost. What was really spent is counted where a request is sent.
 """
 
@@ -112,7 +112,7 @@ WORKERS = 4
 
 
 def play(seed: int) -> None:
-    """One world: workers that take turns by chance, and the misfortunes that chance has for them."""
+    """One world: workers that interleave by chance, and the misfortunes that chance has for them."""
     random = Random(seed)
     job = Job(cap=SHORT if seed % 3 == 0 else CAP)
     misfortune = random.choice([0.0, 0.02, 0.1])

@@ -122,7 +122,7 @@ class LanesMachine(RuleBasedStateMachine):
         return [offset for offset in self.expected[lane.key] if offset != self._head(lane)]
 
 
-def test_partitions_take_turns() -> None:
+def test_partitions_alternate() -> None:
     """A partition that was just taken over does not wait behind all that was read of another one."""
     lanes = Lanes(100)
     for offset in range(50):

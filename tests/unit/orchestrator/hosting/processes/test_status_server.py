@@ -79,7 +79,7 @@ def server(health: Health, clock: Clock) -> Iterator[StatusServer]:
         metrics = EngineMetrics(families, name)
         metrics.records.inc(10)
     metrics.show_agents(working=2, waiting=4, stuck=1)
-    healths = {"projector.workspaces": health, "projector.jobs": Health(clock, turn_limit=math.inf)}
+    healths = {"projector.workspaces": health, "projector.jobs": Health(clock, iteration_limit=math.inf)}
     components = component("projector", healths), component("isort", {"isort": Health(clock, math.inf)})
     server = StatusServer(registry, components, "127.0.0.1", 0)
     yield server
@@ -105,7 +105,7 @@ def test_health_means_progress(server: StatusServer, health: Health, clock: Cloc
         "hanging": ["projector"],
     }
     assert get(server, "/livez") == (status, body)
-    health.turned(progressed=True, behind=False)
+    health.note_iteration(progressed=True, behind=False)
     assert get(server, "/healthz")[0] == 200
     health.stopped[TopicPartition("convoy.events", 3)] = "offset 7: unknown schema"
     status, body = get(server, "/healthz?verbose")
@@ -147,9 +147,9 @@ def test_an_engine_that_fails_again_and_again_is_not_healthy(health: Health, clo
     for _ in range(9):
         health.interrupted("Redis: OOM command not allowed")
         clock.now += 15.0
-        health.turned(progressed=False, behind=False)
+        health.note_iteration(progressed=False, behind=False)
     assert health.problems() == ("no progress for 135 s: Redis: OOM command not allowed",)
-    health.turned(progressed=True, behind=True)
+    health.note_iteration(progressed=True, behind=True)
     assert not health.problems()
 
 
@@ -157,7 +157,7 @@ def test_an_idle_engine_that_has_failed_once_stays_healthy(health: Health, clock
     health.interrupted("Kafka: a partition was taken away")
     for _ in range(20):
         clock.now += 15.0
-        health.turned(progressed=False, behind=False)
+        health.note_iteration(progressed=False, behind=False)
         assert not health.problems()
 
 

@@ -219,7 +219,7 @@ def read_task(jobs, job, *said):
     prompts = Mock(transcript=AsyncMock(return_value=(entries, "")))
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(type(jobs.fleet), "prompts", lambda _: prompts)
-        patch.setattr(task_page, "turns_of", AsyncMock(return_value=()))
+        patch.setattr(task_page, "read_calls", AsyncMock(return_value=()))
         view = visit(jobs, job, task_page.show, task=goal_ids(job)["a"])
     return Renderer(str, is_read_only=False).page(view)
 

@@ -81,7 +81,7 @@ def test_an_intake_is_alive_while_its_polls_end(monkeypatch):
     monitor = IntakeMonitor("ann", "backlog", 60, now=0)
     with monitor.serving("127.0.0.1", 0):
         probe = f"{notes[0].split()[-1]}/livez"
-        monitor.healths["tickets"].turned_at -= 3_600
+        monitor.healths["tickets"].iterated_at -= 3_600
         assert httpx2.get(probe, **LOOPBACK).status_code == 503
         assert value(monitor, "convoy_ticket_intake_up", owner="ann") == 0
         monitor.record(PollReport(problems={"acme/shop": "the forge is down"}))

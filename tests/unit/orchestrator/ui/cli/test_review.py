@@ -151,7 +151,7 @@ def test_the_review_shows_the_votes_and_findings_from_before_a_follow_up():
     async def screen():
         view = Review(console(), inbox, diff_of)
         view.lines(80, 20)
-        await asyncio.sleep(0)  # the reading takes one turn of the loop
+        await asyncio.sleep(0)  # the reading takes one iteration of the loop
         return "\n".join(line.plain for line in view.lines(80, 20))
 
     shown = asyncio.run(screen())
@@ -167,7 +167,7 @@ def test_the_review_shows_the_diff_of_the_chosen_goal_or_why_it_can_not():
 
     async def screen() -> str:
         view.lines(80, 20)
-        await asyncio.sleep(0)  # the reading takes one turn of the loop
+        await asyncio.sleep(0)  # the reading takes one iteration of the loop
         return "\n".join(line.plain for line in view.lines(80, 20))
 
     async def run() -> None:

@@ -17,7 +17,7 @@ def jobs(tmp_path, monkeypatch):
     repo = repository(tmp_path / "shop", {"notes": b"one\n"})
     with goal_jobs(repo, lambda task, request, files: {task.goal: f"{request}\n"}, "") as running:
         monkeypatch.setattr(tasks, "with_fleet", lambda work: running.wait(work(running.fleet)))
-        monkeypatch.setattr(tasks, "turns_of", AsyncMock(return_value=()))
+        monkeypatch.setattr(tasks, "read_calls", AsyncMock(return_value=()))
         monkeypatch.setattr(type(running.fleet), "prompts", lambda _: None)
         yield running
 

@@ -12,9 +12,9 @@ import pytest
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.cli.commands.why import why_lines
-from codeconvoy.orchestrator.ui.cli.terminal.model_calls import turn_json, turn_lines
+from codeconvoy.orchestrator.ui.cli.terminal.model_calls import call_json, call_lines
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
-from codeconvoy.orchestrator.views.history.conversations import ModelCall, turns_of
+from codeconvoy.orchestrator.views.history.conversations import ModelCall, read_calls
 from codeconvoy.orchestrator.views.jobs.as_json import task_json
 from codeconvoy.orchestrator.views.jobs.cost import cost_of
 from codeconvoy.orchestrator.views.lookup import find_task, task_in
@@ -48,7 +48,7 @@ async def talked(*calls: KeptCall) -> tuple[ModelCall, ...]:
     store = MemoryPrompts()
     for call in calls:
         await store.keep(Origin("w", "j", "t", call.round), call, PROMPT, "done" if call.reply else "")
-    return tuple(await turns_of(store, "w", "t"))
+    return tuple(await read_calls(store, "w", "t"))
 
 
 def after_work(tmp_path: Path, look: Callable[[Fleet], Awaitable[T]]) -> T:
@@ -89,8 +89,8 @@ def test_several_tasks_that_begin_alike_are_named() -> None:
 
 @pytest.mark.extended
 def test_every_call_of_a_task_is_shown_the_failed_ones_too(tmp_path: Path) -> None:
-    turns = asyncio.run(talked(FAILED, DONE, AGAIN))
-    lines = list(turn_lines(turns, texts=False))
+    calls = asyncio.run(talked(FAILED, DONE, AGAIN))
+    lines = list(call_lines(calls, texts=False))
     assert "openai:m  timeout: no reply within 60 s  1 min 00 s  sha256 bbbbbbbbbbbb" in lines[0]
     assert "finished  1 min 00 s  $0.2500, 10 tokens in (3 cached), 5 out  sha256 aaaaaaaaaaaa" in lines[1]
     assert "round 2" in lines[2]
@@ -101,7 +101,7 @@ def test_every_call_of_a_task_is_shown_the_failed_ones_too(tmp_path: Path) -> No
         [job] = await fleet.jobs().jobs()
         state = next(each for each in job.tasks.values() if each.task.role == "ones")
         assert task_json(TaskView(job, state))["path"] == "a.txt"
-        return [*task_lines(TaskView(job, state), turns), *task_lines(TaskView(job, state), ())]
+        return [*task_lines(TaskView(job, state), calls), *task_lines(TaskView(job, state), ())]
 
     shown = "\n".join(after_work(tmp_path, look))
     assert "ones a.txt" in shown
@@ -111,15 +111,15 @@ def test_every_call_of_a_task_is_shown_the_failed_ones_too(tmp_path: Path) -> No
 
 def test_what_was_said_is_shown_while_it_is_kept() -> None:
     [failed, done] = asyncio.run(talked(FAILED, DONE))
-    said = [line.strip() for line in turn_lines([failed, done], texts=True)]
+    said = [line.strip() for line in call_lines([failed, done], texts=True)]
     conversation = ["--- system", "be brief", "--- user", "do it", "now"]
     assert said[1:7] == [*conversation, ""]
     assert said[8:] == [*conversation, "--- reply", "done", ""]
-    gone = "\n".join(turn_lines([ModelCall(DONE, None, None)], texts=True))
+    gone = "\n".join(call_lines([ModelCall(DONE, None, None)], texts=True))
     assert gone.count("not kept any more") == 2
     assert "be brief" not in gone
     for texts in (True, False):
-        shown = msgspec.json.encode(turn_json(done, texts=texts))
+        shown = msgspec.json.encode(call_json(done, texts=texts))
         assert (b"be brief" in shown, b'"kept":true' in shown) == (texts, True)
 
 
@@ -134,9 +134,9 @@ def test_a_line_names_its_prompt_and_says_whether_it_is_kept(tmp_path: Path) -> 
     found = after_work(tmp_path, lambda fleet: ask(fleet, 2))
     assert found.proposed is not None
     found = replace(found, proposed=msgspec.structs.replace(found.proposed, usage=USAGE))
-    for turns, expected in (
+    for calls, expected in (
         (asyncio.run(talked(FAILED, DONE)), "kept, see --prompt"),
         ((ModelCall(DONE, None, None),), "not kept any more"),
         ((), "not kept any more"),
     ):
-        assert f"{expected} (sha256 {USAGE.prompt_sha256[:8]}" in "\n".join(why_lines(found, turns))
+        assert f"{expected} (sha256 {USAGE.prompt_sha256[:8]}" in "\n".join(why_lines(found, calls))

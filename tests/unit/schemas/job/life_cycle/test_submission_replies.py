@@ -55,7 +55,7 @@ def test_the_number_of_waiting_submissions_is_limited():
     assert submit_again(world, job, Submission(offset=MAX_WAITING)) == "key"
 
 
-def test_a_job_that_waits_for_its_turn_is_accepted_at_once():
+def test_a_job_that_waits_in_a_queue_is_accepted_at_once():
     _, commands = fold_alone(JobState(job_id="job"), submitted(goal_spec(group=GroupSpec(name="g"))))
     assert commands == (AnswerSubmission(FIRST, None),)
 

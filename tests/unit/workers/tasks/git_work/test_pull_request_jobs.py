@@ -146,7 +146,7 @@ def test_both_are_kept_if_the_local_and_the_pushed_branch_have_moved(jobs, githu
 def test_jobs_that_are_submitted_together_share_one_pull_request(jobs, github, server):
     ended = [jobs.end_of(job_id) for job_id in [jobs.submit(f"{n}.txt", **PR) for n in range(4)]]
     assert [job.status for job in ended] == [JobStatus.SUCCEEDED] * 4, [job.reason for job in ended]
-    # They take turns, so none of them tries to open a second one. The other requests check the rights.
+    # They run one by one, so none of them tries to open a second one. The other requests check the rights.
     assert [status for request, status, _ in github.requests if request.startswith("POST /api/v3")].count(
         422
     ) == 4

@@ -1,4 +1,4 @@
-"""A task gets its turn however far back it is in its partition."""
+"""A task gets a slot however far back it is in its partition."""
 
 from dataclasses import replace
 

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.views.tasks.waiting import Observations, wait_of
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Consistency, Strategy
-from codeconvoy.schemas.job.scheduling.turn_taking import REPEAT_SECONDS, TURN_SECONDS
+from codeconvoy.schemas.job.scheduling.claiming import CLAIM_SECONDS, REPEAT_SECONDS
 from codeconvoy.schemas.job_decoding import as_spec
 from codeconvoy.schemas.job_facts import FleetPaused, Heartbeat, MergeBegun
 from codeconvoy.schemas.job_spec import JOB_SECONDS, AcceptSpec
@@ -25,7 +25,7 @@ class Crowd(SteeredJob):
     def __init__(self, **fields):
         limits = {"max_rounds": 2, "task_deadline_seconds": 3600, "deadline_seconds": JOB_SECONDS}
         super().__init__(goal("a"), goal("b"), goal("c"), **limits | fields)
-        self.grants_turns = False
+        self.grants_claims = False
         self.overtake("a")
 
     def imports(self):
@@ -55,7 +55,7 @@ class Crowd(SteeredJob):
         return [command.payload for command in self.proposed].count(FilesReleased())
 
 
-def test_a_waiting_goal_frees_its_agent_and_gets_the_next_one_with_its_turn():
+def test_a_waiting_goal_frees_its_agent_and_gets_the_next_one_with_its_claim():
     job = Crowd(parallel=1)
     assert job.statuses == "waiting dispatched waiting"
     job.grant("a")
@@ -76,7 +76,7 @@ def test_a_job_of_single_rounds_has_no_rework():
     assert Crowd(max_rounds=1)["a"].status == "human"
 
 
-def test_an_old_log_takes_no_turns_and_keeps_its_deadline():
+def test_an_old_log_claims_nothing_and_keeps_its_deadline():
     job = Crowd(submit=old_log(without="takes_turns"))
     assert (job["a"].status, job.claims) == ("dispatched", [])
     job.wait(100)
@@ -84,9 +84,9 @@ def test_an_old_log_takes_no_turns_and_keeps_its_deadline():
     assert not job.has_full_time
 
 
-def test_a_slow_agent_loses_its_turn_goes_on_and_gets_more_time_in_its_next_one():
+def test_a_slow_agent_loses_its_claim_goes_on_and_gets_more_time_in_its_next_one():
     job = Crowd()
-    for releases, seconds in enumerate((TURN_SECONDS, 2 * TURN_SECONDS)):
+    for releases, seconds in enumerate((CLAIM_SECONDS, 2 * CLAIM_SECONDS)):
         job.grant("a")
         job.wait(seconds - 1)
         assert job.releases == releases
@@ -96,32 +96,32 @@ def test_a_slow_agent_loses_its_turn_goes_on_and_gets_more_time_in_its_next_one(
 
 
 @pytest.mark.parametrize(("end", "holds"), [(Crowd.queues, True), (Crowd.void, False)])
-def test_turns_grow_with_the_usual_rework_but_not_with_a_hang(end, holds):
+def test_claims_grow_with_the_usual_rework_but_not_with_a_hang(end, holds):
     job = Crowd()
     job.grant("a")
-    job.wait(TURN_SECONDS)
+    job.wait(CLAIM_SECONDS)
     end(job, job["a"].task)
     job.overtake("b")
     job.grant("b")
-    job.wait(TURN_SECONDS)
+    job.wait(CLAIM_SECONDS)
     assert job["b"].holds_turn is holds
 
 
-def test_a_turn_does_not_expire_at_the_gate():
+def test_a_claim_does_not_expire_at_the_gate():
     job = Crowd()
     job.grant("a")
     job.queues(job["a"].task)
-    job.wait(3 * TURN_SECONDS)
+    job.wait(3 * CLAIM_SECONDS)
     assert job.releases == 0
 
 
-def test_a_change_whose_check_may_hang_loses_its_turn_at_the_gate():
+def test_a_change_whose_check_may_hang_loses_its_claim_at_the_gate():
     job = Crowd()
     job.grant("a")
     job.answer(job["a"].task, AnswerKind.SENT_BACK, check_output="stopped", is_overdue=True)
     job.grant("a")
     job.queues(job["a"].task)
-    job.wait(TURN_SECONDS)
+    job.wait(CLAIM_SECONDS)
     assert job.releases == 1
 
 
@@ -129,7 +129,7 @@ def test_a_holder_that_gets_no_agent_goes_back_into_line():
     job = Crowd(parallel=1)
     job.grant("a")
     job.wait(1)
-    job.wait(TURN_SECONDS)
+    job.wait(CLAIM_SECONDS)
     job.land("b")
     assert (job.releases, len(job.claims), job.statuses) == (1, 2, "waiting done dispatched")
 
@@ -166,7 +166,7 @@ def test_a_correction_does_not_wait():
     assert (job["a"].status, job.releases) == ("dispatched", 1)
 
 
-def test_no_goal_waits_for_its_turn_once_the_budget_is_spent():
+def test_no_goal_waits_for_its_claim_once_the_budget_is_spent():
     job = Crowd()
     job.void(job["b"].task, is_over_budget=True)
     assert job["a"].status == "voided"
@@ -230,11 +230,11 @@ def test_work_that_needs_a_real_snapshot_is_not_stacked(fields):
     assert not Crowd(**fields).claims[0].may_stack
 
 
-def test_a_pause_of_the_fleet_ends_no_turn():
+def test_a_pause_of_the_fleet_ends_no_claim():
     job = Crowd()
     job.grant("a")
-    job.say(FleetPaused(since=job.now, until=job.now + 1000 * TURN_SECONDS))
-    job.wait(TURN_SECONDS + 1)
+    job.say(FleetPaused(since=job.now, until=job.now + 1000 * CLAIM_SECONDS))
+    job.wait(CLAIM_SECONDS + 1)
     assert job["a"].holds_turn
 
 

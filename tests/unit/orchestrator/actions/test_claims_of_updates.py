@@ -1,4 +1,4 @@
-"""The rework of an update or a drop waits for another job's turn, and the board shows that."""
+"""The rework of an update or a drop waits for another job's claim, and the board shows that."""
 
 from functools import partial
 
@@ -60,7 +60,7 @@ async def find_waiting(jobs, job_id):
 
 
 @pytest.mark.parametrize(("outdate", "names"), [(commit_below, "ann bob"), (drop_below, "bob")])
-def test_a_carried_goal_is_reworked_after_another_jobs_turn(jobs, monkeypatch, outdate, names):
+def test_a_carried_goal_is_reworked_after_another_jobs_claim(jobs, monkeypatch, outdate, names):
     async def carry_after_claim(*arguments):  # only now is the update's workspace known
         *_, task, _ = arguments
         await write_as_rival(jobs, task, FilesClaimed(paths=("names",), title="Add tax"))

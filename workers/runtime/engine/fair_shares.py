@@ -1,4 +1,4 @@
-"""Decides whose turn it is for a free slot: by priority, then by owner, then by job.
+"""Decides who gets a free slot: by priority, then by owner, then by job.
 
 Of the owners that wait, the one with the fewest running tasks is next, so long tasks win no larger share than
 short ones. If several have equally few, it is the one that has waited longest. The same rule then chooses one
@@ -85,7 +85,7 @@ def _least_served(groups: Iterable[_Group], running: Counter[_Group]) -> _Group 
     return min(busy, key=running.__getitem__, default=None)
 
 
-class Turns(Generic[T]):
+class FairShares(Generic[T]):
     """The items that wait for a slot, and the number of slots that each group has."""
 
     def __init__(self) -> None:
@@ -119,7 +119,7 @@ class Turns(Generic[T]):
                 del self._lines[priority]
 
     def next(self) -> T | None:
-        """Remove and return the item whose turn it is."""
+        """Remove and return the item that is next."""
         for without in (self._put_off, ()):
             if (item := self._take(without)) is not None:
                 return item

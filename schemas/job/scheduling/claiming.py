@@ -1,13 +1,13 @@
-"""A job's side of taking turns: it claims files before a rework, and releases them if the agent is too slow.
+"""A job's side of claims: it claims files before a rework, and releases them if the agent is too slow.
 
-The workspace decides whose turn it is: see `workspace.claims`.
+The workspace decides who holds a claim: see `workspace.claims`.
 
     overtaken ─▶ WAITING ── granted ─▶ HOLDING ── lands, ends, or needs a person ─▶ no claim
                     ▲                   │   └──── too slow ─▶ RELEASED: the agent goes on beside the next one
                     └─── next round ────┘
 
 A waiting task is not dispatched, so it occupies no agent. Times are those of the job's heartbeats, without
-its pauses, so every reader of the log ends a turn at the same fact.
+its pauses, so every reader of the log ends a claim at the same fact.
 """
 
 from statistics import median_low
@@ -24,17 +24,17 @@ from codeconvoy.schemas.job_facts import ClaimAnswered
 from codeconvoy.schemas.proposals import ClaimKind, FilesClaimed, FilesReleased
 from codeconvoy.schemas.tasks import EditWork, Task
 
-TURN_SECONDS = 300
-"""The shortest time for which an agent keeps its turn."""
+CLAIM_SECONDS = 300
+"""The shortest time for which an agent holds its claim."""
 SLOW_FACTOR = 2
-"""A turn also lasts this many times as long as the job's usual rework, or as the task's previous one."""
+"""A claim also lasts this many times as long as the job's usual rework, or as the task's previous one."""
 MEASURED_REWORKS = 5
 REPEAT_SECONDS = 60
 """The seconds after which a waiting job asks again, since a record may have been lost."""
 RESERVES_AFTER = 2
 """A task that was overtaken this often reserves its files."""
 _BEING_LANDED = (TaskStatus.MERGING, TaskStatus.QUEUED)
-"""A turn does not expire in these statuses: the next rework would be overtaken for certain."""
+"""A claim does not expire in these statuses: the next rework would be overtaken for certain."""
 _OUTDATED = (
     "This output may be out of date: other changes went first while yours waited for its turn. They are in "
     "your copy. Base your repair on the files as they are now, and not on the names or numbers in the output."
@@ -51,16 +51,16 @@ def note_collision(state: TaskState, answer: Answer) -> TaskState:
     return state.with_contested(answer.contested, answer.failed_tests.names if answer.failed_tests else ())
 
 
-def take_turns(step: Step) -> None:
-    """Hold back the rounds that need a turn, and end the turns that are over."""
+def follow_claims(step: Step) -> None:
+    """Hold back the rounds that need a claim, and end the claims that are over."""
 
-    def needs_turn(task: Task) -> bool:
+    def needs_claim(task: Task) -> bool:
         if not starts_agent(task):
             return False
         claim = step.tasks[task.task_id].claim
         return bool(claim.paths) and claim.round != task.round
 
-    for task_id in step.take_dispatched(needs_turn):
+    for task_id in step.take_dispatched(needs_claim):
         claim_files(step, step.suspend(step.tasks[task_id], TaskEvent.BLOCKED))
     for task_id in step.job.claims.tasks:
         _follow_task(step, step.tasks[task_id])
@@ -68,7 +68,7 @@ def take_turns(step: Step) -> None:
 
 
 def claim_files(step: Step, state: TaskState) -> None:
-    """Have a suspended round wait for its turn, or a merge for the end of a reservation."""
+    """Have a suspended round wait for its claim, or a merge for the end of a reservation."""
     state = _measure_rework(step, state)
     state = _update(step, state, status=ClaimStatus.WAITING, round=state.task.round)
     claims = step.job.claims
@@ -124,7 +124,7 @@ def _follow_task(step: Step, state: TaskState) -> None:
     if not state.status.is_open or state.waits_for_person:
         _end_claim(step, state)
     elif state.claim.status is ClaimStatus.HOLDING:
-        _limit_turn(step, state)
+        _limit_claim(step, state)
     elif state.waits_for_turn and state.status is TaskStatus.WAITING:
         if step.job.ends_as is not None:
             step.abandon(state.task.task_id)
@@ -132,8 +132,8 @@ def _follow_task(step: Step, state: TaskState) -> None:
             _start_rework(step, _release(step, state))
 
 
-def _limit_turn(step: Step, state: TaskState) -> None:
-    """End a turn if its wait for a free agent, its rework or its review takes too long."""
+def _limit_claim(step: Step, state: TaskState) -> None:
+    """End a claim if its wait for a free agent, its rework or its review takes too long."""
     if state.status in _BEING_LANDED and not state.task.terms.may_be_slow:  # else its check may hang
         return
     if state.deadline < 0:  # the fact with the deadline brings the time
@@ -144,7 +144,7 @@ def _limit_turn(step: Step, state: TaskState) -> None:
         _update(step, state, stage=str(state.status), since=now, began_at=began_at)
         return
     usual_ms = max(median_low(step.job.claims.rework_ms or (0,)), state.claim.rework_ms)
-    if now - state.claim.since < max(1000 * TURN_SECONDS, SLOW_FACTOR * usual_ms):
+    if now - state.claim.since < max(1000 * CLAIM_SECONDS, SLOW_FACTOR * usual_ms):
         return
     state = _release(step, state)
     if state.status is TaskStatus.WAITING:  # it has no agent yet, and lets those of other jobs pass

@@ -34,7 +34,7 @@ def test_owners_get_equal_shares_and_divide_them_among_their_jobs():
     assert Counter(map(job_of, fill(lanes))) == {"a1": 2, "a2": 2, "b1": 4, "x": 2, "y": 2}
 
 
-def test_a_producer_in_a_loop_gets_every_other_turn_in_the_order_of_its_jobs():
+def test_a_producer_in_a_loop_gets_every_other_slot_in_the_order_of_its_jobs():
     lanes = Lanes(1)
     for number in range(1_000):
         queue(lanes, "loop", str(number))

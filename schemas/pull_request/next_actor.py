@@ -6,7 +6,7 @@ from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
 
 
-class PullTurn(StrEnum):
+class PullActor(StrEnum):
     """Who has to act next on a pull request."""
 
     USER = "user"
@@ -20,21 +20,21 @@ class PullTurn(StrEnum):
 
     @property
     def phrase(self) -> str:
-        return {PullTurn.USER: "yours", PullTurn.CI: "CI's"}.get(self, f"the {self}'s")
+        return {PullActor.USER: "you", PullActor.CI: "CI"}.get(self, f"the {self}")
 
 
-def decide_turn(record: PullRecord) -> PullTurn | None:
+def decide_next_actor(record: PullRecord) -> PullActor | None:
     """Return None if the pull request has ended, or its state is unknown."""
     report = record.report
     if report.is_queued:
-        return PullTurn.FLEET
+        return PullActor.FLEET
     match report.stage:
         case PullStage.MERGED | PullStage.CLOSED | PullStage.UNKNOWN if not report.is_refused:
             return None
         case PullStage.CI:
-            return PullTurn.CI
+            return PullActor.CI
         case PullStage.FIX | PullStage.CONFLICT if record.running or record.upkeep:
-            return PullTurn.FLEET
+            return PullActor.FLEET
         case PullStage.REVIEW if not (report.seen and report.seen.is_draft):
-            return PullTurn.REVIEWER
-    return PullTurn.USER
+            return PullActor.REVIEWER
+    return PullActor.USER

@@ -54,23 +54,35 @@ def account_named(name: str, settings: Settings, environment: Mapping[str, str])
 
 
 def default_account(role: Role, settings: Settings, environment: Mapping[str, str]) -> Account | None:
-    """Return the account of a role's first provider if its options name none; None if it calls no model."""
-    if role.provider != CODING_AGENT:
-        if role.provider not in _URL_VARIABLES:
-            return None
-        account = account_named(role.provider, settings, environment)
-        has_own = any(environment.get(f"{ENV_PREFIX}ANTHROPIC_{kind}") for kind in ("BASE_URL", "API_KEY"))
-        if role.provider != "anthropic" or has_own:
-            return account
-        configured = claude_account(account, environment)
-        if _chooses_other(role, configured):
-            return account
-        return configured
-    name = role.options.get("preset", "")
-    if name not in presets():
-        if "key" in role.options:
-            return account_named("openai", settings, environment)
-        return None
+    """Return the account of a role's first provider if its options name none; None if it calls no model.
+
+    1. A role that calls a vendor's API itself gets that vendor's account.
+    2. An agent with a preset gets the account of its program.
+    3. Any other agent gets OpenAI's account, if it names a key.
+    """
+    is_agent = role.provider == CODING_AGENT
+    if role.provider in _URL_VARIABLES:
+        return _choose_api_account(role, settings, environment)
+    if is_agent and role.options.get("preset") in presets():
+        return _choose_program_account(role, settings, environment)
+    if is_agent and "key" in role.options:
+        return account_named("openai", settings, environment)
+    return None
+
+
+def _choose_api_account(role: Role, settings: Settings, environment: Mapping[str, str]) -> Account:
+    """For Anthropic, Claude Code's setup counts, unless the fleet or the role has its own key or server."""
+    account = account_named(role.provider, settings, environment)
+    has_own = any(environment.get(f"{ENV_PREFIX}ANTHROPIC_{kind}") for kind in ("BASE_URL", "API_KEY"))
+    if role.provider != "anthropic" or has_own:
+        return account
+    configured = claude_account(account, environment)
+    return account if _chooses_other(role, configured) else configured
+
+
+def _choose_program_account(role: Role, settings: Settings, environment: Mapping[str, str]) -> Account:
+    """An installed program's setup counts, unless the fleet replaces its server, or the role its cloud."""
+    name = role.options["preset"]
     preset = presets()[name]
     account = account_named(preset.api, settings, environment)
     is_installed = "argv" in role.options or shutil.which(preset.program, path=environment.get("PATH"))
@@ -84,9 +96,7 @@ def default_account(role: Role, settings: Settings, environment: Mapping[str, st
             replacing = account_named(preset.api, settings, {**environment, variable: alone.url})
             return replace(replacing, name=f"${own}")
     configured = configured_account(name, account, environment)
-    if configured.cloud and _chooses_other(role, configured):
-        return account
-    return configured
+    return account if configured.cloud and _chooses_other(role, configured) else configured
 
 
 def _chooses_other(role: Role, account: Account) -> bool:

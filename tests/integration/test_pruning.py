@@ -11,6 +11,7 @@ import pytest
 
 from codeconvoy.orchestrator.admin.operations import forget
 from codeconvoy.orchestrator.admin.pruning import completion, prune, watch
+from codeconvoy.orchestrator.fleet import renewed_lock
 from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.orchestrator.hosting.processes import components
 from codeconvoy.schemas import ids
@@ -40,7 +41,9 @@ def die_before_step(number):
             os.kill(os.getpid(), signal.SIGKILL)
         return function(*arguments)
 
-    completion.LOCK_SECONDS = 3.0  # the time until another process takes over
+    # The time until another process takes over.
+    completion.LOCK_SECONDS = 3.0
+    renewed_lock.LOCK_SECONDS = 3.0
     for module, name in ((completion, "write"), (forget, "_change_all"), (prune, "_copy_marks")):
         setattr(module, name, partial(step, getattr(module, name)))
     run_command_line()

@@ -3,49 +3,27 @@
 The first final mark decides. With one, all that the run has named is erased. Without one, nothing is.
 """
 
-import asyncio
-from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Callable, Sequence
+from contextlib import AbstractAsyncContextManager
 
 from msgspec.structs import replace
 from redis.asyncio.lock import Lock
-from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.admin.operations.forget import Erasure, erase_fields, erase_keys
 from codeconvoy.orchestrator.admin.operations.group_erasure import empty_groups
 from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
+from codeconvoy.orchestrator.fleet.renewed_lock import LOCK_SECONDS, hold_lock
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.runtime.bus.forgotten import ForgetMark
 
-LOCK_SECONDS = 15.0
-"""The time after which the lock of a killed command is free."""
-TURN_SECONDS = 120.0
 
-
-@asynccontextmanager
-async def locked(fleet: Fleet, on_note: Callable[[str], None]) -> AsyncIterator[Lock]:
+def locked(fleet: Fleet, on_note: Callable[[str], None]) -> AbstractAsyncContextManager[Lock]:
     """Hold the lock that lets one process prune at a time."""
     lock = fleet.redis.lock(f"{{{fleet.redis_prefix}:pruning}}", timeout=LOCK_SECONDS, thread_local=False)
-    if not await lock.acquire(blocking=False):
-        on_note("Waiting for another `convoy prune` to end…")
-        if not await lock.acquire(blocking_timeout=TURN_SECONDS):
-            raise Unavailable("prune", "another one is still running", "Try again after its end")
-
-    async def renew() -> None:
-        with suppress(RedisError):  # the command notices that before its final mark
-            while True:
-                await asyncio.sleep(LOCK_SECONDS / 5)
-                await lock.reacquire()
-
-    renewal = asyncio.create_task(renew())
-    try:
-        yield lock
-    finally:
-        renewal.cancel()
-        with suppress(RedisError):  # it expires
-            await lock.release()
+    busy = Unavailable("prune", "another one is still running", "Try again after its end")
+    return hold_lock(lock, lambda: on_note("Waiting for another `convoy prune` to end…"), busy)
 
 
 async def complete_interrupted(fleet: Fleet, on_note: Callable[[str], None]) -> None:

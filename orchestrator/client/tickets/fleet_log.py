@@ -1,13 +1,11 @@
 """The tickets of a group on the logs of a fleet."""
 
-import asyncio
 import dataclasses
 import uuid
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 
 from msgspec.structs import replace
-from redis.exceptions import RedisError
 from typing_extensions import override
 
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
@@ -26,6 +24,7 @@ from codeconvoy.orchestrator.client.tickets.plan import TicketPlan
 from codeconvoy.orchestrator.fleet.client_records import write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
+from codeconvoy.orchestrator.fleet.renewed_lock import LOCK_SECONDS, hold_lock
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
 from codeconvoy.orchestrator.job_file.attachment_checks import opens_files
@@ -59,9 +58,6 @@ from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
 from codeconvoy.workers.runtime.bus.forgotten import ISSUES
 from codeconvoy.workers.runtime.projection.task_records import latest_draft
 
-LOCK_SECONDS = 15.0
-"""The time after which the lock of a killed intake is free."""
-TURN_SECONDS = 120.0
 _SPARE_RULE_BYTES = 2_000
 """Rules add up over retries, so news leave this much for the advice of a later one."""
 
@@ -85,25 +81,10 @@ class FleetTickets(TicketLog):
         self._lock = fleet.redis.lock(key, timeout=LOCK_SECONDS, thread_local=False)
 
     @override
-    @asynccontextmanager
-    async def locked(self) -> AsyncIterator[None]:
-        if not await self._lock.acquire(blocking=False):
-            self._on_note("Waiting for another `convoy tickets` of this group to end its poll…")
-            if not await self._lock.acquire(blocking_timeout=TURN_SECONDS):
-                raise Unavailable("intake", "another one is still polling", "One is enough for a group")
-        renewal = asyncio.create_task(self._keep_lock())
-        try:
-            yield
-        finally:
-            renewal.cancel()
-            with suppress(RedisError):  # it expires
-                await self._lock.release()
-
-    async def _keep_lock(self) -> None:
-        with suppress(RedisError):  # the poll notices that before its next action
-            while True:
-                await asyncio.sleep(LOCK_SECONDS / 5)
-                await self.confirm_lock()
+    def locked(self) -> AbstractAsyncContextManager[object]:
+        note = "Waiting for another `convoy tickets` of this group to end its poll…"
+        busy = Unavailable("intake", "another one is still polling", "One is enough for a group")
+        return hold_lock(self._lock, lambda: self._on_note(note), busy)
 
     @override
     async def confirm_lock(self) -> None:

@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.admin.pruning import completion, watch
 from codeconvoy.orchestrator.admin.pruning.plan import Cut, PrunePlan, PruneSubject, SubjectKind
 from codeconvoy.orchestrator.admin.pruning.prune import ATTEMPTS, prune
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.fleet.renewed_lock import LOCK_SECONDS
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.group.record import ticket_digest
 from codeconvoy.schemas.job.state import JobState
@@ -126,8 +127,8 @@ def test_the_lock_is_awaited_with_a_note_and_renewed_until_its_release(fleet, lo
 
     async def run():
         async with completion.locked(fleet, notes.append):
-            await asyncio.sleep(completion.LOCK_SECONDS)
-        await asyncio.sleep(completion.LOCK_SECONDS)
+            await asyncio.sleep(LOCK_SECONDS)
+        await asyncio.sleep(LOCK_SECONDS)
 
     virtually(run)
     assert len(notes) == answers.count(False)

@@ -47,7 +47,7 @@ class Limit(StrEnum):
     HELD = "held"
 
 
-class TargetActor(StrEnum):
+class NextActor(StrEnum):
     """The party that has to act next on a target."""
 
     NOBODY = "nobody"
@@ -80,7 +80,7 @@ class TargetStep:
     """The state of a target, and the one thing to do before deciding again."""
 
     state: TargetState
-    next_actor: TargetActor
+    next_actor: NextActor
     reason: str = ""
     action: AdmitJob | CancelJob | StartJob | None = None
     limit: Limit | None = None
@@ -104,22 +104,22 @@ class TargetStep:
 
 
 _WAITS = {
-    Limit.TARGETS: (TargetActor.FLEET, "for other targets"),
-    Limit.PILOT: (TargetActor.USER, "for the pilot's approval"),
-    Limit.PULL_REQUESTS: (TargetActor.REVIEWERS, "for fewer open pull requests"),
-    Limit.BUDGET: (TargetActor.USER, "for room in the budget"),
-    Limit.FAILURES: (TargetActor.USER, "for a retry, since other targets have failed in the same way"),
+    Limit.TARGETS: (NextActor.FLEET, "for other targets"),
+    Limit.PILOT: (NextActor.USER, "for the pilot's approval"),
+    Limit.PULL_REQUESTS: (NextActor.REVIEWERS, "for fewer open pull requests"),
+    Limit.BUDGET: (NextActor.USER, "for room in the budget"),
+    Limit.FAILURES: (NextActor.USER, "for a retry, since other targets have failed in the same way"),
 }
 _PULL_ACTORS = {
-    None: TargetActor.FLEET,  # it has to look at the pull request
-    PullActor.FLEET: TargetActor.FLEET,
-    PullActor.CI: TargetActor.CI,
-    PullActor.REVIEWER: TargetActor.REVIEWERS,
-    PullActor.USER: TargetActor.USER,
+    None: NextActor.FLEET,  # it has to look at the pull request
+    PullActor.FLEET: NextActor.FLEET,
+    PullActor.CI: NextActor.CI,
+    PullActor.REVIEWER: NextActor.REVIEWERS,
+    PullActor.USER: NextActor.USER,
 }
 """Both spellings are in released JSON."""
-_WORKING = TargetStep(TargetState.WORKING, TargetActor.FLEET, is_running=True)
-_DUE = TargetStep(TargetState.WAITING, TargetActor.FLEET, "for a git worker")
+_WORKING = TargetStep(TargetState.WORKING, NextActor.FLEET, is_running=True)
+_DUE = TargetStep(TargetState.WAITING, NextActor.FLEET, "for a git worker")
 
 
 def plan_group(group: JobGroup, pulls: Mapping[str, PullRecord]) -> dict[str, TargetStep]:
@@ -180,31 +180,31 @@ def _step_of(group: JobGroup, target: GroupTarget, pulls: Mapping[str, PullRecor
         if plan_resumption(target, pulls) is None:  # its base has the change, so nothing is left out
             return outcome
         reason = "its pull request is still open" if _may_be_open(target.pull, pulls) else ""
-        return TargetStep(TargetState.DROPPED, TargetActor.NOBODY, reason, is_success=True)
+        return TargetStep(TargetState.DROPPED, NextActor.NOBODY, reason, is_success=True)
     if (cause := _cause_of_next_job(group, target, outcome, pulls)) is None:
         return outcome
     if target.latest.problem:
-        return TargetStep(TargetState.FAILED, TargetActor.USER, target.latest.problem, needs_retry=True)
+        return TargetStep(TargetState.FAILED, NextActor.USER, target.latest.problem, needs_retry=True)
     if target.is_stopped:
-        return TargetStep(outcome.state, TargetActor.USER, "the group is cancelled", needs_retry=True)
+        return TargetStep(outcome.state, NextActor.USER, "the group is cancelled", needs_retry=True)
     if _is_unreadable(target.present_pull, pulls):
         return TargetStep(
-            outcome.state, TargetActor.FLEET, "it waits for the forge: its pull request may be closed"
+            outcome.state, NextActor.FLEET, "it waits for the forge: its pull request may be closed"
         )
     if cause is StartCause.AFTER_MERGE and target.further_pulls >= MAX_FURTHER_PULLS:
         reason = "its base has had new problems after each merge"
-        return TargetStep(outcome.state, TargetActor.USER, reason, needs_retry=True)
+        return TargetStep(outcome.state, NextActor.USER, reason, needs_retry=True)
     return replace(_DUE, action=StartJob(cause))
 
 
 def _waiting(target: GroupTarget) -> TargetStep:
     if target.needs_approval:
         return TargetStep(
-            TargetState.WAITING, TargetActor.USER, "for `/convoy go` on its issue", limit=Limit.HELD
+            TargetState.WAITING, NextActor.USER, "for `/convoy go` on its issue", limit=Limit.HELD
         )
     if target.blockers:
         reason = f"for the merge of {', '.join(target.blockers)}"
-        return TargetStep(TargetState.WAITING, TargetActor.REVIEWERS, reason, limit=Limit.HELD)
+        return TargetStep(TargetState.WAITING, NextActor.REVIEWERS, reason, limit=Limit.HELD)
     return _DUE
 
 
@@ -215,18 +215,16 @@ def _outcome_of(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetS
     if job.only_counts or (state is not TargetState.CLEAN and target.has_uncounted_retry):
         if job.has_succeeded or job.problems:
             return _done(state)
-        return TargetStep(
-            state, TargetActor.USER, f"its base was not counted: {job.reason}", needs_retry=True
-        )
+        return TargetStep(state, NextActor.USER, f"its base was not counted: {job.reason}", needs_retry=True)
     stage = _stage_of(target.present_pull, pulls)
     if stage is PullStage.MERGED and not target.has_unpushed_work:
         return _done(TargetState.MERGED)
     if stage is PullStage.CLOSED:
-        return TargetStep(TargetState.CLOSED, TargetActor.USER)
+        return TargetStep(TargetState.CLOSED, NextActor.USER)
     if not job.has_succeeded:
         return TargetStep(
             TargetState(job.status),
-            TargetActor.USER,
+            NextActor.USER,
             job.reason,
             needs_retry=True,
             failure=job.failure,
@@ -241,16 +239,14 @@ def _outcome_of(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetS
     if target.is_applied:
         return _done(TargetState.APPLIED)
     if target.latest.wants_pull:
-        return TargetStep(
-            TargetState.READY, TargetActor.USER, f"it has no pull request: {target.latest.note}"
-        )
-    return TargetStep(TargetState.READY, TargetActor.USER, is_success=True)
+        return TargetStep(TargetState.READY, NextActor.USER, f"it has no pull request: {target.latest.note}")
+    return TargetStep(TargetState.READY, NextActor.USER, is_success=True)
 
 
 def _unchanged(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetStep:
     if not target.has_finder:
         reason = f"its agent has changed nothing: {target.current.note or 'it gave no reason'}"
-        return TargetStep(TargetState.CLEAN, TargetActor.USER, reason, is_success=True)
+        return TargetStep(TargetState.CLEAN, NextActor.USER, reason, is_success=True)
     return _done(_done_state(target, pulls))
 
 
@@ -261,12 +257,12 @@ def _done_state(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetS
 
 
 def _done(state: TargetState) -> TargetStep:
-    return TargetStep(state, TargetActor.NOBODY, is_success=True)
+    return TargetStep(state, NextActor.NOBODY, is_success=True)
 
 
 def _open_pull(record: PullRecord | None) -> TargetStep:
     if record is None:
-        return TargetStep(TargetState.PUBLISHED, TargetActor.FLEET, is_success=True)
+        return TargetStep(TargetState.PUBLISHED, NextActor.FLEET, is_success=True)
     stage = record.report.stage
     state = TargetState.PUBLISHED if stage is PullStage.UNKNOWN else TargetState.OPEN
     is_success = record.ci is None or PullOutcome.of(record.report) is PullOutcome.GREEN

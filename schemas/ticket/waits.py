@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from enum import StrEnum, auto
 
-from codeconvoy.schemas.group.life import Limit, TargetActor
+from codeconvoy.schemas.group.life import Limit, NextActor
 from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState, TaskStatus
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.ticket.seen import TicketMerging, TicketRecord
@@ -46,9 +46,9 @@ def decide_wait(record: TicketRecord, checked_jobs: Collection[str]) -> TicketWa
         return TicketWait.DEPENDENCY
     if step.limit is Limit.BUDGET or (step.is_unfinished and job.obstacles.spent_group):
         return TicketWait.BUDGET
-    if step.next_actor is TargetActor.CI:
+    if step.next_actor is NextActor.CI:
         return TicketWait.CI
-    if step.next_actor is not TargetActor.FLEET:
+    if step.next_actor is not NextActor.FLEET:
         return TicketWait.PERSON
     if phase is TicketPhase.PROPOSED:
         return _decide_pull_wait(record)

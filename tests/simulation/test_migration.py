@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.views.groups.group import view_group
-from codeconvoy.schemas.group.life import TargetActor, plan_group, plan_resumption
+from codeconvoy.schemas.group.life import NextActor, plan_group, plan_resumption
 from codeconvoy.schemas.group.totals import plan_erasure
 from codeconvoy.schemas.group.wishes import request_all, restate
 from codeconvoy.schemas.group_records import GroupRecord, StartCause, StatedCommand, TargetRequest
@@ -105,7 +105,7 @@ class Migration:
         for _ in range(MAX_CALM_STEPS):
             await self.step()
             table = self.checked_table()
-            if not (left := [row for row in table.targets if row.turn is not TargetActor.NOBODY]):
+            if not (left := [row for row in table.targets if row.turn is not NextActor.NOBODY]):
                 return table
             await self.follow(table)
         raise AssertionError(f"the advice {table.next!r} comes to no end: {left[0]}")
@@ -276,7 +276,7 @@ class Migration:
                 assert row.state not in ("ready", "published", "applied"), row
         if row.state in ("open", "closed"):
             assert row.problems == repository.counted, row
-        elif row.turn is TargetActor.NOBODY and not repository.is_dropped:
+        elif row.turn is NextActor.NOBODY and not repository.is_dropped:
             assert row.problems == repository.counted == 0, row
 
 

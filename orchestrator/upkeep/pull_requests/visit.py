@@ -254,9 +254,8 @@ class PullVisit:
     async def _assign_permit(self, situation: PullSituation, observed: ObservedPull) -> PullSituation:
         """Add its permit. A pull request need not wait for a related one with which git can merge it."""
         while True:
-            placed = assign_permit(
-                situation, observed.paths, [head for head, fits in self._fits.items() if fits]
-            )
+            fitting = [head for head, fits in self._fits.items() if fits]
+            placed = assign_permit(situation, observed.paths, fitting)
             head = find_trial(placed)
             if head is None or head in self._fits:
                 return placed

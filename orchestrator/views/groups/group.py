@@ -16,7 +16,7 @@ from codeconvoy.orchestrator.views.tasks.agent_phrases import describe_answer
 from codeconvoy.orchestrator.views.tasks.waiting import Observations, Phase, WaitCause, awaited_roles, wait_of
 from codeconvoy.schemas.advice import AdvisedCommand, Remedy
 from codeconvoy.schemas.budget import dollars
-from codeconvoy.schemas.group.life import Limit, TargetActor, TargetStep, plan_group
+from codeconvoy.schemas.group.life import Limit, NextActor, TargetStep, plan_group
 from codeconvoy.schemas.group.record import TICKET, GroupTarget, JobGroup
 from codeconvoy.schemas.group.states import TargetState
 from codeconvoy.schemas.group.step_facts import gather_target_facts
@@ -26,7 +26,7 @@ from codeconvoy.schemas.next_step import choose_most_urgent, decide_step
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
 
-_APPLIED = TargetStep(TargetState.APPLIED, TargetActor.NOBODY, is_success=True)
+_APPLIED = TargetStep(TargetState.APPLIED, NextActor.NOBODY, is_success=True)
 
 
 class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -43,7 +43,7 @@ class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
     pull_request: str = ""
     pull_status: PullStatus | None = None
     branch_problems: int | None = None
-    turn: TargetActor = TargetActor.USER
+    turn: NextActor = NextActor.USER
     failure: str = ""
     ticket: str = ""
     title: str = ""
@@ -242,7 +242,7 @@ def reached_bound_key(fleet: Fleet, owner: str) -> str:
 async def with_delays(fleet: Fleet, view: GroupView) -> GroupView:
     """Add what the targets at work wait for. That reads their whole jobs."""
     at_work = (
-        row for row in view.targets if row.turn is TargetActor.FLEET and row.state is not TargetState.WAITING
+        row for row in view.targets if row.turn is NextActor.FLEET and row.state is not TargetState.WAITING
     )
     jobs = [job for job in await fleet.jobs().load([row.job_id for row in at_work]) if not job.ended]
     running = await running_workers(fleet, {role for job in jobs for role in awaited_roles(job)})
@@ -250,7 +250,7 @@ async def with_delays(fleet: Fleet, view: GroupView) -> GroupView:
     if most := await fleet.redis.get(reached_bound_key(fleet, view.owner)):
         reason = f"its owner has reached CONVOY_MAX_OPEN_JOBS, which is {int(most)}. See: convoy jobs"
         due = (
-            row for row in view.targets if row.turn is TargetActor.FLEET and row.state is TargetState.WAITING
+            row for row in view.targets if row.turn is NextActor.FLEET and row.state is TargetState.WAITING
         )
         waiting = (*(row.job_id for row in due), *(job.job_id for job in jobs if job.waits_for_group))
         delays |= dict.fromkeys(waiting, reason)

@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.views.groups.group import GroupView, TargetRow
 from codeconvoy.schemas.advice import AdvisedCommand, qualify_group
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.excerpts import first_names
-from codeconvoy.schemas.group.life import TargetActor
+from codeconvoy.schemas.group.life import NextActor
 
 _GOAL_CHARS = 32
 _NAMED = 3
@@ -26,7 +26,7 @@ def target_lines(view: GroupView, now: int) -> Iterator[str]:
             row.shown_state,
             _goal_cell(row.title) if has_tickets else count_cell(row.problems),
             dollars(row.spent_usd),
-            "-" if row.turn is TargetActor.NOBODY else row.turn,
+            "-" if row.turn is NextActor.NOBODY else row.turn,
             result_cell(replace(row, reason="see below") if row.failure in shared else row, now),
         )
         for row in view.targets

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.schemas.budget import Amounts, Ledger, began
-from codeconvoy.schemas.group.life import TargetActor, TargetStep
+from codeconvoy.schemas.group.life import NextActor, TargetStep
 from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup, MemberPull
 from codeconvoy.schemas.group.totals import RECENT_TICKETS, is_finished, plan_erasure, plan_totals
 from codeconvoy.schemas.group_records import FinishMark
@@ -15,7 +15,7 @@ from codeconvoy.schemas.pull_records import PullReport
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.ticket_records import TicketIssue
 
-MERGED = TargetStep("merged", TargetActor.NOBODY)
+MERGED = TargetStep("merged", NextActor.NOBODY)
 ISSUE = TicketIssue(name="#7", event=1)
 
 
@@ -37,9 +37,9 @@ def member(number, **fields):
     ("fields", "step", "finished"),
     [
         ({}, MERGED, True),
-        ({}, TargetStep("closed", TargetActor.USER), True),
-        ({}, TargetStep("open", TargetActor.CI), False),
-        ({}, TargetStep("merged", TargetActor.USER, needs_retry=True), False),
+        ({}, TargetStep("closed", NextActor.USER), True),
+        ({}, TargetStep("open", NextActor.CI), False),
+        ({}, TargetStep("merged", NextActor.USER, needs_retry=True), False),
         ({"ticket": ""}, MERGED, False),
         ({"status": JobStatus.RUNNING}, MERGED, False),
         ({"issue": ISSUE}, MERGED, False),
@@ -74,7 +74,7 @@ def test_a_ticket_returns_with_a_new_revision():
 
 
 @pytest.mark.parametrize(
-    ("step", "counts"), [(MERGED, {"merged": 1}), (TargetStep("ready", TargetActor.USER), {})]
+    ("step", "counts"), [(MERGED, {"merged": 1}), (TargetStep("ready", NextActor.USER), {})]
 )
 def test_an_erasure_counts_each_cost_once_also_if_it_is_repeated(step, counts):
     jobs = [member(0, group=GroupSpec(name="backlog", usd=5), revision="1"), member(1)]

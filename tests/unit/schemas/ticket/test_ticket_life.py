@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.tickets.comments import status_text
 from codeconvoy.schemas.comment_commands import Verb
-from codeconvoy.schemas.group.life import Limit, TargetActor, TargetStep
+from codeconvoy.schemas.group.life import Limit, NextActor, TargetStep
 from codeconvoy.schemas.group.record import GroupMember, GroupTarget, MemberPull
 from codeconvoy.schemas.group_records import TargetRequest
 from codeconvoy.schemas.job_facts import JobStatus
@@ -57,7 +57,7 @@ def ticket(state, job=None, limit=None, **fields):
         job_id="first", target="7", group=GroupSpec(name="issues"), issue=ISSUE, status=JobStatus.SUCCEEDED
     )
     last = replace(first, job_id="last", status=status, **job or {})
-    step = TargetStep(state, TargetActor.FLEET, "the reason", limit=limit)
+    step = TargetStep(state, NextActor.FLEET, "the reason", limit=limit)
     return TicketRecord(target=GroupTarget([replace(first, issue=last.issue), last]), step=step, **fields)
 
 

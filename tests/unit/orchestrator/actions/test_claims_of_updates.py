@@ -73,7 +73,7 @@ def test_a_carried_goal_is_reworked_after_another_jobs_claim(jobs, monkeypatch, 
     task = jobs.wait(jobs.memory.until(partial(find_waiting, jobs, job_id)))
     jobs.wait(jobs.memory.settle())
     html = Renderer(str, is_read_only=False).page(visit(jobs, task, job_page.show))
-    assert "waits for its turn on names, after “Add tax” of job other" in html
+    assert "waits for the claim on names, after “Add tax” of job other" in html
     assert jobs.rounds == []
     claims = jobs.wait(jobs.fleet.workspaces().view(task.workspace)).claims
     assert [claim.title for claim in claims] == ["Add tax", "bob"]

@@ -208,7 +208,7 @@ def test_a_waiting_goal_shows_the_file_and_the_goal_that_it_waits_for():
     log.add(record(FilesClaimed(paths=("f", "g"), title="Add tax"), job="other"))
     log.add(record(job.claims[0], job["a"].task.task_id))
     wait = wait_of(job.state, job["a"], Observations(claims=log.workspace.claims))
-    assert wait.reason == "waits for its turn on f, after “Add tax” of job other"
+    assert wait.reason == "waits for the claim on f, after “Add tax” of job other"
 
 
 def test_a_lost_base_costs_no_round_and_the_next_rework_is_not_stacked():

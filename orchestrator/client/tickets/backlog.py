@@ -89,12 +89,8 @@ def _choose_merging(pull: PullRecord) -> TicketMerging:
 class TicketLog(Protocol):
     """The IO on the side of the fleet."""
 
-    def locked(self) -> AbstractAsyncContextManager[object]:
+    def locked(self) -> AbstractAsyncContextManager["TicketWriter"]:
         """Wait until no other intake polls for the group, and keep the others out."""
-        ...
-
-    async def confirm_lock(self) -> None:
-        """Raise if the lock was lost."""
         ...
 
     async def read(self, numbers: Collection[int]) -> TicketBacklog:
@@ -111,6 +107,14 @@ class TicketLog(Protocol):
 
     async def explain_failure(self, record: TicketRecord) -> str:
         """Return the details of an agent's failure; empty if the job has failed for another reason."""
+        ...
+
+
+class TicketWriter(Protocol):
+    """Changes the tickets, while the intake holds the lock."""
+
+    async def confirm_lock(self) -> None:
+        """Raise if the lock was lost."""
         ...
 
     async def start(self, issue: TicketIssue, goal: IssueGoal) -> None:

@@ -33,7 +33,7 @@ from codeconvoy.orchestrator.actions.tickets.dependencies import (
 )
 from codeconvoy.orchestrator.actions.tickets.news import NewsSource
 from codeconvoy.orchestrator.actions.tickets.reading import observe_issue, read_ticket_goal
-from codeconvoy.orchestrator.client.tickets.backlog import TicketBacklog, TicketLog
+from codeconvoy.orchestrator.client.tickets.backlog import TicketBacklog, TicketLog, TicketWriter
 from codeconvoy.orchestrator.fleet.wording import short_line
 from codeconvoy.schemas.errors import BadInput, ConvoyError, NoAccess, RateLimited, Unavailable
 from codeconvoy.schemas.ticket.life import (
@@ -157,14 +157,14 @@ class Intake:
     async def poll(self) -> PollReport:
         if self.log is None or self.is_dry_run:
             return await _Poll(self, None).run()
-        async with self.log.locked():
-            return await _Poll(self, self.log).run()
+        async with self.log.locked() as writer:
+            return await _Poll(self, writer).run()
 
 
 class _Poll:
     """One pass over all issues. Without a `writer`, it only names the first action of each."""
 
-    def __init__(self, intake: Intake, writer: TicketLog | None) -> None:
+    def __init__(self, intake: Intake, writer: TicketWriter | None) -> None:
         self._intake = intake
         self._writer = writer
         self._report = PollReport()
@@ -355,9 +355,9 @@ class _Poll:
         if self._writer is not None:
             await self._writer.confirm_lock()
         match action:
-            case IssueNotice(kind=NoticeKind.FAILURE) if self._writer and visit.record:
+            case IssueNotice(kind=NoticeKind.FAILURE) if self._writer and self._intake.log and visit.record:
                 comment = action._replace(
-                    text=await self._writer.explain_failure(visit.record) or action.text
+                    text=await self._intake.log.explain_failure(visit.record) or action.text
                 )
             case AcknowledgeLabel(start) if self._writer is None:
                 comment = await self._start(visit, start)

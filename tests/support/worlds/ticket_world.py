@@ -176,8 +176,6 @@ class Tracker:
 class TicketJobs:
     """The jobs of a group. The real `plan_group` admits and cancels them."""
 
-    locked = nullcontext
-
     def __init__(self, trackers):
         self.members = []
         self.goals = {}
@@ -349,6 +347,9 @@ class _Wire:
     def __init__(self, service, world):
         self._service = service
         self._world = world
+
+    def locked(self):
+        return nullcontext(self)
 
     def __getattr__(self, name):
         attribute = getattr(self._service, name)

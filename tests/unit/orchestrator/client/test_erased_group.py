@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from codeconvoy.orchestrator.client.tickets import fleet_log
+from codeconvoy.orchestrator.client.tickets import fleet_log, fleet_writer
 from codeconvoy.schemas.deprecated.group_copies import ErasedGroup, convert_history
 from codeconvoy.schemas.group_records import GroupHistory
 from codeconvoy.schemas.job_spec import GroupSpec
@@ -23,17 +23,22 @@ from tests.support.worlds.offline_fleet import OfflineFleet
 )
 @pytest.mark.parametrize("is_old", [False, True])
 def test_only_a_new_option_undoes_a_change_of_the_budget(tmp_path, monkeypatch, owner, asked, usd, is_old):
-    monkeypatch.setattr(fleet_log, "submit", AsyncMock())
+    monkeypatch.setattr(fleet_writer, "submit", AsyncMock())
     history = GroupHistory(number=1, group=GroupSpec(name="backlog", usd=5, asked_usd=30))
     old_mark = dump_erased([ErasedGroup("ann", "backlog", "job", history).key, "a foreign key"], 0, 1)
     own_record = dump_record(group_key("ann", "backlog"), convert_history(history))
     jobs = asyncio.run(projection_of(fields=old_mark if is_old else own_record))
     monkeypatch.setattr(OfflineFleet, "jobs", lambda _: jobs)
     fleet = idle_fleet(tmp_path, 0)
-    fleet.redis.lock = Mock()
+    fleet.redis.lock = Mock(return_value=AsyncMock())
     group = GroupSpec(name="backlog", usd=asked, asked_usd=asked)
     plan = Mock(owner=owner, group=group, previews={"acme/shop": Mock(tasks=())})
     plan.job_of.return_value = spec(group=group)
     log = fleet_log.FleetTickets(fleet, plan, fleet.settings, print)
-    asyncio.run(log.start(TicketIssue(name="acme/shop#1", event=1), Mock()))
-    assert fleet_log.submit.await_args.args[1].group.usd == usd
+
+    async def start():
+        async with log.locked() as writer:
+            await writer.start(TicketIssue(name="acme/shop#1", event=1), Mock())
+
+    asyncio.run(start())
+    assert fleet_writer.submit.await_args.args[1].group.usd == usd

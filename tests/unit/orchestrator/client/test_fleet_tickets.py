@@ -58,9 +58,14 @@ def test_the_first_turn_a_retry_a_fix_and_a_message_each_get_what_is_new(jobs):
         pull_request=wanted,
     )
     spec = jobs.wait(jobs.fleet.until(lambda: jobs.fleet.jobs().spec(job_id)))
-    fleet = dataclasses.replace(jobs.fleet.connect(), redis=AsyncMock(lock=Mock(), scan_iter=MagicMock()))
+    redis = AsyncMock(lock=Mock(return_value=AsyncMock()), scan_iter=MagicMock())
+    fleet = dataclasses.replace(jobs.fleet.connect(), redis=redis)
     plan = TicketPlan("ann", GROUP, HOST, {"acme/shop": Preview(spec, "", (), (), (), spec.tasks)})
     log = FleetTickets(fleet, plan, load_settings(), print)
+
+    async def steer(method, *arguments):
+        async with log.locked() as writer:
+            await getattr(writer, method)(*arguments)
 
     def read_record():
         jobs.wait(jobs.fleet.settle())
@@ -87,10 +92,10 @@ def test_the_first_turn_a_retry_a_fix_and_a_message_each_get_what_is_new(jobs):
         assert [heard.count(word) for word in words] == [1] * len(words)
         assert len(tasks[-1].all_attachments) == len(words)
 
-    jobs.wait(log.brief(*comment("Apples")))
+    jobs.wait(steer("brief", *comment("Apples")))
     check_turn("Apples")
     record, source = comment("Pears")
-    jobs.wait(log.apply(record, ResumeTicket(IssueProgress()), source))
+    jobs.wait(steer("apply", record, ResumeTicket(IssueProgress()), source))
     check_turn("Apples", "Pears")
     record, _ = comment("Plums")
     work = FleetPullWork(jobs.fleet.connect(), os.environ)
@@ -99,5 +104,5 @@ def test_the_first_turn_a_retry_a_fix_and_a_message_each_get_what_is_new(jobs):
     jobs.wait(work.start_fix(pull, [Feedback("comment-1", "comment", "Rename it")], 1.0))
     check_turn("Apples", "Pears", "Plums")
     record, source = comment("Figs")
-    jobs.wait(log.apply(record, TellAgent(IssueCommand(99, WRITER, Verb.TELL, "see above")), source))
+    jobs.wait(steer("apply", record, TellAgent(IssueCommand(99, WRITER, Verb.TELL, "see above")), source))
     check_turn("Apples", "Pears", "Plums", "Figs")

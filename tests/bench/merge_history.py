@@ -18,10 +18,10 @@ from typing import NamedTuple
 
 import pygit2
 
+from codeconvoy.workers.merge.lines.text_merge import merge_text
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.standalone import merge_files
 from codeconvoy.workers.merge.structural.files import is_supported
-from codeconvoy.workers.merge.text_merge import merge_text
 
 PEER_SECONDS = 600
 

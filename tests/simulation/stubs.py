@@ -33,7 +33,7 @@ from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit,
 from codeconvoy.workers.agents.validators import writable
 from codeconvoy.workers.git.contents import is_in_git
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.merge.regions import PartialMerge
+from codeconvoy.workers.merge.lines.regions import PartialMerge
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, Workspaces
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.git_work.moving.revert import revert

@@ -16,7 +16,7 @@ from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.model.repo_map.repo_map import RepoMap
-from codeconvoy.workers.merge.regions import PartialMerge
+from codeconvoy.workers.merge.lines.regions import PartialMerge
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
 
 

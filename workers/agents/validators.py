@@ -19,9 +19,9 @@ from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, Plan, Vote
 from codeconvoy.workers.agents.prompt_parts import INTENDED
-from codeconvoy.workers.merge import validate
-from codeconvoy.workers.merge.losses import find_loss
 from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.merge.validation import validate
+from codeconvoy.workers.merge.validation.losses import find_loss
 from codeconvoy.workers.source_code.definitions import asks_for_blank, dropped, mentioned
 from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
 

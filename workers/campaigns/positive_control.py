@@ -29,8 +29,8 @@ from codeconvoy.workers.campaigns.early_stops import (
     has_parser,
     with_appended,
 )
-from codeconvoy.workers.merge.duplicate_names import MARKDOWN
 from codeconvoy.workers.merge.languages import detect_language
+from codeconvoy.workers.merge.validation.duplicate_names import MARKDOWN
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 MAX_PLANTED = 100

@@ -12,7 +12,7 @@ from codeconvoy.workers.checkouts.overlay import Overlay
 from codeconvoy.workers.checkouts.sandboxed_git import GitRunner
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.linked_worktrees import existing_worktree, main_worktree
-from codeconvoy.workers.merge.markers import has_conflict, original_of
+from codeconvoy.workers.merge.lines.markers import has_conflict, original_of
 from codeconvoy.workers.runtime.projection.protocol import Change, Workspaces, WorkspaceView
 from codeconvoy.workers.snapshots.draft_rebase import (
     Rebased,

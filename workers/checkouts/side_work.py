@@ -18,9 +18,9 @@ from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.own_commits import CommitGraph
 from codeconvoy.workers.checkouts.sandboxed_git import UnreadableCheckout
 from codeconvoy.workers.git.trees import EMPTY_TREE
+from codeconvoy.workers.merge.lines.text_merge import merge_text
 from codeconvoy.workers.merge.object_store import GIT_MODES, ObjectStore, object_store
 from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.merge.text_merge import merge_text
 from codeconvoy.workers.snapshots.path_rules import stays_inside
 from codeconvoy.workers.snapshots.update import FileChange
 

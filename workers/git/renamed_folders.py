@@ -8,7 +8,7 @@ import pygit2
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.trees import changed_files, has_folder
-from codeconvoy.workers.merge.folder_renames import SideChanges
+from codeconvoy.workers.merge.history.folder_renames import SideChanges
 
 _MAX_COMMITS = 1_000
 

@@ -18,7 +18,7 @@ from codeconvoy.workers.git.attributes import FILE_NAME, Attributes
 from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trees import Files, files_of, is_utf8
-from codeconvoy.workers.merge.regions import BINARY_PROBE
+from codeconvoy.workers.merge.lines.regions import BINARY_PROBE
 from codeconvoy.workers.source_code.charset import is_binary
 
 _LFS = b"version https://git-lfs.github.com/spec/"

@@ -20,7 +20,7 @@ from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.source import borrowed_objects
 from codeconvoy.workers.git.trees import changed_files, entry_at, has_folder
-from codeconvoy.workers.merge.folder_renames import SideChanges, find_moves
+from codeconvoy.workers.merge.history.folder_renames import SideChanges, find_moves
 
 
 def merge_trees(

@@ -6,9 +6,9 @@ git starts it for every file that it merges: so it imports nothing that takes lo
 from typing import NamedTuple
 
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.merge.lines.text_merge import LABELS, conflict_reason, mark_text
 from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.merge.text_merge import LABELS, conflict_reason, mark_text
-from codeconvoy.workers.merge.validate import objections
+from codeconvoy.workers.merge.validation.validate import objections
 
 
 class MergeResult(NamedTuple):

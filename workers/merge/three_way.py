@@ -8,11 +8,11 @@ from dataclasses import dataclass, field, replace
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
+from codeconvoy.workers.merge.lines.regions import is_binary_to_git
+from codeconvoy.workers.merge.lines.text_merge import conflict_reason, merge_union
 from codeconvoy.workers.merge.object_store import ObjectStore, Tree, entry_of, object_store
-from codeconvoy.workers.merge.regions import is_binary_to_git
 from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.merge.text_merge import conflict_reason, merge_union
-from codeconvoy.workers.merge.validate import objections
+from codeconvoy.workers.merge.validation.validate import objections
 
 TEXT_MODES = frozenset({Mode.FILE, Mode.EXECUTABLE})
 """The modes of files that have lines. A symlink holds only its target, and a submodule has no content."""

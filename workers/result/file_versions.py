@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.workers.git.rebase.versions import Version
+from codeconvoy.workers.merge.lines.text_merge import merge_text
 from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.merge.text_merge import merge_text
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
 
 

@@ -4,9 +4,9 @@ from collections.abc import Collection, Iterable, Mapping
 from io import BytesIO
 from typing import NamedTuple
 
-from codeconvoy.workers.merge.line_diff import LineSpans, hunks
+from codeconvoy.workers.merge.lines.line_diff import LineSpans, hunks
+from codeconvoy.workers.merge.lines.text_merge import merge_text
 from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.merge.text_merge import merge_text
 
 
 class TextEdit(NamedTuple):

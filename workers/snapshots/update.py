@@ -10,9 +10,9 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.git.rebase.operation import MergeTerms, NetChange, put_on_base
-from codeconvoy.workers.merge.file_history import split_lines
-from codeconvoy.workers.merge.folder_renames import FolderMoves, SideChanges, find_moves
-from codeconvoy.workers.merge.markers import (
+from codeconvoy.workers.merge.history.file_history import split_lines
+from codeconvoy.workers.merge.history.folder_renames import FolderMoves, SideChanges, find_moves
+from codeconvoy.workers.merge.lines.markers import (
     OTHERS,
     YOURS,
     aside_of,
@@ -21,14 +21,14 @@ from codeconvoy.workers.merge.markers import (
     take_other_side,
     take_own_side,
 )
+from codeconvoy.workers.merge.lines.text_merge import conflict_reason, merge_text
 from codeconvoy.workers.merge.moved_code.following import is_plain_text
 from codeconvoy.workers.merge.moved_code.stranded import StrandedEdit, strand_edits
 from codeconvoy.workers.merge.moved_code.trees import find_successors, read_texts
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.standalone import mark_conflicts
-from codeconvoy.workers.merge.text_merge import conflict_reason, merge_text
 from codeconvoy.workers.merge.three_way import Clash, MergedTree
-from codeconvoy.workers.merge.validate import needs_markers
+from codeconvoy.workers.merge.validation.validate import needs_markers
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 _UNCHECKED = "edits have followed code that was moved here, and no check has confirmed that they fit"

@@ -19,7 +19,7 @@ from codeconvoy.workers.agents.size_limits import excess_of
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.llm.usage import total
 from codeconvoy.workers.merge.object_store import object_store
-from codeconvoy.workers.merge.own_lines import Revision, has_same_lines
+from codeconvoy.workers.merge.validation.own_lines import Revision, has_same_lines
 from codeconvoy.workers.runtime.projection.protocol import Records, SeenFile
 
 

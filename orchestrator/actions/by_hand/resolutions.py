@@ -10,10 +10,10 @@ from codeconvoy.schemas.events import Entry, Strategy
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import Proposed, Terms
 from codeconvoy.schemas.votes import PERSON
+from codeconvoy.workers.merge.lines.text_merge import merge_text
 from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.merge.text_merge import merge_text
 from codeconvoy.workers.merge.three_way import Clash, MergedTree
-from codeconvoy.workers.merge.validate import objections, unreadable
+from codeconvoy.workers.merge.validation.validate import objections, unreadable
 from codeconvoy.workers.tasks.merge_work.executor import merged_edits
 
 Choice = Callable[[Clash], bytes]

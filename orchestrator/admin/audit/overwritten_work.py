@@ -16,7 +16,7 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.proposals import UNKNOWN_START, Proposed
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.merge.concurrent.fate import Fate, trace_changes
-from codeconvoy.workers.merge.file_history import FileVersion
+from codeconvoy.workers.merge.history.file_history import FileVersion
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.tasks.agent_work.concurrent_work import read_concurrent_work, steps_of
 

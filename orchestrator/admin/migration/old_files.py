@@ -11,8 +11,8 @@ from typing import NamedTuple
 from codeconvoy.orchestrator.admin.migration.old_records import OldEvent, OldPatch
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.workers.merge.lines.text_merge import merge_text
 from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.merge.text_merge import merge_text
 
 RESOLVED = "CONFLICT_RESOLVED"
 REVIEWED = "REVIEW_SUBMITTED"

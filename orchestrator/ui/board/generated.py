@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.ui.board.diffs import FileDiff
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.git.pruned import open_base
-from codeconvoy.workers.merge.lock_files import is_lock_file
+from codeconvoy.workers.merge.languages.lock_files import is_lock_file
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
 _GENERATED_NAME = re.compile(

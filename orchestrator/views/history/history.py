@@ -21,7 +21,7 @@ from codeconvoy.schemas.results import Overlap, Worked
 from codeconvoy.schemas.topics import file_key
 from codeconvoy.schemas.votes import Ballot
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.merge.line_diff import hunks
+from codeconvoy.workers.merge.lines.line_diff import hunks
 from codeconvoy.workers.result.identity import repository_name
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces

@@ -13,7 +13,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.proposals import NOT_QUEUED, ProposalRecord, Proposed
 from codeconvoy.schemas.titles import title_of
 from codeconvoy.workers.merge.three_way import Clash, MergedTree
-from codeconvoy.workers.merge.validate import objections
+from codeconvoy.workers.merge.validation.validate import objections
 from codeconvoy.workers.source_code.charset import as_utf_8
 from codeconvoy.workers.tasks.merge_work.sides import MergeSides, read_sides
 

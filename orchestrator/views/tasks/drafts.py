@@ -27,7 +27,7 @@ from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.agents.size_limits import excess_of
 from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.merge.markers import has_conflict, original_of
+from codeconvoy.workers.merge.lines.markers import has_conflict, original_of
 from codeconvoy.workers.merge.object_store import object_store
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile
 from codeconvoy.workers.runtime.projection.task_records import latest_draft

@@ -6,7 +6,7 @@ from codeconvoy.schemas.proposals import MergeTry
 from codeconvoy.schemas.tasks import EditWork, MergeWork, PlanWork, ReviewWork, Task, TestWork, Work
 from codeconvoy.workers.agents.contract import Context, EarlierWork, Intent, Merge
 from codeconvoy.workers.agents.model.repo_map.repo_map import RepoMap
-from codeconvoy.workers.merge.partial_merge import partial_merge
+from codeconvoy.workers.merge.lines.partial_merge import partial_merge
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
 

@@ -8,7 +8,7 @@ from codeconvoy.workers.merge.concurrent.authorship import follow_authors
 from codeconvoy.workers.merge.concurrent.fate import trace_changes
 from codeconvoy.workers.merge.concurrent.restoration import restore
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork
-from codeconvoy.workers.merge.file_history import HistoryStep, trace_files
+from codeconvoy.workers.merge.history.file_history import HistoryStep, trace_files
 
 
 class Script(str):

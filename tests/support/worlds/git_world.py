@@ -28,8 +28,8 @@ from codeconvoy.schemas.tasks import ImportWork, PublishWork, RevertWork, Task, 
 from codeconvoy.schemas.workspace.landing import Verdict
 from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.merge.lines.text_merge import merge_text
 from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.merge.text_merge import merge_text
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.tasks.git_work.executor import GitTasks
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess

@@ -15,7 +15,7 @@ from codeconvoy.workers.coding.wording.other_changes import (
 )
 from codeconvoy.workers.coding.wording.undo_notice import write_notice
 from codeconvoy.workers.merge.concurrent.restoration import Undoing
-from codeconvoy.workers.merge.file_history import FileVersion
+from codeconvoy.workers.merge.history.file_history import FileVersion
 
 LINES = b"".join(b"line %d\n" % number for number in range(400))
 

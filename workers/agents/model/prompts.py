@@ -42,8 +42,8 @@ from codeconvoy.workers.git.commit_text import subject_from
 from codeconvoy.workers.llm.prompt import Prompt
 from codeconvoy.workers.llm.provider import DEFAULT_MAX_OUTPUT_TOKENS, Message
 from codeconvoy.workers.llm.providers.context_window import context_window
-from codeconvoy.workers.merge.regions import PartialMerge, Region
-from codeconvoy.workers.merge.regions import lines as byte_lines
+from codeconvoy.workers.merge.lines.regions import PartialMerge, Region
+from codeconvoy.workers.merge.lines.regions import lines as byte_lines
 from codeconvoy.workers.source_code import tokens
 from codeconvoy.workers.source_code.charset import Charset
 from codeconvoy.workers.weakening.source_tests import belongs_to_tests

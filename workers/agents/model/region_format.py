@@ -27,8 +27,8 @@ from codeconvoy.workers.agents.model.edit_format import (
     Mismatch,
 )
 from codeconvoy.workers.agents.model.reply_text import FoundItem, answer_of
-from codeconvoy.workers.merge.regions import PartialMerge
-from codeconvoy.workers.merge.regions import lines as byte_lines
+from codeconvoy.workers.merge.lines.regions import PartialMerge
+from codeconvoy.workers.merge.lines.regions import lines as byte_lines
 from codeconvoy.workers.source_code.charset import Charset, Unwritable, charset_of
 from codeconvoy.workers.source_code.text import decode
 

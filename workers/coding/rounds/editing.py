@@ -70,7 +70,7 @@ from codeconvoy.workers.coding.wording.message_form import ONLY_CHANGES, WHOLE_R
 from codeconvoy.workers.coding.wording.messages import stacked_message, still_red_message
 from codeconvoy.workers.coding.wording.script_message import AFTER_SCRIPT, unchanged_summary
 from codeconvoy.workers.coding.wording.undo_notice import UndoNotice
-from codeconvoy.workers.merge.markers import has_conflict, original_of
+from codeconvoy.workers.merge.lines.markers import has_conflict, original_of
 from codeconvoy.workers.tasks.agent_work.concurrent_work import read_earlier_start
 from codeconvoy.workers.tasks.agent_work.proposals import proposal_of
 from codeconvoy.workers.tasks.redact_results import clean_text, redact_payload

@@ -14,12 +14,12 @@ from codeconvoy.schemas.events import Consistency, Mode
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.workers.coding.wording.shared_places import is_secondary
 from codeconvoy.workers.coding.wording.sync_offer import Offer, OfferReason
-from codeconvoy.workers.merge.code_names import read_names
-from codeconvoy.workers.merge.concurrent.balance import Balance
 from codeconvoy.workers.merge.concurrent.work import TextChange
+from codeconvoy.workers.merge.edits.balance import Balance
 from codeconvoy.workers.merge.languages import detect_language, is_data
 from codeconvoy.workers.merge.languages.functions import list_functions
 from codeconvoy.workers.merge.moved_code.trees import may_follow_moves
+from codeconvoy.workers.merge.validation.code_names import read_names
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange, plan_move
 

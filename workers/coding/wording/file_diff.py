@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import pygit2
 
-from codeconvoy.workers.merge.regions import is_binary_to_git
+from codeconvoy.workers.merge.lines.regions import is_binary_to_git
 
 MAX_HUNK_LINES = 12
 """A longer hunk is cut, so that a new function does not crowd out the changed lines below it."""

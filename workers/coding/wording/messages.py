@@ -14,8 +14,8 @@ from codeconvoy.workers.agents.prompt_parts import INTENDED
 from codeconvoy.workers.checks.runs.causes import describe_failed, digest_of, find_cause
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.coding.wording.other_changes import OtherChanges, list_changes
-from codeconvoy.workers.merge.lock_files import REGENERATE, is_lock_file
-from codeconvoy.workers.merge.markers import aside_of
+from codeconvoy.workers.merge.languages.lock_files import REGENERATE, is_lock_file
+from codeconvoy.workers.merge.lines.markers import aside_of
 
 MAX_LISTED = 50
 """The most files that a message names."""

@@ -10,12 +10,12 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from codeconvoy.workers.coding.wording.messages import listed
-from codeconvoy.workers.merge.changelogs import DOCUMENTS, is_changelog
-from codeconvoy.workers.merge.file_history import split_lines
+from codeconvoy.workers.merge.history.file_history import split_lines
+from codeconvoy.workers.merge.languages.changelogs import DOCUMENTS, is_changelog
 from codeconvoy.workers.merge.languages.functions import list_functions
-from codeconvoy.workers.merge.markers import conflicts_by_line, take_own_side
-from codeconvoy.workers.merge.moved_code.lines import diff_lines
-from codeconvoy.workers.merge.regions import is_binary_to_git
+from codeconvoy.workers.merge.lines.kinds import diff_lines
+from codeconvoy.workers.merge.lines.markers import conflicts_by_line, take_own_side
+from codeconvoy.workers.merge.lines.regions import is_binary_to_git
 from codeconvoy.workers.weakening.source_tests import belongs_to_tests
 
 MAX_PLACES_CHARS = 12_000

@@ -7,7 +7,7 @@ from codeconvoy.workers.coding.wording.file_diff import QuotedDiff, diff_file
 from codeconvoy.workers.coding.wording.first_message import paragraphs
 from codeconvoy.workers.coding.wording.other_changes import OtherChange, list_changes, whole_diffs
 from codeconvoy.workers.merge.concurrent.restoration import Undoing
-from codeconvoy.workers.merge.file_history import FileVersion
+from codeconvoy.workers.merge.history.file_history import FileVersion
 
 _QUESTION = (
     "Others have made the changes below, and your edits would undo them. Your files are as you left them. "

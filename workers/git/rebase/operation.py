@@ -12,9 +12,9 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from codeconvoy.workers.git.attributes import Attributes, names_above
+from codeconvoy.workers.merge.lines.text_merge import find_removed_lines
 from codeconvoy.workers.merge.moved_code.trees import may_miss_moves, merge_moved_code
 from codeconvoy.workers.merge.object_store import Tree
-from codeconvoy.workers.merge.text_merge import find_removed_lines
 from codeconvoy.workers.merge.three_way import (
     Clash,
     MergedTree,

@@ -16,7 +16,8 @@ from dataclasses import dataclass
 from functools import cached_property, partial
 from itertools import pairwise
 
-from codeconvoy.workers.merge.concurrent.balance import (
+from codeconvoy.workers.merge.concurrent.work import TextChange
+from codeconvoy.workers.merge.edits.balance import (
     Balance,
     Pair,
     has_word,
@@ -24,11 +25,10 @@ from codeconvoy.workers.merge.concurrent.balance import (
     list_pairs_around,
     strip_lines,
 )
-from codeconvoy.workers.merge.concurrent.work import TextChange
-from codeconvoy.workers.merge.file_history import count_changed_lines, split_lines
-from codeconvoy.workers.merge.lock_files import is_lock_file
-from codeconvoy.workers.merge.losses import is_like
-from codeconvoy.workers.merge.moved_code.lines import diff_lines, indentation
+from codeconvoy.workers.merge.history.file_history import count_changed_lines, split_lines
+from codeconvoy.workers.merge.languages.lock_files import is_lock_file
+from codeconvoy.workers.merge.lines.kinds import diff_lines, indentation
+from codeconvoy.workers.merge.validation.losses import is_like
 
 _TOKEN = re.compile(rb"[\w\x80-\xff]+|\S")
 _DIGEST = rb"\b(?=[0-9a-f]*\d)[0-9a-f]{7,}\b|\b(?=[A-Za-z+/]*\d)[A-Za-z0-9+/]{32,}=*"

@@ -8,7 +8,6 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from codeconvoy.workers.merge.concurrent import whole_files
-from codeconvoy.workers.merge.concurrent.balance import Balance, strip_lines
 from codeconvoy.workers.merge.concurrent.evidence import LineEvidence
 from codeconvoy.workers.merge.concurrent.places import Places
 from codeconvoy.workers.merge.concurrent.remains import (
@@ -17,15 +16,16 @@ from codeconvoy.workers.merge.concurrent.remains import (
     is_only_edited,
     is_removal_undone,
 )
-from codeconvoy.workers.merge.concurrent.renames import (
+from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, TextChange
+from codeconvoy.workers.merge.edits.balance import Balance, strip_lines
+from codeconvoy.workers.merge.edits.renames import (
     Renames,
     choose_renames,
     find_renamed_names,
     rename,
     rename_change,
 )
-from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, TextChange
-from codeconvoy.workers.merge.file_history import (
+from codeconvoy.workers.merge.history.file_history import (
     FileVersion,
     History,
     blame_lines,
@@ -33,7 +33,7 @@ from codeconvoy.workers.merge.file_history import (
     find_replaced_lines,
     split_lines,
 )
-from codeconvoy.workers.merge.moved_code.lines import diff_lines
+from codeconvoy.workers.merge.lines.kinds import diff_lines
 
 
 class Fate(Enum):

@@ -4,17 +4,17 @@ import re
 from collections.abc import Set
 from posixpath import splitext
 
-from codeconvoy.workers.merge.concurrent.balance import (
+from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, TextChange
+from codeconvoy.workers.merge.edits.balance import (
     Balance,
     find_distinctive_lines,
     has_word,
     is_distinctive,
     strip_lines,
 )
-from codeconvoy.workers.merge.concurrent.renames import Renames, rename, rename_change
-from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, TextChange
-from codeconvoy.workers.merge.markers import original_of
-from codeconvoy.workers.merge.moved_code.blocks import MIN_LINES
+from codeconvoy.workers.merge.edits.blocks import MIN_LINES
+from codeconvoy.workers.merge.edits.renames import Renames, rename, rename_change
+from codeconvoy.workers.merge.lines.markers import original_of
 
 _PREAMBLE = re.compile(
     rb"""(?:import|from|use|using|require|package)\b|#|//|/?\*|\} from |["'][^"']*["'],?$"""

@@ -15,20 +15,20 @@ from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.merge.concurrent import whole_files
-from codeconvoy.workers.merge.concurrent.balance import Balance, find_distinctive_lines
 from codeconvoy.workers.merge.concurrent.fate import Fate, Trace, trace_changes
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork
-from codeconvoy.workers.merge.file_history import (
+from codeconvoy.workers.merge.edits.balance import Balance, find_distinctive_lines
+from codeconvoy.workers.merge.history.file_history import (
     FileVersion,
     History,
     find_lacking,
     find_renames,
     only_repeats,
 )
-from codeconvoy.workers.merge.moved_code.lines import WORD
+from codeconvoy.workers.merge.lines.kinds import WORD
+from codeconvoy.workers.merge.lines.text_merge import merge_union
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.standalone import merge_files
-from codeconvoy.workers.merge.text_merge import merge_union
 
 Files = Mapping[str, Entry | None]
 

@@ -7,8 +7,8 @@ from typing import NamedTuple
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.proposals import Notice
 from codeconvoy.schemas.workspace.landing import Changed
-from codeconvoy.workers.merge.file_history import FileVersion, History, find_renames
-from codeconvoy.workers.merge.regions import is_binary_to_git
+from codeconvoy.workers.merge.history.file_history import FileVersion, History, find_renames
+from codeconvoy.workers.merge.lines.regions import is_binary_to_git
 
 
 class TextChange(NamedTuple):

@@ -4,9 +4,9 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 
-from codeconvoy.workers.merge.line_diff import LineSpans
-from codeconvoy.workers.merge.moved_code.blocks import find_anchors
-from codeconvoy.workers.merge.moved_code.lines import (
+from codeconvoy.workers.merge.edits.blocks import find_anchors
+from codeconvoy.workers.merge.edits.moves import HEADER
+from codeconvoy.workers.merge.lines.kinds import (
     WORD,
     Lines,
     begins_definition,
@@ -17,7 +17,7 @@ from codeconvoy.workers.merge.moved_code.lines import (
     is_similar,
     widen_to_definitions,
 )
-from codeconvoy.workers.merge.moved_code.moves import HEADER
+from codeconvoy.workers.merge.lines.line_diff import LineSpans
 
 
 class Alignment:

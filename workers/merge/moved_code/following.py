@@ -5,11 +5,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby, takewhile
 from typing import NamedTuple
 
-from codeconvoy.workers.merge.file_history import split_lines
-from codeconvoy.workers.merge.markers import has_conflict
+from codeconvoy.workers.merge.edits.moves import Files, MovedBlock, find_moved_blocks
+from codeconvoy.workers.merge.history.file_history import split_lines
+from codeconvoy.workers.merge.lines.kinds import Lines, diff_lines, is_blank, widen_to_definitions
+from codeconvoy.workers.merge.lines.markers import has_conflict
 from codeconvoy.workers.merge.moved_code.cuts import Alignment, find_cuts, find_new_definitions
-from codeconvoy.workers.merge.moved_code.lines import Lines, diff_lines, is_blank, widen_to_definitions
-from codeconvoy.workers.merge.moved_code.moves import Files, MovedBlock, find_moved_blocks
 from codeconvoy.workers.merge.moved_code.restyling import line_ending, restyle
 from codeconvoy.workers.merge.sides import Sides
 

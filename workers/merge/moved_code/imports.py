@@ -4,16 +4,16 @@ import ast
 import re
 from collections.abc import Collection, Sequence, Set
 
-from codeconvoy.workers.merge.code_names import read_uses
-from codeconvoy.workers.merge.concurrent.balance import strip_lines
-from codeconvoy.workers.merge.concurrent.renames import find_renamed_names, rename
 from codeconvoy.workers.merge.concurrent.work import TextChange
-from codeconvoy.workers.merge.file_history import split_lines
+from codeconvoy.workers.merge.edits.balance import strip_lines
+from codeconvoy.workers.merge.edits.moves import Files
+from codeconvoy.workers.merge.edits.renames import find_renamed_names, rename
+from codeconvoy.workers.merge.history.file_history import split_lines
 from codeconvoy.workers.merge.languages import detect_language, is_data, load_syntax
-from codeconvoy.workers.merge.missing_names import outermost_names
+from codeconvoy.workers.merge.lines.kinds import Lines
 from codeconvoy.workers.merge.moved_code.import_lines import Import, add_import, read_imports, remove_import
-from codeconvoy.workers.merge.moved_code.lines import Lines
-from codeconvoy.workers.merge.moved_code.moves import Files
+from codeconvoy.workers.merge.validation.code_names import read_uses
+from codeconvoy.workers.merge.validation.missing_names import outermost_names
 from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
 
 _MODULE = re.compile(rb"(\bfrom \S+|\brequire\(.*)")

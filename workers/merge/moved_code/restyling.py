@@ -4,8 +4,8 @@ import re
 from collections import Counter
 from collections.abc import Mapping
 
-from codeconvoy.workers.merge.moved_code.blocks import find_anchors, index_lines
-from codeconvoy.workers.merge.moved_code.lines import Lines, diff_lines, indentation
+from codeconvoy.workers.merge.edits.blocks import find_anchors, index_lines
+from codeconvoy.workers.merge.lines.kinds import Lines, diff_lines, indentation
 
 _DECLARATION = re.compile(rb"([ \t]*)((?:export(?: default)?|pub(?:\(\w+\))?) )?([\w$ ]*)")
 """Matches a line's indentation, its visibility, and its first words, such as `function total`."""

@@ -6,11 +6,11 @@ git would mark them in the old file, and so bring back the moved code, or the wh
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from codeconvoy.workers.merge.file_history import split_lines
-from codeconvoy.workers.merge.markers import draw_conflict, split_outside_conflicts
-from codeconvoy.workers.merge.moved_code.blocks import index_lines
-from codeconvoy.workers.merge.moved_code.lines import WORD, Lines, diff_lines, is_blank, widen_to_definitions
-from codeconvoy.workers.merge.moved_code.moves import HEADER
+from codeconvoy.workers.merge.edits.blocks import index_lines
+from codeconvoy.workers.merge.edits.moves import HEADER
+from codeconvoy.workers.merge.history.file_history import split_lines
+from codeconvoy.workers.merge.lines.kinds import WORD, Lines, diff_lines, is_blank, widen_to_definitions
+from codeconvoy.workers.merge.lines.markers import draw_conflict, split_outside_conflicts
 from codeconvoy.workers.merge.sides import Sides
 
 

@@ -8,13 +8,12 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.merge_rules import MergeRule
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.workspace.landing import Changed
-from codeconvoy.workers.merge.duplicate_names import doubled_names
-from codeconvoy.workers.merge.file_history import split_lines
-from codeconvoy.workers.merge.folder_renames import SideChanges
-from codeconvoy.workers.merge.moved_code.blocks import MIN_LINES
+from codeconvoy.workers.merge.edits.blocks import MIN_LINES
+from codeconvoy.workers.merge.edits.moves import find_moved_blocks
+from codeconvoy.workers.merge.history.file_history import split_lines
+from codeconvoy.workers.merge.history.folder_renames import SideChanges
+from codeconvoy.workers.merge.lines.kinds import diff_lines, has_word
 from codeconvoy.workers.merge.moved_code.following import read_version, rewrite_sides
-from codeconvoy.workers.merge.moved_code.lines import diff_lines, has_word
-from codeconvoy.workers.merge.moved_code.moves import find_moved_blocks
 from codeconvoy.workers.merge.object_store import Tree
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.three_way import (
@@ -24,6 +23,7 @@ from codeconvoy.workers.merge.three_way import (
     merge_trees,
     needed_contents,
 )
+from codeconvoy.workers.merge.validation.duplicate_names import doubled_names
 
 MAX_FILES = 1_000
 """No move is followed if the two sides together have changed more files."""

@@ -6,15 +6,14 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from codeconvoy.schemas.merge_rules import SAFE_RULES, MergeRule
-from codeconvoy.workers.merge import changelogs
-from codeconvoy.workers.merge.languages import detect_language, load_syntax
-from codeconvoy.workers.merge.lock_files import is_lock_file
+from codeconvoy.workers.merge.languages import changelogs, detect_language, load_syntax
+from codeconvoy.workers.merge.languages.lock_files import is_lock_file
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.structural.insertions import merge_insertions
 from codeconvoy.workers.merge.structural.items import Unmergeable, pick
 from codeconvoy.workers.merge.structural.nodes import MAX_DEPTH, TreeMerge
 from codeconvoy.workers.merge.structural.prose import merge_changelog, merge_prose, prose_rules
-from codeconvoy.workers.merge.validate import objections
+from codeconvoy.workers.merge.validation.validate import objections
 
 MAX_BYTES = 1024 * 1024
 _NEVER_JOINED = (".pbxproj", ".patch", ".diff")

@@ -11,8 +11,8 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from codeconvoy.workers.merge.partial_merge import split_conflicts
-from codeconvoy.workers.merge.regions import lines
+from codeconvoy.workers.merge.lines.partial_merge import split_conflicts
+from codeconvoy.workers.merge.lines.regions import lines
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.structural.items import Unmergeable, count_words, pick
 
@@ -95,7 +95,7 @@ def merge_insertions(path: str, texts: Sequence[bytes], newline: bytes) -> bytes
 def _wraps_lines(base: bytes, side: bytes) -> bool:
     """Return whether an insertion begins with a line such as `endif`. Its block began further up."""
     # Only this rule needs libgit2, whose import would double the time of `convoy merge`.
-    from codeconvoy.workers.merge.line_diff import hunks
+    from codeconvoy.workers.merge.lines.line_diff import hunks
 
     written = lines(side)
     insertions = (written[new.start : new.stop] for old, new in hunks(base, side) if not old)

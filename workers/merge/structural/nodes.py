@@ -10,6 +10,7 @@ from tree_sitter import Node
 from codeconvoy.schemas.merge_rules import MergeRule, needs_check
 from codeconvoy.workers.merge.languages.parsing import parse
 from codeconvoy.workers.merge.languages.table import Syntax
+from codeconvoy.workers.merge.lines.text_merge import merge_text
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.structural import hazards
 from codeconvoy.workers.merge.structural.claims import check_claims
@@ -37,7 +38,6 @@ from codeconvoy.workers.merge.structural.syntax import (
     is_reformatted,
     split,
 )
-from codeconvoy.workers.merge.text_merge import merge_text
 
 MAX_DEPTH = 100
 MAX_NODES = 2_000

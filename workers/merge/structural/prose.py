@@ -6,7 +6,8 @@ from dataclasses import replace
 from itertools import pairwise, permutations, takewhile
 
 from codeconvoy.schemas.merge_rules import MergeRule
-from codeconvoy.workers.merge.changelogs import starts_release
+from codeconvoy.workers.merge.languages.changelogs import starts_release
+from codeconvoy.workers.merge.lines.text_merge import merge_text
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.structural.claims import check_claims
 from codeconvoy.workers.merge.structural.items import (
@@ -23,7 +24,6 @@ from codeconvoy.workers.merge.structural.layout import ListWriter
 from codeconvoy.workers.merge.structural.matching import match
 from codeconvoy.workers.merge.structural.sequences import combine
 from codeconvoy.workers.merge.structural.syntax import MAX_ITEMS
-from codeconvoy.workers.merge.text_merge import merge_text
 
 _UNIT = re.compile(
     rb"""

@@ -19,7 +19,7 @@ from codeconvoy.workers.merge.concurrent.authorship import follow_authors
 from codeconvoy.workers.merge.concurrent.fate import Fate, trace_changes
 from codeconvoy.workers.merge.concurrent.restoration import Undoing, list_undoings
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, make_notice
-from codeconvoy.workers.merge.file_history import HistoryStep, trace_files
+from codeconvoy.workers.merge.history.file_history import HistoryStep, trace_files
 from codeconvoy.workers.runtime.projection.protocol import Change, Records, SeenFile
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 

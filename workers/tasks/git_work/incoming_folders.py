@@ -16,7 +16,7 @@ from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.incoming import Differences, Lineage
 from codeconvoy.workers.git.trees import entry_at, has_folder
-from codeconvoy.workers.merge.folder_renames import SideChanges, compared_files, find_moves
+from codeconvoy.workers.merge.history.folder_renames import SideChanges, compared_files, find_moves
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, Workspaces
 from codeconvoy.workers.snapshots.folder_sizes import read_folder_sizes, touched_files
 

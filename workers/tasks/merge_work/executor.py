@@ -23,8 +23,8 @@ from codeconvoy.workers.agents.validators import DROPPED, lost_by_merge
 from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.llm.usage import total
+from codeconvoy.workers.merge.lines.partial_merge import partial_merge
 from codeconvoy.workers.merge.moved_code.trees import may_follow_moves, may_miss_moves, merge_moved_code
-from codeconvoy.workers.merge.partial_merge import partial_merge
 from codeconvoy.workers.merge.three_way import Clash, MergedFile, MergedTree, merge_by_structure, unite
 from codeconvoy.workers.runtime.projection.protocol import Change, Records, SeenFile, Snapshot
 from codeconvoy.workers.tasks.held_proposals import HeldProposals

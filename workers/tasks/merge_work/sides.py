@@ -11,7 +11,12 @@ from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.schemas.workspace.path_names import parents_of
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.merge.folder_renames import FolderMoves, SideChanges, compared_files, find_moves
+from codeconvoy.workers.merge.history.folder_renames import (
+    FolderMoves,
+    SideChanges,
+    compared_files,
+    find_moves,
+)
 from codeconvoy.workers.merge.moved_code.trees import MAX_FILES, Trees
 from codeconvoy.workers.merge.object_store import Tree
 from codeconvoy.workers.merge.three_way import MergedTree, merge_trees, needed_contents

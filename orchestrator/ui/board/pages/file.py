@@ -19,7 +19,7 @@ from codeconvoy.orchestrator.views.history.history import (
     writers_of,
 )
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.merge.regions import BINARY_PROBE
+from codeconvoy.workers.merge.lines.regions import BINARY_PROBE
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.source_code.charset import as_utf_8, is_binary
 

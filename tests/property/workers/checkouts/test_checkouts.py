@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from codeconvoy.workers.checkouts.checkout import Checkout
-from codeconvoy.workers.merge.markers import OTHERS
+from codeconvoy.workers.merge.lines.markers import OTHERS
 from tests.support.samples.git_repos import git
 from tests.support.worlds.checkout_world import CheckoutWorld, edits, move
 

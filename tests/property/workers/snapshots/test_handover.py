@@ -10,7 +10,7 @@ from random import Random
 
 import pytest
 
-from codeconvoy.workers.merge.markers import has_conflict, take_other_side, take_own_side
+from codeconvoy.workers.merge.lines.markers import has_conflict, take_other_side, take_own_side
 from tests.support.extended import rotated
 from tests.support.seeds import seeds
 from tests.support.worlds.move_world import MoveWorld

@@ -8,8 +8,8 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.agents.contract import Edits
 from codeconvoy.workers.agents.model.edit_format import EditFlaw
 from codeconvoy.workers.agents.model.region_format import content_of, read_regions
-from codeconvoy.workers.merge.partial_merge import partial_merge
-from codeconvoy.workers.merge.regions import PartialMerge
+from codeconvoy.workers.merge.lines.partial_merge import partial_merge
+from codeconvoy.workers.merge.lines.regions import PartialMerge
 from codeconvoy.workers.merge.sides import Sides
 
 BASE = b"one\ntwo\nthree\nfour\nfive\nsix\n"

@@ -4,9 +4,9 @@ from textwrap import indent
 
 import pytest
 
+from codeconvoy.workers.merge.lines.text_merge import mark_text
 from codeconvoy.workers.merge.moved_code.following import rewrite_sides
 from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.merge.text_merge import mark_text
 from tests.support.samples.moved_code import CART, MAIN, TAX, module
 
 OTHER = "def other():\n    return None\n"

@@ -4,9 +4,9 @@ import re
 
 import pytest
 
+from codeconvoy.workers.merge.lines.partial_merge import partial_merge
 from codeconvoy.workers.merge.moved_code import following, trees
 from codeconvoy.workers.merge.moved_code.import_lines import Import, add_import
-from codeconvoy.workers.merge.partial_merge import partial_merge
 from tests.support.samples.moved_code import CART, MAIN, TAX, merge_projects, module
 
 SHOP = {"shop.py": module(MAIN, CART, TAX)}

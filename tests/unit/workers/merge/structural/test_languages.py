@@ -7,7 +7,7 @@ from codeconvoy.workers.merge.languages import detect_language
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.structural.files import merge_structure
 from codeconvoy.workers.merge.structural.items import Unmergeable
-from codeconvoy.workers.merge.validate import objections
+from codeconvoy.workers.merge.validation.validate import objections
 from tests.support.samples.merge_examples import examples, versions
 
 # fmt: off

@@ -10,7 +10,7 @@ from pygit2.enums import DiffOption
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.workspace.landing import Changed
-from codeconvoy.workers.merge.line_diff import hunks
+from codeconvoy.workers.merge.lines.line_diff import hunks
 from codeconvoy.workers.merge.object_store import Tree, object_store
 
 _NO_CHANGE = -1

@@ -6,10 +6,10 @@ not compile.
 
 import re
 
-from codeconvoy.workers.merge.code_names import read_names, read_uses
-from codeconvoy.workers.merge.duplicate_names import MAX_BYTES
 from codeconvoy.workers.merge.languages import load_syntax
 from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.merge.validation.code_names import read_names, read_uses
+from codeconvoy.workers.merge.validation.duplicate_names import MAX_BYTES
 
 _OUTERMOST = re.compile(r"(?:(?:type|use|macro|namespace) )?([\w$]+)(?:#.*)?")
 """Matches the label of a top-level name."""

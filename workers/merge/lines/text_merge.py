@@ -9,7 +9,7 @@ from tempfile import TemporaryDirectory
 from typing import Literal, NamedTuple
 
 from codeconvoy.schemas.errors import GitUnavailable
-from codeconvoy.workers.merge.lock_files import REGENERATE, is_lock_file
+from codeconvoy.workers.merge.languages.lock_files import REGENERATE, is_lock_file
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.workers.merge.own_lines import Revision, has_same_lines
+from codeconvoy.workers.merge.validation.own_lines import Revision, has_same_lines
 
 
 def revision(text):

@@ -16,7 +16,7 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.schemas.workspace.path_names import parents_of
-from codeconvoy.workers.merge.file_history import find_renames
+from codeconvoy.workers.merge.history.file_history import find_renames
 from codeconvoy.workers.merge.object_store import Tree
 
 MAX_COMPARED = 1_000

@@ -5,7 +5,7 @@ import tomllib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 
-from codeconvoy.workers.merge.duplicate_names import Name
+from codeconvoy.workers.merge.validation.duplicate_names import Name
 
 _IDENTITY = ("id", "name")
 """Keys that name an entry of a list."""
@@ -57,7 +57,7 @@ def _identity(entry: object) -> str:
 
 def _names_of_commented(content: bytes) -> Iterator[Name]:
     """Read the keys of JSON with comments or trailing commas, by parsing it as a JavaScript expression."""
-    from codeconvoy.workers.merge import code_names
+    from codeconvoy.workers.merge.validation import code_names
 
     return code_names.read_names("tsx", b"(" + content.removeprefix(b"\xef\xbb\xbf") + b"\n)")
 

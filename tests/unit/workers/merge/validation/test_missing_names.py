@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.merge.validate import objections
+from codeconvoy.workers.merge.validation.validate import objections
 
 
 def refusal(path: str, given: str, use: str, new: str) -> str:

@@ -86,4 +86,4 @@ def _reader(path: str) -> Read | None:
         module = "markdown_names"
     else:
         return None
-    return partial(import_module(f"codeconvoy.workers.merge.{module}").read_names, language)
+    return partial(import_module(f"codeconvoy.workers.merge.validation.{module}").read_names, language)

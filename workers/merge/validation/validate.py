@@ -13,11 +13,11 @@ from pathlib import PurePosixPath
 from types import MappingProxyType
 
 from codeconvoy.schemas.errors import NotStarted
-from codeconvoy.workers.merge.changelogs import find_slipped_entry, lists_releases
-from codeconvoy.workers.merge.duplicate_names import doubled_names
 from codeconvoy.workers.merge.languages import detect_language, is_data
-from codeconvoy.workers.merge.markers import new_marker
+from codeconvoy.workers.merge.languages.changelogs import find_slipped_entry, lists_releases
+from codeconvoy.workers.merge.lines.markers import new_marker
 from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.merge.validation.duplicate_names import doubled_names
 from codeconvoy.workers.run_program import ProgramTimeout
 from codeconvoy.workers.run_ruff import CHECK_INPUT, run_ruff
 from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
@@ -62,7 +62,7 @@ def objections(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
         return contradictions
     language = detect_language(path)
     if language not in ("", "python") and not is_data(language):  # Python has ruff
-        from codeconvoy.workers.merge.missing_names import missing_names
+        from codeconvoy.workers.merge.validation.missing_names import missing_names
 
         if missing := missing_names(language, merged, sides):
             return tuple(f"one side removes {name}, and the other uses it" for name in missing)

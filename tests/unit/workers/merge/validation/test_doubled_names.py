@@ -2,8 +2,8 @@
 
 import pytest
 
-from codeconvoy.workers.merge.duplicate_names import names_in
 from codeconvoy.workers.merge.standalone import MergeResult, merge_files
+from codeconvoy.workers.merge.validation.duplicate_names import names_in
 
 FILES = {
     "a.py": "import os\n\nHOST = 1\n\n\nclass Box:\n    a = 1\n{one}\n    b = 2\n\n    c = 3\n{two}\n",

@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.workers.merge.losses import find_loss
+from codeconvoy.workers.merge.validation.losses import find_loss
 
 PAGE = "# Tool\n\nText.\n"
 INSTALL = "\n## Install\n\npip install tool\n\nThen run it.\n"

@@ -7,9 +7,9 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 
-from codeconvoy.workers.merge.duplicate_names import names_in
-from codeconvoy.workers.merge.line_diff import hunks
-from codeconvoy.workers.merge.regions import BINARY_PROBE, is_binary_to_git
+from codeconvoy.workers.merge.lines.line_diff import hunks
+from codeconvoy.workers.merge.lines.regions import BINARY_PROBE, is_binary_to_git
+from codeconvoy.workers.merge.validation.duplicate_names import names_in
 from codeconvoy.workers.source_code.charset import as_utf_8, is_binary
 
 MAX_LEXED_BYTES = 256 * 1024

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from codeconvoy.schemas.errors import NotStarted
-from codeconvoy.workers.merge import validate
 from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.merge.validate import MAX_YAML_BYTES
+from codeconvoy.workers.merge.validation import validate
+from codeconvoy.workers.merge.validation.validate import MAX_YAML_BYTES
 
 GOOD = b"import os\n\n\ndef f() -> str:\n    return os.sep\n"
 MERGED = GOOD + b"# merged\n"

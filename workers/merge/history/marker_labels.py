@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 
 from codeconvoy.schemas.proposals import BRANCH_CHANGE
-from codeconvoy.workers.merge.file_history import History, find_writers
-from codeconvoy.workers.merge.markers import name_other_sides, take_other_side
+from codeconvoy.workers.merge.history.file_history import History, find_writers
+from codeconvoy.workers.merge.lines.markers import name_other_sides, take_other_side
 
 
 def label_conflicts(

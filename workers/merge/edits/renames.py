@@ -5,8 +5,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence, Set
 from itertools import pairwise
 
-from codeconvoy.workers.merge.concurrent.balance import Balance
 from codeconvoy.workers.merge.concurrent.work import TextChange
+from codeconvoy.workers.merge.edits.balance import Balance
 
 _NAME = re.compile(rb"((?<![\w\x80-\xff])[A-Za-z_\x80-\xff][\w\x80-\xff]*)")
 MIN_RENAMED_LINES = 3

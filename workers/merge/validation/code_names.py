@@ -9,11 +9,11 @@ from collections.abc import Collection, Iterator
 
 from tree_sitter import Node
 
-from codeconvoy.workers.merge.duplicate_names import Name
 from codeconvoy.workers.merge.languages import load_syntax
 from codeconvoy.workers.merge.languages.labels import SOURCE
 from codeconvoy.workers.merge.languages.parsing import parse
 from codeconvoy.workers.merge.languages.table import Syntax, types
+from codeconvoy.workers.merge.validation.duplicate_names import Name
 
 _CONDITIONAL = re.compile(rb"^(?:\xef\xbb\xbf)?[ \t]*#[ \t]*(if|el|endif|undef).*", re.MULTILINE)
 _NAMES = types("identifier type_identifier package_identifier shorthand_property_identifier name")

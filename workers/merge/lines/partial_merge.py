@@ -1,9 +1,9 @@
 """git's merge of two sides of a file as far as it goes: what git can't merge becomes regions."""
 
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.workers.merge.regions import PartialMerge, Region, is_binary_to_git, lines
+from codeconvoy.workers.merge.lines.regions import PartialMerge, Region, is_binary_to_git, lines
+from codeconvoy.workers.merge.lines.text_merge import mark_text
 from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.merge.text_merge import mark_text
 
 MAX_REGIONS = 20
 MAX_REGION_BYTES = 64 * 1024

@@ -6,8 +6,8 @@ from typing import Any
 
 from markdown_it import MarkdownIt
 
-from codeconvoy.workers.merge.data_names import read_names as read_data
-from codeconvoy.workers.merge.duplicate_names import Name
+from codeconvoy.workers.merge.validation.data_names import read_names as read_data
+from codeconvoy.workers.merge.validation.duplicate_names import Name
 
 _FRONT_MATTER = re.compile(rb"\A---[ \t]*\r?\n(.*?)^---[ \t]*(?:\r?\n|\Z)", re.DOTALL | re.MULTILINE)
 _FOOTNOTE = re.compile(r"^\[(\^[^\]\s]+)\]:", re.MULTILINE)

@@ -9,8 +9,8 @@ from hypothesis import HealthCheck, assume, given, reject, settings
 from hypothesis import strategies as st
 
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.workers.merge.partial_merge import partial_merge
-from codeconvoy.workers.merge.regions import PartialMerge, lines
+from codeconvoy.workers.merge.lines.partial_merge import partial_merge
+from codeconvoy.workers.merge.lines.regions import PartialMerge, lines
 from codeconvoy.workers.merge.sides import Sides
 
 LINES = [b"a\n", b"b\n", b"c\r\n", b"\n", b"\xff\n", b"=======\n", b"<<<<<<< x\n", b" a\n", b"!\n"]

@@ -9,8 +9,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Set
 from itertools import pairwise
 
-from codeconvoy.workers.merge.line_diff import LineSpans
-from codeconvoy.workers.merge.moved_code.lines import (
+from codeconvoy.workers.merge.lines.kinds import (
     Lines,
     diff_lines,
     has_word,
@@ -18,6 +17,7 @@ from codeconvoy.workers.merge.moved_code.lines import (
     is_blank,
     is_similar,
 )
+from codeconvoy.workers.merge.lines.line_diff import LineSpans
 
 MIN_LINES = 2
 """The fewest lines with words in a block. A single line is often equal by chance."""

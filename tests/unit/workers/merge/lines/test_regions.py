@@ -3,8 +3,8 @@
 import pytest
 
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.workers.merge.partial_merge import MAX_REGION_BYTES, MAX_REGIONS, partial_merge
-from codeconvoy.workers.merge.regions import PartialMerge, Region
+from codeconvoy.workers.merge.lines.partial_merge import MAX_REGION_BYTES, MAX_REGIONS, partial_merge
+from codeconvoy.workers.merge.lines.regions import PartialMerge, Region
 from codeconvoy.workers.merge.sides import Sides
 
 BASE = b"one\ntwo\nthree\nfour\nfive\nsix\nseven\neight\nnine\n"

@@ -4,8 +4,8 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from codeconvoy.workers.merge.line_diff import hunks
-from codeconvoy.workers.merge.regions import is_binary_to_git
+from codeconvoy.workers.merge.lines.line_diff import hunks
+from codeconvoy.workers.merge.lines.regions import is_binary_to_git
 
 
 class Revision(NamedTuple):

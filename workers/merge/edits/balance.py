@@ -11,8 +11,8 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from codeconvoy.workers.merge.concurrent.work import TextChange
-from codeconvoy.workers.merge.file_history import split_lines
-from codeconvoy.workers.merge.moved_code.lines import indentation
+from codeconvoy.workers.merge.history.file_history import split_lines
+from codeconvoy.workers.merge.lines.kinds import indentation
 
 _WORD = re.compile(rb"[\w\x80-\xff]")
 _TWO_WORDS = re.compile(rb"\w\W+\w")

@@ -6,7 +6,7 @@ from difflib import SequenceMatcher
 
 from pygit2.enums import DiffOption
 
-from codeconvoy.workers.merge.line_diff import LineSpans, hunks
+from codeconvoy.workers.merge.lines.line_diff import LineSpans, hunks
 
 Lines = Sequence[bytes]
 WORD = re.compile(rb"[\w\x80-\xff]{2,}")

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Set
 from typing import NamedTuple
 
-from codeconvoy.workers.merge.moved_code.blocks import (
+from codeconvoy.workers.merge.edits.blocks import (
     MAX_GAP,
     Anchors,
     find_anchors,
@@ -16,7 +16,7 @@ from codeconvoy.workers.merge.moved_code.blocks import (
     index_added_lines,
     index_lines,
 )
-from codeconvoy.workers.merge.moved_code.lines import Lines, diff_lines, has_word, is_blank
+from codeconvoy.workers.merge.lines.kinds import Lines, diff_lines, has_word, is_blank
 
 Files = Mapping[str, Lines]
 """One version of the text files, by path."""

@@ -1,0 +1,1 @@
+"""Follows files, folders and lines through the changes that have landed."""

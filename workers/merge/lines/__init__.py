@@ -1,0 +1,1 @@
+"""Splits, classifies, compares and merges lines of text, without parsing them."""

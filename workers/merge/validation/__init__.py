@@ -1,0 +1,1 @@
+"""Judges the result of a merge: its syntax, doubled or missing names, and the lines that it has lost."""

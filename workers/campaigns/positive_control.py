@@ -30,7 +30,7 @@ from codeconvoy.workers.campaigns.early_stops import (
     with_appended,
 )
 from codeconvoy.workers.merge.languages import detect_language
-from codeconvoy.workers.merge.validation.duplicate_names import MARKDOWN
+from codeconvoy.workers.merge.languages.documents import MARKDOWN
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 MAX_PLANTED = 100

@@ -1,6 +1,23 @@
-"""Merges files by lines and on syntax trees, and checks the results.
+"""Combines the edits of agents that worked at the same time. Nothing here reads a log or writes a checkout.
 
-`three_way` merges whole trees, and `standalone` one file. `structural` resolves conflicts that git leaves,
-`moved_code` carries edits to where their code has moved, and `validate` looks for flaws in the result.
-`losses` and `concurrent` find work that an agent has dropped.
+Suppose that agent A moves `class Cart` from shop.py to cart.py and lands first, while B changes a rate in it.
+`workers.tasks.merge_work` then merges B's proposal with the newest snapshot:
+
+1. `three_way` runs git's merge of the three trees. Here shop.py conflicts.
+2. `structural` tries rules on the syntax trees of a conflicting file, as for two added imports. None fits.
+3. `moved_code` repeats A's move in B's version, and merges again. The new rate arrives in cart.py.
+4. `validation` rejects a merged file that does not parse, defines a name twice, or lacks one.
+
+The rules of step 3, and most of step 2, apply only if the job's check will run on the result. If a conflict
+remains, `workers.snapshots.update` puts A's work into B's checkout, with markers, and B resolves it.
+
+5. B may now write cart.py from memory, and drop a line of A's without any conflict. `concurrent` finds that,
+   and merges the line back or asks B. Its `__init__.py` has the cases.
+
+`standalone` runs steps 1, 2 and 4 on one file, for `convoy merge`. All steps share the lower parts:
+
+    edits       what an edit has done: moved blocks, renames, added and removed lines
+    history     files, folders and lines through the changes that have landed
+    lines       kinds of lines, diffs, git's merge of one text, conflict markers
+    languages   kinds of files: their language and its table, documents, changelogs, lock files
 """

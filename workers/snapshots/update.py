@@ -10,8 +10,8 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.git.rebase.operation import MergeTerms, NetChange, put_on_base
-from codeconvoy.workers.merge.history.file_history import split_lines
 from codeconvoy.workers.merge.history.folder_renames import FolderMoves, SideChanges, find_moves
+from codeconvoy.workers.merge.lines.kinds import split_lines
 from codeconvoy.workers.merge.lines.markers import (
     OTHERS,
     YOURS,

@@ -24,8 +24,8 @@ from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherCh
 from codeconvoy.workers.coding.wording.shared_places import MergedText, is_secondary, quote_places
 from codeconvoy.workers.coding.wording.stranded_edits import stranded_message
 from codeconvoy.workers.git.commit_text import purpose_of
-from codeconvoy.workers.merge.edits.balance import strip_lines
 from codeconvoy.workers.merge.history.marker_labels import label_conflicts
+from codeconvoy.workers.merge.lines.kinds import strip_lines
 from codeconvoy.workers.merge.lines.markers import conflicts_by_line, has_conflict, original_of, take_own_side
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree

@@ -14,8 +14,7 @@ from codeconvoy.schemas.events import Consistency, Mode
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.workers.coding.wording.shared_places import is_secondary
 from codeconvoy.workers.coding.wording.sync_offer import Offer, OfferReason
-from codeconvoy.workers.merge.concurrent.work import TextChange
-from codeconvoy.workers.merge.edits.balance import Balance
+from codeconvoy.workers.merge.edits.balance import Balance, TextChange
 from codeconvoy.workers.merge.languages import detect_language, is_data
 from codeconvoy.workers.merge.languages.functions import list_functions
 from codeconvoy.workers.merge.moved_code.trees import may_follow_moves

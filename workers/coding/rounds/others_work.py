@@ -24,8 +24,8 @@ from codeconvoy.workers.git.commit_text import subject_from
 from codeconvoy.workers.merge.concurrent.fate import Fate, trace_changes
 from codeconvoy.workers.merge.concurrent.restoration import Undoing, list_undoings, restore
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, make_notice
-from codeconvoy.workers.merge.edits.balance import strip_lines
 from codeconvoy.workers.merge.history.file_history import HistoryStep
+from codeconvoy.workers.merge.lines.kinds import strip_lines
 from codeconvoy.workers.merge.lines.markers import drop_settled, has_conflict, original_of
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.task_records import task_ids

@@ -10,10 +10,11 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from codeconvoy.workers.coding.wording.messages import listed
-from codeconvoy.workers.merge.history.file_history import split_lines
-from codeconvoy.workers.merge.languages.changelogs import DOCUMENTS, is_changelog
+from codeconvoy.workers.merge.languages.changelogs import is_changelog
+from codeconvoy.workers.merge.languages.documents import DOCUMENTS
 from codeconvoy.workers.merge.languages.functions import list_functions
-from codeconvoy.workers.merge.lines.kinds import diff_lines
+from codeconvoy.workers.merge.lines.kinds import split_lines
+from codeconvoy.workers.merge.lines.line_diff import diff_lines
 from codeconvoy.workers.merge.lines.markers import conflicts_by_line, take_own_side
 from codeconvoy.workers.merge.lines.regions import is_binary_to_git
 from codeconvoy.workers.weakening.source_tests import belongs_to_tests

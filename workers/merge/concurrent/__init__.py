@@ -9,7 +9,7 @@ Suppose that a change adds `fee += self.tax` to a method in shop.py. `fate.trace
     if the agent                                    the change is    see
     edits another method                            kept
     moves the class to cart.py, with that line      adapted          `places`
-    renames `tax` everywhere, also in that line     adapted          `renames`
+    renames `tax` everywhere, also in that line     adapted          `edits.renames`
     writes `fee += self.tax + self.tip` instead     doubtful         `evidence`
     moves or rewrites the class without that line   gone             `remains`
 

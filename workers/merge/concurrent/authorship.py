@@ -12,8 +12,8 @@ from typing import NamedTuple
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork
-from codeconvoy.workers.merge.edits.balance import find_distinctive_lines
 from codeconvoy.workers.merge.history.file_history import FileVersion, History
+from codeconvoy.workers.merge.lines.kinds import find_distinctive_lines
 from codeconvoy.workers.merge.lines.text_merge import merge_text
 from codeconvoy.workers.merge.moved_code.following import rewrite_sides
 from codeconvoy.workers.merge.sides import Sides

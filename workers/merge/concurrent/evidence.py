@@ -16,26 +16,25 @@ from dataclasses import dataclass
 from functools import cached_property, partial
 from itertools import pairwise
 
-from codeconvoy.workers.merge.concurrent.work import TextChange
-from codeconvoy.workers.merge.edits.balance import (
-    Balance,
-    Pair,
+from codeconvoy.workers.merge.edits.balance import Balance, Pair, TextChange, list_pairs_around
+from codeconvoy.workers.merge.history.file_history import count_changed_lines
+from codeconvoy.workers.merge.languages.documents import is_document
+from codeconvoy.workers.merge.languages.lock_files import is_lock_file
+from codeconvoy.workers.merge.lines.kinds import (
     has_word,
+    indentation,
     is_distinctive,
-    list_pairs_around,
+    is_import,
+    split_lines,
     strip_lines,
 )
-from codeconvoy.workers.merge.history.file_history import count_changed_lines, split_lines
-from codeconvoy.workers.merge.languages.lock_files import is_lock_file
-from codeconvoy.workers.merge.lines.kinds import diff_lines, indentation
+from codeconvoy.workers.merge.lines.line_diff import diff_lines
 from codeconvoy.workers.merge.validation.losses import is_like
 
 _TOKEN = re.compile(rb"[\w\x80-\xff]+|\S")
 _DIGEST = rb"\b(?=[0-9a-f]*\d)[0-9a-f]{7,}\b|\b(?=[A-Za-z+/]*\d)[A-Za-z0-9+/]{32,}=*"
 _VALUE = re.compile(_DIGEST + rb"|\b\d[\dTZ]*\b")
 _GENERATED = re.compile(rb"@generated|auto-?generated|generated (?:by|from|file)|do not edit", re.IGNORECASE)
-_IMPORT = re.compile(rb"(?:import|from|use|using|#include|\} from) |(?:type )?\w+,$")
-_PROSE_SUFFIXES = (".md", ".markdown", ".mdx", ".rst", ".adoc")
 _HEADING = re.compile(rb"^(?:[#=]+ .*|.+\n([-=~^])\1{2,}\r?)\n", re.MULTILINE)
 _HEADER_BYTES = 500
 _MAX_COMPARISONS = 100_000
@@ -143,7 +142,7 @@ class LineEvidence:
 
         That happens if the user drops the goal that wrote the first entry of a changelog.
         """
-        if not self.change.path.lower().endswith(_PROSE_SUFFIXES) or self.theirs.added:
+        if not is_document(self.change.path) or self.theirs.added:
             return False
         headings = {line for found in _HEADING.finditer(self.change.before) for line in strip_lines(found[0])}
         removed = self.theirs.removed.keys()
@@ -191,7 +190,7 @@ class LineEvidence:
 
     def _is_inherited(self, line: int) -> bool:
         text = self.lines[line].strip()
-        serves_move = _IMPORT.match(text) is not None and self._is_mostly_carried
+        serves_move = is_import(text) and self._is_mostly_carried
         return (text in self.carried or serves_move) and self.builds_on_change
 
     @cached_property

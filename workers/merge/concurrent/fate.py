@@ -1,7 +1,7 @@
 """Decides what became of each concurrent change. The notice, the summary and the audit all rely on this."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence, Set
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from enum import Enum, auto
 from functools import cached_property
 from itertools import pairwise
@@ -16,11 +16,11 @@ from codeconvoy.workers.merge.concurrent.remains import (
     is_only_edited,
     is_removal_undone,
 )
-from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, TextChange
-from codeconvoy.workers.merge.edits.balance import Balance, strip_lines
+from codeconvoy.workers.merge.concurrent.work import ConcurrentWork
+from codeconvoy.workers.merge.edits.balance import Balance, TextChange
 from codeconvoy.workers.merge.edits.renames import (
     Renames,
-    choose_renames,
+    count_names,
     find_renamed_names,
     rename,
     rename_change,
@@ -31,9 +31,9 @@ from codeconvoy.workers.merge.history.file_history import (
     blame_lines,
     find_lacking,
     find_replaced_lines,
-    split_lines,
 )
-from codeconvoy.workers.merge.lines.kinds import diff_lines
+from codeconvoy.workers.merge.lines.kinds import split_lines, strip_lines
+from codeconvoy.workers.merge.lines.line_diff import diff_lines
 
 
 class Fate(Enum):
@@ -119,6 +119,35 @@ def _weigh(evidence: LineEvidence, everywhere: Balance, own_sides: Set[bytes]) -
     return Fate.DOUBTFUL
 
 
+def _choose_renames(
+    own: Renames, theirs: Renames, texts: Sequence[bytes], edited: Iterable[bytes]
+) -> Renames:
+    """Return the renames that can be left out of a comparison, because that hides no undoing.
+
+    Args:
+        own: the agent's renames.
+        theirs: the renames of the other changes.
+        texts: the versions of a file, the oldest first.
+        edited: the agent's version of that file, and the lines that it has moved out of it.
+    """
+    if not (own or theirs):
+        return {}
+    versions = [count_names([text]) for text in texts]
+    mine = count_names(edited)
+
+    def was_exchanged(old: bytes, new: bytes) -> bool:
+        growths = (
+            (after[old] - before[old], after[new] - before[new]) for before, after in pairwise(versions)
+        )
+        return any(min(growth) < 0 < max(growth) for growth in growths)
+
+    def is_adopted(old: bytes, new: bytes) -> bool:
+        return mine[old] <= versions[-1][old] and mine[new] > versions[0][new]
+
+    adopted = {old: new for old, new in theirs.items() if is_adopted(old, new)}
+    return adopted | {old: new for old, new in own.items() if not was_exchanged(old, new)}
+
+
 class _Tracer:
     def __init__(self, work: ConcurrentWork) -> None:
         self._work = work
@@ -173,7 +202,7 @@ class _Tracer:
         texts = [self._work.read(history[index].entry) for index in indices]
         rewritten = find_lacking(texts, own.after)
         edited_texts = [own.after, *Balance(targets).added.elements()]
-        renames = choose_renames(self._renames, self._their_renames, texts, edited_texts)
+        renames = _choose_renames(self._renames, self._their_renames, texts, edited_texts)
         texts = [rename(text, renames) for text in texts]
         own = rename_change(own, renames)
         targets = [rename_change(target, renames) for target in targets]

@@ -1,25 +1,14 @@
 """Finds the files into which an agent has moved the code of another one."""
 
-import re
 from collections.abc import Set
 from posixpath import splitext
 
-from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, TextChange
-from codeconvoy.workers.merge.edits.balance import (
-    Balance,
-    find_distinctive_lines,
-    has_word,
-    is_distinctive,
-    strip_lines,
-)
-from codeconvoy.workers.merge.edits.blocks import MIN_LINES
+from codeconvoy.workers.merge.concurrent.work import ConcurrentWork
+from codeconvoy.workers.merge.edits.balance import Balance, TextChange
+from codeconvoy.workers.merge.edits.moves import drop_backups, may_have_moved
 from codeconvoy.workers.merge.edits.renames import Renames, rename, rename_change
+from codeconvoy.workers.merge.lines.kinds import find_distinctive_lines, has_word, strip_lines
 from codeconvoy.workers.merge.lines.markers import original_of
-
-_PREAMBLE = re.compile(
-    rb"""(?:import|from|use|using|require|package)\b|#|//|/?\*|\} from |["'][^"']*["'],?$"""
-)
-"""Matches lines that many files share, although no code has moved between them."""
 
 
 class Places:
@@ -33,10 +22,7 @@ class Places:
         self._arrivals = {path: set(Balance([edit]).added) for path, edit in self._renamed.items()}
 
     def find_targets(self, edited: TextChange, oldest: bytes) -> list[TextChange]:
-        """Return the agent's edits of the files to which code has moved from an edited one.
-
-        A backup is no such file: most lines of the `oldest` version are both in it and in another file.
-        """
+        """Return the agent's edits of the files to which code has moved from an edited one."""
         edited = self._rename(edited)
         stayed = set(strip_lines(edited.after))
         left = set(filter(has_word, strip_lines(edited.before))) - stayed
@@ -44,15 +30,10 @@ class Places:
         candidates = {
             path: lines
             for path, lines in self._arrivals.items()
-            if path != edited.path and _has_received(lines, left) and not self._gets_back(path, lines & left)
+            if path != edited.path and may_have_moved(left, lines) and not self._gets_back(path, lines & left)
             if splitext(path)[1] == splitext(edited.path)[1] or lines & left & older
         }
-        for path in sorted(candidates, key=lambda path: -len(candidates[path] & older)):
-            lines = candidates.pop(path)
-            doubled = lines & older & stayed.union(*candidates.values())
-            if 2 * len(doubled) <= len(older):
-                candidates[path] = lines
-        return [self._edits[path] for path in sorted(candidates)]
+        return [self._edits[path] for path in drop_backups(candidates, older, stayed)]
 
     def _gets_back(self, path: str, lines: Set[bytes]) -> bool:
         """Return whether a file has had some of these lines before. It is then restored from a copy."""
@@ -63,10 +44,3 @@ class Places:
 
     def _rename(self, change: TextChange) -> TextChange:
         return rename_change(change, self._renames)
-
-
-def _has_received(added: Set[bytes], left: Set[bytes]) -> bool:
-    """Return whether a file's new lines come from another. One line may be equal by chance."""
-    if len(left) == 1:
-        return all(line in added and is_distinctive(line) and not _PREAMBLE.match(line) for line in left)
-    return len(added & left) >= MIN_LINES

@@ -9,8 +9,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Set
 
 from codeconvoy.workers.merge.concurrent.evidence import LineEvidence, mask_values
-from codeconvoy.workers.merge.concurrent.work import TextChange
-from codeconvoy.workers.merge.edits.balance import Balance, has_word
+from codeconvoy.workers.merge.edits.balance import Balance, TextChange
+from codeconvoy.workers.merge.lines.kinds import has_word
 from codeconvoy.workers.merge.validation.losses import without_comments
 
 _WORD = re.compile(rb"[\w\x80-\xff]+|[-+*/%<>=!&|^~?@]+")

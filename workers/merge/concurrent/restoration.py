@@ -17,7 +17,7 @@ from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.merge.concurrent import whole_files
 from codeconvoy.workers.merge.concurrent.fate import Fate, Trace, trace_changes
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork
-from codeconvoy.workers.merge.edits.balance import Balance, find_distinctive_lines
+from codeconvoy.workers.merge.edits.balance import Balance
 from codeconvoy.workers.merge.history.file_history import (
     FileVersion,
     History,
@@ -25,7 +25,7 @@ from codeconvoy.workers.merge.history.file_history import (
     find_renames,
     only_repeats,
 )
-from codeconvoy.workers.merge.lines.kinds import WORD
+from codeconvoy.workers.merge.lines.kinds import LONG_WORD, find_distinctive_lines
 from codeconvoy.workers.merge.lines.text_merge import merge_union
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.standalone import merge_files
@@ -256,8 +256,8 @@ class _Restorer:
 
     def _is_requested(self, before: Entry | None, after: Entry | None) -> bool:
         """Return whether the user's message has a word that a change has brought to its file."""
-        old, new = (set(WORD.findall(self._read(entry))) for entry in (before, after))
-        return not (new - old).isdisjoint(WORD.findall(self._work.requests.encode()))
+        old, new = (set(LONG_WORD.findall(self._read(entry))) for entry in (before, after))
+        return not (new - old).isdisjoint(LONG_WORD.findall(self._work.requests.encode()))
 
     @cached_property
     def _added(self) -> set[bytes]:

@@ -5,8 +5,8 @@ from itertools import pairwise
 
 from codeconvoy.schemas.events import Entry
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork
-from codeconvoy.workers.merge.edits.balance import has_word, strip_lines
 from codeconvoy.workers.merge.history.file_history import FileVersion, History
+from codeconvoy.workers.merge.lines.kinds import has_word, strip_lines
 
 
 def find_undone_versions(work: ConcurrentWork, history: History, edited: FileVersion) -> set[int]:

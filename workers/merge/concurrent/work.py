@@ -2,21 +2,13 @@
 
 from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
-from typing import NamedTuple
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.proposals import Notice
 from codeconvoy.schemas.workspace.landing import Changed
+from codeconvoy.workers.merge.edits.balance import TextChange
 from codeconvoy.workers.merge.history.file_history import FileVersion, History, find_renames
 from codeconvoy.workers.merge.lines.regions import is_binary_to_git
-
-
-class TextChange(NamedTuple):
-    """One file before and after a change. An absent file is an empty text."""
-
-    path: str
-    before: bytes
-    after: bytes
 
 
 def make_notice(version: FileVersion) -> Notice:

@@ -4,18 +4,20 @@ Lines alone would hide too much, since `return None` may go in one function and 
 is also counted together with the next one.
 """
 
-import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from codeconvoy.workers.merge.concurrent.work import TextChange
-from codeconvoy.workers.merge.history.file_history import split_lines
-from codeconvoy.workers.merge.lines.kinds import indentation
+from codeconvoy.workers.merge.lines.kinds import has_word, indentation, split_lines, strip_lines
 
-_WORD = re.compile(rb"[\w\x80-\xff]")
-_TWO_WORDS = re.compile(rb"\w\W+\w")
+
+class TextChange(NamedTuple):
+    """One file before and after a change. An absent file is an empty text."""
+
+    path: str
+    before: bytes
+    after: bytes
 
 
 class Pair(NamedTuple):
@@ -42,11 +44,6 @@ class Balance:
         self.removed = -self.lines
 
 
-def strip_lines(text: bytes) -> list[bytes]:
-    """Return the lines that are not blank, without their indentation."""
-    return [stripped for line in text.split(b"\n") if (stripped := line.strip())]
-
-
 def list_pairs(lines: Sequence[bytes]) -> list[Pair]:
     """Return the pairs of lines that are more than brackets."""
     return [
@@ -65,16 +62,3 @@ def list_pairs_around(lines: Sequence[bytes], span: range) -> list[Pair]:
     while end < len(lines) and lines[end].isspace():
         end += 1
     return list_pairs(lines[start : end + 1])
-
-
-def has_word(line: bytes) -> bool:
-    return _WORD.search(line) is not None
-
-
-def is_distinctive(line: bytes) -> bool:
-    """Return whether two authors are unlikely to write a line alike."""
-    return _TWO_WORDS.search(line) is not None
-
-
-def find_distinctive_lines(text: bytes) -> set[bytes]:
-    return set(filter(is_distinctive, strip_lines(text)))

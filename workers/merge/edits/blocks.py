@@ -9,15 +9,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Set
 from itertools import pairwise
 
-from codeconvoy.workers.merge.lines.kinds import (
-    Lines,
-    diff_lines,
-    has_word,
-    indentation,
-    is_blank,
-    is_similar,
-)
-from codeconvoy.workers.merge.lines.line_diff import LineSpans
+from codeconvoy.workers.merge.lines.kinds import Lines, has_long_word, indentation, is_blank, is_similar
+from codeconvoy.workers.merge.lines.line_diff import LineSpans, diff_lines
 
 MIN_LINES = 2
 """The fewest lines with words in a block. A single line is often equal by chance."""
@@ -32,7 +25,7 @@ def index_lines(lines: Lines, numbers: Iterable[int]) -> dict[bytes, int]:
     """Return the numbers of the lines that occur once among the given ones, by their stripped text."""
     texts = {number: lines[number].strip() for number in numbers}
     counts = Counter(texts.values())
-    return {text: number for number, text in texts.items() if counts[text] == 1 and has_word(text)}
+    return {text: number for number, text in texts.items() if counts[text] == 1 and has_long_word(text)}
 
 
 def index_added_lines(before: Lines, after: Lines) -> dict[bytes, int]:
@@ -58,7 +51,7 @@ def grow_blocks(
             )
         else:
             blocks.append(run)
-    return [block for block in blocks if sum(1 for at in block.old if has_word(old[at])) >= MIN_LINES]
+    return [block for block in blocks if sum(1 for at in block.old if has_long_word(old[at])) >= MIN_LINES]
 
 
 class _Growth:

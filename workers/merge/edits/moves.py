@@ -1,6 +1,10 @@
-"""Finds the blocks that one side has moved: they have left their place, and have exactly one new place.
+"""Decides whether code has moved, at two levels of certainty.
 
-An edit that followed a copy or a backup would be missing from the code that runs.
+A merge must be sure, since an edit that followed a copy would be missing from the code that runs. For
+`find_moved_blocks`, a block has left its place, and has exactly one new place without a backup's name.
+
+The search for lost work only needs a suspicion, since it goes on to compare the lines. For `may_have_moved`,
+it is enough that lines leave one file and arrive in another. So only the search follows code to cart_copy.py.
 """
 
 import re
@@ -10,20 +14,20 @@ from typing import NamedTuple
 
 from codeconvoy.workers.merge.edits.blocks import (
     MAX_GAP,
+    MIN_LINES,
     Anchors,
     find_anchors,
     grow_blocks,
     index_added_lines,
     index_lines,
 )
-from codeconvoy.workers.merge.lines.kinds import Lines, diff_lines, has_word, is_blank
+from codeconvoy.workers.merge.lines.kinds import Lines, has_long_word, is_blank, is_distinctive, is_header
+from codeconvoy.workers.merge.lines.line_diff import find_removed
 
 Files = Mapping[str, Lines]
 """One version of the text files, by path."""
 
 _BACKUP = re.compile(r"~|[._ -](?:bak|backup|old|orig|original|copy)(?:\.\w+)?$")
-HEADER = re.compile(rb"""(?:import|from|use|using|require|package)\b|[#}"']|/[/*]| \*|\s*\w+,\s*$""")
-"""Matches imports and opening comments, which each part of a split repeats."""
 _MAX_STAYING = 0.25
 """A block is a copy if a larger share of its anchors is still in the source."""
 
@@ -58,11 +62,31 @@ def find_moved_blocks(base: Files, mover: Files, sources: Iterable[str]) -> list
     )
 
 
+def may_have_moved(left: Set[bytes], added: Set[bytes]) -> bool:
+    """Return whether the stripped lines that have left a file may be among the new ones of another."""
+    if len(left) != 1:
+        return len(added & left) >= MIN_LINES
+    (line,) = left
+    # A single line may be equal by chance. Without its indentation, that of a comment can begin with `*`.
+    return line in added and is_distinctive(line) and not (is_header(line) or line.startswith(b"*"))
+
+
+def drop_backups(added: Mapping[str, Set[bytes]], older: Set[bytes], stayed: Set[bytes]) -> list[str]:
+    """Return the paths of `added`, except those that share most `older` lines with the source or another."""
+    kept = dict(added)
+    for path in sorted(added, key=lambda path: -len(added[path] & older)):
+        lines = kept.pop(path)
+        doubled = older & lines & {*stayed}.union(*kept.values())
+        if 2 * len(doubled) <= len(older):
+            kept[path] = lines
+    return sorted(kept)
+
+
 def _trace_source(
     source: str, old: Lines, mover: Files, added: Mapping[str, Mapping[bytes, int]]
 ) -> Iterator[MovedBlock]:
     unique = index_lines(old, range(len(old)))
-    removed = {number for hunk in diff_lines(old, mover.get(source, ())) for number in hunk.old}
+    removed = find_removed(old, mover.get(source, ()))
     staying = set(unique.values()) - removed
     anchors = {
         target: _without_copies(old, mover[target], found, staying)
@@ -103,13 +127,13 @@ def _find_border(lines: Lines, left_over: Set[int], start: int, step: int) -> in
     for number in range(start + step, start + step * MAX_GAP, step):
         if is_blank(lines, number):
             return number - step
-        if number not in left_over and has_word(lines[number]):
+        if number not in left_over and has_long_word(lines[number]):
             break
     return None
 
 
 def _without_copies(old: Lines, new: Lines, anchors: Anchors, staying: Set[int]) -> Anchors:
-    code = {number for number, _ in anchors if not HEADER.match(old[number])}
+    code = {number for number, _ in anchors if not is_header(old[number])}
     moved = set[int]()
     for block in grow_blocks(old, new, anchors):
         inside = code.intersection(block.old)

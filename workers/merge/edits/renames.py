@@ -3,10 +3,8 @@
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence, Set
-from itertools import pairwise
 
-from codeconvoy.workers.merge.concurrent.work import TextChange
-from codeconvoy.workers.merge.edits.balance import Balance
+from codeconvoy.workers.merge.edits.balance import Balance, TextChange
 
 _NAME = re.compile(rb"((?<![\w\x80-\xff])[A-Za-z_\x80-\xff][\w\x80-\xff]*)")
 MIN_RENAMED_LINES = 3
@@ -35,40 +33,18 @@ def find_renamed_names(changes: Sequence[TextChange], older: Set[bytes], *, is_o
         if len(set(old_names)) == len(set(new_names)):
             successors = dict(zip(dict.fromkeys(old_names), dict.fromkeys(new_names), strict=True))
             votes.update((old, successors[old]) for old in old_names)
-    before = _count_names(change.before for change in changes)
-    after = _count_names(change.after for change in changes)
+    before = count_names(change.before for change in changes)
+    after = count_names(change.after for change in changes)
     return {
         old: new
         for (old, new), lines in reversed(votes.most_common())
-        if lines >= MIN_RENAMED_LINES or (is_own and (2 * after[old] < before[old] or not before[new]))
+        if lines >= MIN_RENAMED_LINES or (is_own and (has_mostly_gone(old, before, after) or not before[new]))
     }
 
 
-def choose_renames(own: Renames, theirs: Renames, texts: Sequence[bytes], edited: Iterable[bytes]) -> Renames:
-    """Return the renames that can be left out of a comparison, because that hides no undoing.
-
-    Args:
-        own: the agent's renames.
-        theirs: the renames of the other changes.
-        texts: the versions of a file, the oldest first.
-        edited: the agent's version of that file, and the lines that it has moved out of it.
-    """
-    if not (own or theirs):
-        return {}
-    versions = [_count_names([text]) for text in texts]
-    mine = _count_names(edited)
-
-    def was_exchanged(old: bytes, new: bytes) -> bool:
-        growths = (
-            (after[old] - before[old], after[new] - before[new]) for before, after in pairwise(versions)
-        )
-        return any(min(growth) < 0 < max(growth) for growth in growths)
-
-    def is_adopted(old: bytes, new: bytes) -> bool:
-        return mine[old] <= versions[-1][old] and mine[new] > versions[0][new]
-
-    adopted = {old: new for old, new in theirs.items() if is_adopted(old, new)}
-    return adopted | {old: new for old, new in own.items() if not was_exchanged(old, new)}
+def has_mostly_gone(name: bytes, before: Counter[bytes], after: Counter[bytes]) -> bool:
+    """Return whether a name has lost most of its uses. Both versions are counted by `count_names`."""
+    return 2 * after[name] < before[name]
 
 
 def rename(text: bytes, renames: Renames) -> bytes:
@@ -92,5 +68,5 @@ def _index_by_template(lines: Iterable[bytes]) -> Mapping[bytes, list[bytes]]:
     return names
 
 
-def _count_names(texts: Iterable[bytes]) -> Counter[bytes]:
+def count_names(texts: Iterable[bytes]) -> Counter[bytes]:
     return Counter(name for text in texts for name in _NAME.findall(text))

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from io import BytesIO
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -10,6 +9,7 @@ from pygit2.enums import DiffOption
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.workspace.landing import Changed
+from codeconvoy.workers.merge.lines.kinds import split_lines
 from codeconvoy.workers.merge.lines.line_diff import hunks
 from codeconvoy.workers.merge.object_store import Tree, object_store
 
@@ -176,12 +176,6 @@ def _blame(texts: Sequence[bytes]) -> tuple[list[int], list[tuple[_Deletion, ...
                     (*(deletion for gap in deletions[gaps] for deletion in gap), _Deletion(version, old))
                 ]
     return writers, deletions
-
-
-def split_lines(text: bytes) -> list[bytes]:
-    """Return the lines as git counts them. The last one gets its newline, so that appending keeps it."""
-    terminated = text if text.endswith(b"\n") or not text else text + b"\n"
-    return BytesIO(terminated).readlines()
 
 
 def _hunks(before: bytes, after: bytes) -> Iterator[_Hunk]:

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
+from codeconvoy.workers.merge.languages.documents import is_prose
 from codeconvoy.workers.merge.sides import Sides
 
-DOCUMENTS = (".md", ".markdown", ".rst")
 _PLAIN_TEXT = re.compile(r"|\.(?:te?xt|a(?:scii)?doc|rdoc|org|pod|textile|mdx|log|old|x|\d+)", re.IGNORECASE)
 _DOCUMENT_NAME = re.compile(r"change|history|news|release|whats.?new", re.IGNORECASE)
 _NAME = re.compile(r"\b(?:change.?log|changes|history|news|release.?notes|whats.?new)\b", re.IGNORECASE)
@@ -44,7 +44,7 @@ class ChangelogRelease(NamedTuple):
 def is_changelog(path: str, text: bytes) -> bool:
     """Return whether a file is prose that lists releases. A script with the name `changelog` is not."""
     file = PurePosixPath(path)
-    if file.suffix.lower() in DOCUMENTS:
+    if is_prose(path):
         return bool(_DOCUMENT_NAME.search(file.name))
     if not _PLAIN_TEXT.fullmatch(file.suffix) or text.startswith(b"#!"):
         return False
@@ -56,7 +56,7 @@ def is_changelog(path: str, text: bytes) -> bool:
 def lists_releases(path: str, text: bytes) -> bool:
     """Return whether a file is a changelog in prose or in markup, or has one as a section."""
     file = PurePosixPath(path)
-    if file.suffix.lower() in DOCUMENTS and _SECTION.search(text):
+    if is_prose(path) and _SECTION.search(text):
         return True
     return is_changelog(path, text) or bool(file.suffix in (".html", ".xml") and _NAME.search(file.name))
 

@@ -1,22 +1,65 @@
-"""Compares lines of text without knowing their language."""
+"""Splits a text into lines, and tells their kinds apart without knowing the language."""
 
 import re
 from collections.abc import Sequence
 from difflib import SequenceMatcher
-
-from pygit2.enums import DiffOption
-
-from codeconvoy.workers.merge.lines.line_diff import LineSpans, hunks
+from io import BytesIO
 
 Lines = Sequence[bytes]
-WORD = re.compile(rb"[\w\x80-\xff]{2,}")
+LONG_WORD = re.compile(rb"[\w\x80-\xff]{2,}")
+_LETTER = re.compile(rb"[\w\x80-\xff]")
+_TWO_WORDS = re.compile(rb"\w\W+\w")
+_IMPORT = re.compile(
+    rb"""
+      (?: import | from | \}[ ]from | use | using | package | require(?:_relative|_once)? | \#include )
+      (?: \s(?!=) | \(?["'<{] )
+    | \s*(?:type[ ])?\w+,\s*$  # one name of an import that has several lines
+    """,
+    re.VERBOSE,
+)
+_OPENING = re.compile(rb"""[#}]|/[/*]| \*|"{3}|'{3}|["'][^"']*["'][,;]?\s*$""")
+"""Matches a comment, a docstring, a lone string such as `"use strict";`, and the end of a list of names."""
 _COMPARED_BYTES = 200
 _MIN_SIMILARITY = 0.7
 
 
-def diff_lines(old: Lines, new: Lines) -> list[LineSpans]:
-    """Return the hunks of an edit. The patience diff keeps similar functions apart."""
-    return hunks(b"".join(old), b"".join(new), flags=DiffOption.PATIENCE | DiffOption.INDENT_HEURISTIC)
+def split_lines(text: bytes) -> list[bytes]:
+    """Return the lines as git counts them. The last one gets its newline, so that appending keeps it."""
+    terminated = text if text.endswith(b"\n") or not text else text + b"\n"
+    return BytesIO(terminated).readlines()
+
+
+def strip_lines(text: bytes) -> list[bytes]:
+    """Return the lines that are not blank, without their indentation."""
+    return [stripped for line in text.split(b"\n") if (stripped := line.strip())]
+
+
+def has_word(line: bytes) -> bool:
+    """Return whether a line is more than brackets. The loss of `x = y` is lost work."""
+    return _LETTER.search(line) is not None
+
+
+def has_long_word(line: bytes) -> bool:
+    """Return whether a line can show where code has moved. `x = y` can't, since it may occur anywhere."""
+    return LONG_WORD.search(line) is not None
+
+
+def is_distinctive(line: bytes) -> bool:
+    """Return whether two authors are unlikely to write a line alike."""
+    return _TWO_WORDS.search(line) is not None
+
+
+def find_distinctive_lines(text: bytes) -> set[bytes]:
+    return set(filter(is_distinctive, strip_lines(text)))
+
+
+def is_import(line: bytes) -> bool:
+    return _IMPORT.match(line) is not None
+
+
+def is_header(line: bytes) -> bool:
+    """Return whether a line is an import or an opening comment, which files share although no code moved."""
+    return is_import(line) or _OPENING.match(line) is not None
 
 
 def indentation(line: bytes) -> bytes:
@@ -41,10 +84,6 @@ def widen_to_definitions(lines: Lines, span: range) -> range:
     while stop > span.stop and is_blank(lines, stop - 1):
         stop -= 1
     return range(start, stop)
-
-
-def has_word(line: bytes) -> bool:
-    return WORD.search(line) is not None
 
 
 def is_similar(one: bytes, other: bytes) -> bool:

@@ -5,6 +5,8 @@ from typing import NamedTuple
 import pygit2
 from pygit2.enums import DiffOption
 
+from codeconvoy.workers.merge.lines.kinds import Lines
+
 
 class LineSpans(NamedTuple):
     """Lines of one text, and the lines that they have become in another. Both are numbered from 0."""
@@ -30,3 +32,13 @@ def _span(start: int, count: int) -> range:
     # For a side without lines, git names the line before the hunk.
     first = start - 1 if count else start
     return range(first, first + count)
+
+
+def diff_lines(old: Lines, new: Lines) -> list[LineSpans]:
+    """Return the hunks of an edit. The patience diff keeps similar functions apart."""
+    return hunks(b"".join(old), b"".join(new), flags=DiffOption.PATIENCE | DiffOption.INDENT_HEURISTIC)
+
+
+def find_removed(old: Lines, new: Lines) -> set[int]:
+    """Return the numbers of the old lines that `diff_lines` removes or replaces."""
+    return {number for hunk in diff_lines(old, new) for number in hunk.old}

@@ -7,6 +7,8 @@ agent's version is set aside as `NAME~yours`. Either way the agent has to act be
 import re
 from collections.abc import Sequence
 
+from codeconvoy.workers.merge.languages.documents import is_markdown
+
 YOURS = "yours"
 """The label of the agent's own side of a conflict."""
 OTHERS = "others"
@@ -54,7 +56,7 @@ def new_marker(content: bytes, sides: Sequence[bytes]) -> str:
 
 def without_examples(path: str, content: bytes) -> bytes:
     """Remove the code blocks of a Markdown file, in which manuals show what a conflict looks like."""
-    if path.endswith((".md", ".mdx")):
+    if is_markdown(path):
         return _CODE_BLOCK.sub(b"", content)
     return content
 

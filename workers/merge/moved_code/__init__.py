@@ -12,7 +12,7 @@ lines that one side has deleted and the other has changed. So the move is first 
 An ordinary merge does the rest, and any conflict is in cart.py. The editor's lines are only cut and pasted,
 so none is lost or doubled.
 
-1. `blocks` finds the lines of one file in another, and `moves` tells moves from copies.
+1. `edits.blocks` finds the lines of one file in another, and `edits.moves` tells moves from copies.
 2. `cuts` finds the editor's version of a block, and `restyling` indents it as the mover did.
 3. `following` cuts and pastes, and `imports` adds what the edit needs at its new place.
 4. `trees` merges the result.

@@ -5,19 +5,18 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 
 from codeconvoy.workers.merge.edits.blocks import find_anchors
-from codeconvoy.workers.merge.edits.moves import HEADER
 from codeconvoy.workers.merge.lines.kinds import (
-    WORD,
+    LONG_WORD,
     Lines,
     begins_definition,
-    diff_lines,
-    has_word,
+    has_long_word,
     indentation,
     is_blank,
+    is_header,
     is_similar,
     widen_to_definitions,
 )
-from codeconvoy.workers.merge.lines.line_diff import LineSpans
+from codeconvoy.workers.merge.lines.line_diff import LineSpans, diff_lines
 
 
 class Alignment:
@@ -78,7 +77,7 @@ class Alignment:
 
 def _split_at_bracket(old: Lines, new: Lines, hunk: LineSpans) -> list[LineSpans]:
     """Pair the brackets that close one definition, if the diff has taken that of the next one."""
-    if is_blank(old, hunk.old.stop) or has_word(bracket := old[hunk.old.stop]):
+    if is_blank(old, hunk.old.stop) or has_long_word(bracket := old[hunk.old.stop]):
         return [hunk]
 
     def find_end(lines: Lines, span: range) -> int:
@@ -111,7 +110,10 @@ def _undo_small_edits(old: Lines, new: Lines) -> Lines:
 def _index_words(lines: Lines, unchanged: Set[bytes]) -> dict[bytes, int]:
     """Return the line of each word that occurs once in the changed lines."""
     words = [
-        (word, at) for at, line in enumerate(lines) if line not in unchanged for word in WORD.findall(line)
+        (word, at)
+        for at, line in enumerate(lines)
+        if line not in unchanged
+        for word in LONG_WORD.findall(line)
     ]
     counts = Counter(word for word, _ in words)
     return {word: at for word, at in words if counts[word] == 1}
@@ -167,7 +169,7 @@ def find_new_definitions(
         span = widen_to_definitions(new, range(start, start))
         if not all(at in free or is_blank(new, at) for at in span):
             continue
-        is_code = any(has_word(new[at]) and not HEADER.match(new[at]) for at in span)
+        is_code = any(has_long_word(new[at]) and not is_header(new[at]) for at in span)
         names = find_bound(path, new[start : span.stop]) if is_code else set()
         users = [cut for cut in cuts if names & _find_words(new, cut) and names & find_uses(path, new, cut)]
         if is_deleted:
@@ -179,7 +181,7 @@ def find_new_definitions(
 
 
 def _find_words(lines: Lines, numbers: Iterable[int]) -> set[str]:
-    return {word.decode(errors="replace") for number in numbers for word in WORD.findall(lines[number])}
+    return {word.decode(errors="replace") for number in numbers for word in LONG_WORD.findall(lines[number])}
 
 
 def _extend_down(lines: Lines, stop: int, free: Set[int], moved: Set[int], *, is_deleted: bool) -> int:

@@ -6,8 +6,8 @@ from itertools import groupby, takewhile
 from typing import NamedTuple
 
 from codeconvoy.workers.merge.edits.moves import Files, MovedBlock, find_moved_blocks
-from codeconvoy.workers.merge.history.file_history import split_lines
-from codeconvoy.workers.merge.lines.kinds import Lines, diff_lines, is_blank, widen_to_definitions
+from codeconvoy.workers.merge.lines.kinds import Lines, is_blank, split_lines, widen_to_definitions
+from codeconvoy.workers.merge.lines.line_diff import diff_lines
 from codeconvoy.workers.merge.lines.markers import has_conflict
 from codeconvoy.workers.merge.moved_code.cuts import Alignment, find_cuts, find_new_definitions
 from codeconvoy.workers.merge.moved_code.restyling import line_ending, restyle

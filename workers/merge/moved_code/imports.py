@@ -4,13 +4,11 @@ import ast
 import re
 from collections.abc import Collection, Sequence, Set
 
-from codeconvoy.workers.merge.concurrent.work import TextChange
-from codeconvoy.workers.merge.edits.balance import strip_lines
+from codeconvoy.workers.merge.edits.balance import TextChange
 from codeconvoy.workers.merge.edits.moves import Files
 from codeconvoy.workers.merge.edits.renames import find_renamed_names, rename
-from codeconvoy.workers.merge.history.file_history import split_lines
 from codeconvoy.workers.merge.languages import detect_language, is_data, load_syntax
-from codeconvoy.workers.merge.lines.kinds import Lines
+from codeconvoy.workers.merge.lines.kinds import Lines, split_lines, strip_lines
 from codeconvoy.workers.merge.moved_code.import_lines import Import, add_import, read_imports, remove_import
 from codeconvoy.workers.merge.validation.code_names import read_uses
 from codeconvoy.workers.merge.validation.missing_names import outermost_names

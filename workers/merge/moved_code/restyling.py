@@ -5,7 +5,8 @@ from collections import Counter
 from collections.abc import Mapping
 
 from codeconvoy.workers.merge.edits.blocks import find_anchors, index_lines
-from codeconvoy.workers.merge.lines.kinds import Lines, diff_lines, indentation
+from codeconvoy.workers.merge.lines.kinds import Lines, indentation
+from codeconvoy.workers.merge.lines.line_diff import diff_lines
 
 _DECLARATION = re.compile(rb"([ \t]*)((?:export(?: default)?|pub(?:\(\w+\))?) )?([\w$ ]*)")
 """Matches a line's indentation, its visibility, and its first words, such as `function total`."""

@@ -7,9 +7,15 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from codeconvoy.workers.merge.edits.blocks import index_lines
-from codeconvoy.workers.merge.edits.moves import HEADER
-from codeconvoy.workers.merge.history.file_history import split_lines
-from codeconvoy.workers.merge.lines.kinds import WORD, Lines, diff_lines, is_blank, widen_to_definitions
+from codeconvoy.workers.merge.lines.kinds import (
+    LONG_WORD,
+    Lines,
+    is_blank,
+    is_header,
+    split_lines,
+    widen_to_definitions,
+)
+from codeconvoy.workers.merge.lines.line_diff import diff_lines, find_removed
 from codeconvoy.workers.merge.lines.markers import draw_conflict, split_outside_conflicts
 from codeconvoy.workers.merge.sides import Sides
 
@@ -36,7 +42,7 @@ def strand_edits(
     """
     whole, old, kept, new = (split_lines(text or b"") for text in (original, *sides))
     files = {path: [*split_outside_conflicts(text), b""] for path, text in targets.items()}
-    gone = {at for hunk in diff_lines(old, kept) for at in hunk.old if not is_blank(old, at)}
+    gone = {at for at in find_removed(old, kept) if not is_blank(old, at)}
     places = _find_places(whole, files)
     quotes = []
     marked = set()
@@ -44,7 +50,7 @@ def strand_edits(
         removed = old[before.start : before.stop]
         added = new[after.start : after.stop]
         near = [at for at in widen_to_definitions(old, before) if at in gone and old[at].strip() in places]
-        is_code = any(not HEADER.match(old[at].lstrip()) for at in near)
+        is_code = any(not is_header(old[at].lstrip()) for at in near)
         touched = before if removed or is_blank(new, after.stop - 1) else [before.start]
         has_moved = sides.ours is None or (is_code and not gone.isdisjoint(touched))
         if not (has_moved and b"".join(removed + added).strip()):
@@ -55,11 +61,9 @@ def strand_edits(
             path, line = places[old[anchor].strip()]
             line = min(max(line + before.start - anchor, 0), len(files[path]) - 1)
         else:  # the end of the header, in the file that shares the most words with the edit
-            words = set(WORD.findall(b"".join(removed + added)))
-            path = max(files, key=lambda name: len(words.intersection(WORD.findall(targets[name]))))
-            line = next(
-                at for at, text in enumerate(files[path]) if not (HEADER.match(text) or text.isspace())
-            )
+            words = set(LONG_WORD.findall(b"".join(removed + added)))
+            path = max(files, key=lambda name: len(words.intersection(LONG_WORD.findall(targets[name]))))
+            line = next(at for at, text in enumerate(files[path]) if not (is_header(text) or text.isspace()))
         if removed and files[path][line : line + len(removed)] == removed:
             files[path][line : line + len(removed)] = [b""] * len(removed)
             conflict = draw_conflict(added, removed, is_yours=is_yours)

@@ -10,9 +10,9 @@ from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.merge.edits.blocks import MIN_LINES
 from codeconvoy.workers.merge.edits.moves import find_moved_blocks
-from codeconvoy.workers.merge.history.file_history import split_lines
 from codeconvoy.workers.merge.history.folder_renames import SideChanges
-from codeconvoy.workers.merge.lines.kinds import diff_lines, has_word
+from codeconvoy.workers.merge.lines.kinds import has_long_word, split_lines
+from codeconvoy.workers.merge.lines.line_diff import find_removed
 from codeconvoy.workers.merge.moved_code.following import read_version, rewrite_sides
 from codeconvoy.workers.merge.object_store import Tree
 from codeconvoy.workers.merge.sides import Sides
@@ -47,14 +47,14 @@ def may_miss_moves(tree: MergedTree) -> bool:
 
 
 def _removes_lines(sides: Sides) -> bool:
-    base, *changed = (split_lines(text or b"") for text in sides)
-    return any(hunk.old for side in changed for hunk in diff_lines(base, side))
+    base, ours, theirs = (split_lines(text or b"") for text in sides)
+    return bool(find_removed(base, ours) or find_removed(base, theirs))
 
 
 def _both_remove_lines(sides: Sides) -> bool:
-    base, *changed = (split_lines(text or b"") for text in sides)
-    ours, theirs = ({at for hunk in diff_lines(base, side) for at in hunk.old} for side in changed)
-    return sum(1 for at in ours & theirs if has_word(base[at])) >= MIN_LINES
+    base, ours, theirs = (split_lines(text or b"") for text in sides)
+    removed = find_removed(base, ours) & find_removed(base, theirs)
+    return sum(1 for at in removed if has_long_word(base[at])) >= MIN_LINES
 
 
 def merge_moved_code(trees: Trees, read: Read) -> MergedTree | None:

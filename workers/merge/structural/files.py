@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from codeconvoy.schemas.merge_rules import SAFE_RULES, MergeRule
 from codeconvoy.workers.merge.languages import changelogs, detect_language, load_syntax
+from codeconvoy.workers.merge.languages.documents import is_prose
 from codeconvoy.workers.merge.languages.lock_files import is_lock_file
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.structural.insertions import merge_insertions
@@ -83,13 +84,12 @@ def _merge(path: str, texts: Sequence[bytes]) -> tuple[bytes, set[MergeRule], tu
 
 
 def _merge_text(path: str, texts: Sequence[bytes], newline: bytes) -> tuple[bytes, set[MergeRule]]:
-    is_document = path.lower().endswith(changelogs.DOCUMENTS)
     if changelogs.is_changelog(path, texts[0]):
         base, ours, theirs = map(changelogs.published_releases, texts)
         # Without markup, it is not known where the heading of a release begins and ends.
-        if not is_document and (ours ^ theirs) - base:
+        if not is_prose(path) and (ours ^ theirs) - base:
             raise Unmergeable("one side adds a release")
         return merge_changelog(texts, newline), {MergeRule.CHANGELOG}
-    if is_document:
+    if is_prose(path):
         return merge_prose(texts, newline), prose_rules(texts)
     return merge_insertions(path, texts, newline), {MergeRule.INSERTIONS}

@@ -1,17 +1,17 @@
 """Finds the definitions that both sides have changed, whose merge the later author has to confirm."""
 
 import re
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import zip_longest
 
 from tree_sitter import Node
 
+from codeconvoy.workers.merge.edits.renames import count_names, has_mostly_gone
 from codeconvoy.workers.merge.languages.table import Syntax
 from codeconvoy.workers.merge.structural.items import Item, ItemKind
 from codeconvoy.workers.merge.structural.matching import match
 
-_TOKEN = re.compile(rb"\w+|[^\s,]")
+_TOKEN = re.compile(rb"[\w\x80-\xff]+|[^\s,]")
 _MAX_TITLE = 60
 
 
@@ -29,12 +29,12 @@ def shared_definitions(syntax: Syntax, versions: Sequence[Sequence[Item]], merge
 def _changed(base: Sequence[Item], side: Sequence[Item], merged: bytes) -> Iterator[tuple[bytes | int, Item]]:
     """Yield the edited and the new items, each with its name or else its index in the base."""
     matching = match(base, side)
-    before, after = (_count_tokens(b"\n".join(item.content for item in items)) for items in (base, side))
-    result = _count_tokens(merged)
+    before, after = (count_names(item.content for item in items) for items in (base, side))
+    result = count_names([merged])
 
     def is_renamed(old: bytes, new: bytes) -> bool:
-        are_names = all(word.decode(errors="replace").isidentifier() for word in (old, new))
-        return are_names and before[old] - after[old] > 1 and result[old] <= after[old] < before[old] / 2
+        is_replaced = new in after and before[old] - after[old] > 1 and has_mostly_gone(old, before, after)
+        return is_replaced and result[old] <= after[old]
 
     for index, item in matching.kept.items():
         if item.compact == base[index].compact:
@@ -53,10 +53,6 @@ def _list_tokens(node: Node | None) -> list[bytes]:
     if "string" in node.type or not node.children:
         return _TOKEN.findall(node.text or b"")
     return [token for child in node.children for token in _list_tokens(child)]
-
-
-def _count_tokens(text: bytes) -> Counter[bytes]:
-    return Counter(_TOKEN.findall(text))
 
 
 def _is_code(syntax: Syntax, item: Item) -> bool:

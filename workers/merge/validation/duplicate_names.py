@@ -10,9 +10,9 @@ from importlib import import_module
 from typing import NamedTuple
 
 from codeconvoy.workers.merge.languages import detect_language, is_data
+from codeconvoy.workers.merge.languages.documents import is_markdown
 from codeconvoy.workers.merge.sides import Sides
 
-MARKDOWN = (".md", ".markdown", ".mdx")
 MAX_BYTES = 2 * 1024 * 1024
 """The largest file that is searched for names. Each of its four versions takes up to a second."""
 
@@ -82,7 +82,7 @@ def _reader(path: str) -> Read | None:
     """Return the reader for this kind of file. Its module and grammar are imported only now."""
     if language := detect_language(path):
         module = "data_names" if is_data(language) else "code_names"
-    elif path.lower().endswith(MARKDOWN):
+    elif is_markdown(path):
         module = "markdown_names"
     else:
         return None

@@ -7,6 +7,7 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 
+from codeconvoy.workers.merge.languages.documents import is_markdown
 from codeconvoy.workers.merge.lines.line_diff import hunks
 from codeconvoy.workers.merge.lines.regions import BINARY_PROBE, is_binary_to_git
 from codeconvoy.workers.merge.validation.duplicate_names import names_in
@@ -18,7 +19,6 @@ MAX_SHOWN = 200
 """The most characters of a line that a message quotes."""
 _WORD = re.compile(r"\w+")
 _HTML_COMMENT = re.compile(r"<!--.*?(?:-->|\Z)", re.DOTALL)
-_MARKUP = (".md", ".markdown", ".mdx")
 
 Words = tuple[str, ...]
 """The words of a line. Indentation and punctuation may change when texts are joined."""
@@ -120,7 +120,7 @@ def _words(row: str) -> Words:
 
 def without_comments(path: str, text: str) -> str:
     """Return the text without its comments, keeping the line numbers."""
-    if path.lower().endswith(_MARKUP):
+    if is_markdown(path):
         return _HTML_COMMENT.sub(lambda match: "\n" * match[0].count("\n"), text)
     if len(text) > MAX_LEXED_BYTES:
         return text

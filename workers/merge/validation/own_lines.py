@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from codeconvoy.workers.merge.languages import detect_language
 from codeconvoy.workers.merge.lines.line_diff import hunks
 from codeconvoy.workers.merge.lines.regions import is_binary_to_git
 
@@ -35,7 +36,7 @@ def has_same_lines(path: str, reviewed: Revision, merged: Revision) -> bool:
 
 def _significant(path: str, text: bytes) -> bytes:
     """Return a text without blank lines, and without the commas that JSON needs wherever a member follows."""
-    comma = b"," if path.endswith(".json") else b""
+    comma = b"," if detect_language(path) == "json" else b""
     return b"".join(line.removesuffix(comma) + b"\n" for line in text.splitlines() if line.strip())
 
 

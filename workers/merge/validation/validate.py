@@ -36,7 +36,6 @@ Two sides that each drop a use leave a harmless unused name. An import that both
 and `doubled_names` finds all other redefinitions.
 """
 
-_PYTHON = (".py", ".pyi")
 _LINE_NUMBER = re.compile(r"\bline \d+")
 
 
@@ -71,7 +70,7 @@ def objections(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
 
 def needs_markers(path: str, merged: bytes, sides: Sides) -> bool:
     """Return whether a rejected file needs a choice between its sides, and not only a missing name."""
-    parse = _PARSERS.get(PurePosixPath(path).suffix.lower())
+    parse = _PARSERS.get(detect_language(path))
     return bool(_find_contradictions(path, merged, sides) or (parse and _flaw(parse, merged)))
 
 
@@ -91,8 +90,7 @@ def unreadable(path: str, merged: bytes, held: Sequence[bytes]) -> tuple[str, ..
 
 def _flaws(path: str, merged: bytes, sides: Sequence[bytes]) -> tuple[str, ...]:
     """Return why the merged file can't be read, or what a linter finds in it and in neither side."""
-    suffix = PurePosixPath(path).suffix.lower()
-    parse = _PARSERS.get(suffix)
+    parse = _PARSERS.get(detect_language(path))
     if parse is _parse_yaml and max(map(len, (merged, *sides))) > MAX_YAML_BYTES:
         return ()
     if parse is None:
@@ -102,8 +100,8 @@ def _flaws(path: str, merged: bytes, sides: Sequence[bytes]) -> tuple[str, ...]:
     flaws: tuple[str, ...] = ()
     if flaw:
         flaws = (f"the merged file does not parse, and all sides did: {flaw}",)
-    elif suffix in _PYTHON:
-        flaws = _new_findings(suffix, merged, sides, parse)
+    elif parse is python_tree:
+        flaws = _new_findings(PurePosixPath(path).suffix.lower(), merged, sides, parse)
     if flaws and not any(_flaw(parse, side) for side in sides):
         return flaws
     return ()
@@ -201,12 +199,5 @@ def _parse_yaml(content: bytes) -> None:
 
 
 _PARSERS: Mapping[str, Callable[[bytes], object]] = MappingProxyType(
-    {
-        ".py": python_tree,
-        ".pyi": python_tree,
-        ".json": _parse_json,
-        ".toml": _parse_toml,
-        ".yaml": _parse_yaml,
-        ".yml": _parse_yaml,
-    }
+    {"python": python_tree, "json": _parse_json, "toml": _parse_toml, "yaml": _parse_yaml}
 )

@@ -32,3 +32,8 @@ def test_a_single_line_moves_only_if_it_is_distinctive_code(line, may_move):
 def test_one_of_several_lines_is_equal_by_chance():
     assert not may_have_moved(LINES, {b"rate = 10"})
     assert may_have_moved(LINES, {b"rate = 10", b"items = ()"})
+
+
+def test_a_file_that_shares_only_half_of_the_lines_is_no_backup():
+    older = {b"rate = 10", b"items = ()"}
+    assert drop_backups({"cart.py": older}, older, stayed={b"rate = 10"}) == ["cart.py"]

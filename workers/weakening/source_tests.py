@@ -6,24 +6,19 @@ Python, JavaScript, TypeScript, Go, Rust and Java are parsed. Any other test fil
 import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from posixpath import basename, splitext
+from posixpath import basename
 
 from tree_sitter import Node
 
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.ids import sha256
 from codeconvoy.schemas.job_spec import TEST_GLOBS
-from codeconvoy.workers.merge.languages import load_syntax
+from codeconvoy.workers.merge.languages import detect_language, load_syntax
 
 MAX_PARSED_BYTES = 1_000_000
 """A larger test file counts as one test."""
 Tokens = tuple[str, ...]
 
-_LANGUAGES = {
-    **dict.fromkeys((".js", ".mjs", ".cjs", ".jsx", ".tsx"), "tsx"),
-    **dict.fromkeys((".ts", ".mts", ".cts"), "typescript"),
-    **{".py": "python", ".go": "go", ".rs": "rust", ".java": "java"},
-}
 _OTHER_CODE = re.compile(r"\.(?:sh|bash|bats|rb|php|pl|t|lua|exs|cs|fs|kt|scala|swift|dart|c|cc|cpp|R|jl)\Z")
 _COLLECTED = re.compile(
     r"(?:^|/)(?:test[^/]*\.py|[^/]*_test\.(?:py|go)|(?:Test[^/]*|[^/]*(?:Tests?|TestCase|IT))\.java)\Z|\.rs\Z"
@@ -105,7 +100,8 @@ def is_collected(path: str) -> bool:
 
 
 def read_tests(path: str, content: bytes) -> TestFile:
-    language = _LANGUAGES.get(splitext(path)[1], "")
+    detected = detect_language(path)
+    language = detected if detected in _READERS else ""
     if not (belongs_to_tests(path) or is_collected(path)) or (language == "rust" and b"test" not in content):
         return TestFile()
     if language and len(content) <= MAX_PARSED_BYTES:

@@ -253,7 +253,11 @@ def test_a_program_that_a_shutdown_has_stopped_has_not_failed(world: CheckoutWor
             session = await one.start(f"kill -{number} $$")
             assert await session.wait() == 128 + number
 
-    asyncio.run(check())
+    before = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # `make` runs the tests with that signal ignored
+    try:
+        asyncio.run(check())
+    finally:
+        signal.signal(signal.SIGHUP, before)
 
 
 def test_files_that_were_opened_one_by_one_are_told_from_searches(tmp_path: Path) -> None:

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from itertools import chain
 
 from rich.console import Console
@@ -57,7 +58,9 @@ def summary_lines(
         notes = [*notes, ("shows", f"{counted(pictures, 'picture')}: convoy board")]
     below = [_wrap(named_row(name, ""), value, console) for name, value in notes]
     if not more:
-        table = summary_table(summary, width, height)
+        # Programs search a pipe for a goal's state, which a terminal shows by its sign.
+        worded = [replace(row, detail=row.goal.phrase) for row in summary.rows]
+        table = summary_table(replace(summary, rows=worded), width, height)
         return [*verdict, *table, *heading, *chain(*points), *_rest_lines(summary, console), *chain(*below)]
     room = min(max(height - least_height(summary), _LEAST_NOTE_LINES), MOST_NOTE_LINES)
     shown_below = _shorten(below[:room], room)

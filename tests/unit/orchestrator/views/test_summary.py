@@ -163,6 +163,11 @@ def test_ten_goals_fit_with_the_next_command(title, last):
             assert width < 24 or max(map(cell_len, goal_lines)) <= width
 
 
+def test_a_pipe_has_the_state_of_each_goal_in_words():
+    lines = status_screen(result_of({"Add a fee": {}}), 0, 80, None)
+    assert re.fullmatch(r"  ✓ Add a fee  ready, 1 file  \w{6}", lines[1].plain)
+
+
 @pytest.mark.parametrize(("details", "is_whole"), [("", True), (f"\n\n{LONG}" * 6, False)])
 def test_a_question_is_read_first_and_does_not_push_the_verdict_away(details, is_whole):
     asks = FAILED | {"question": AgentQuestion(number=1, text=f"Sort them last?{details}")}

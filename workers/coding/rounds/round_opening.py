@@ -7,7 +7,7 @@ import msgspec
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Consistency
-from codeconvoy.schemas.proposals import IGNORED, Proposed, StoredResult
+from codeconvoy.schemas.proposals import Proposed, StoredResult, select_patches
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.campaigns.examples import read_example
 from codeconvoy.workers.checkouts.checkouts import file_change, has_landed
@@ -101,8 +101,8 @@ class RoundOpening:
         objection = stored.objection.removeprefix(confirm).strip()
         # The next draft holds the merged files. Unlike markers, they don't show that nobody has read them.
         self._state.objection = paragraphs(confirm, self._state.objection, objection)
-        kept = [file for file in stored.left_out if file.reason != IGNORED]
-        lost = messages.lost_message(stored.left_out, await attach_patches(self._run.sandbox, kept))
+        command = await attach_patches(self._run.sandbox, select_patches(stored.left_out))
+        lost = messages.lost_message(stored.left_out, command)
         return paragraphs(request, resolve, objection, lost, self.news)
 
     async def _hand_over(self, stored: StoredResult, draft: Proposed, *, is_sent_back: bool) -> MergeMessage:

@@ -76,7 +76,7 @@ def goal_lines(
 
 
 def summary_table(summary: Summary, width: int, height: int) -> list[Text]:
-    """Return a line for each goal. If they don't fit, group them by state, with the dearest of each."""
+    """Return a line for each goal. If they don't fit, group them by state, and show the first of each."""
     if len(summary.rows) <= height:
         return _table(summary.rows, width, "", is_live=False)
     groups = summary.groups
@@ -89,7 +89,9 @@ def summary_table(summary: Summary, width: int, height: int) -> list[Text]:
         lines += islice(shown, min(share, len(group)))
         if hidden := group[share:]:
             usd = sum(row.usd for row in hidden)
-            words = f" {len(hidden):,}{' more' if share else ''} {label}{f', {dollars(usd)}' if usd else ''}"
+            more = " more" if share else ""
+            cost = f", {dollars(usd)}" if usd else ""
+            words = f" {len(hidden):,}{more} {label}{cost}"
             lines.append(Text.assemble("  ", _mark_of(group[0].goal), (words, "dim")))
     return lines
 

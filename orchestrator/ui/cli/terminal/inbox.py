@@ -43,7 +43,7 @@ def inbox_lines(
     room = sys.maxsize if height is None else height - count_rows(rows, width)
     requests = list(_requests(inbox))
     below = _whole_lines(requests)
-    if count_rows(below, width) > room - least_height(summary):  # "Read first" begins each question
+    if count_rows(below, width) > room - least_height(summary):  # "Read first" has their start
         below = _whole_lines([request for request in requests if not request.is_question])
     room -= count_rows(below, width)
     if (branches := ", ".join(inbox.holding_branches)) and room > least_height(summary):

@@ -180,7 +180,7 @@ async def run_with_faults(world, random, steps):
     world.intake = intakes[0]
 
 
-@pytest.mark.parametrize("seed", rotated(seeds(40), 2))
+@pytest.mark.parametrize("seed", rotated(seeds(40), 2, once_failed=[7]))
 def test_nothing_is_doubled_and_the_intake_comes_to_rest(seed):
     random = Random(seed)
     world = TicketWorld()

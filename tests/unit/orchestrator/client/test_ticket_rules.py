@@ -136,6 +136,19 @@ def test_a_withdrawn_issue_is_dropped_once_the_forge_shows_that(world, change):
     assert headlines(world) == ["Dropped"]
 
 
+def test_the_status_of_a_dropped_ticket_stays_when_its_pull_request_is_closed(world):
+    worked(world, "pull")
+    world.shop.say(1, "/convoy stop")
+    world.settle()
+    posted = world.shop.posted(1)
+    assert "Dropped** (that did not close its pull request)" in posted[0]
+    world.shop.end_pull(1, PullRequestState.CLOSED)
+    world.jobs.report_pulls()
+    world.intake = world.new_intake()
+    world.settle()
+    assert world.shop.posted(1) == posted
+
+
 def test_a_retry_may_come_before_the_fleet_has_seen_the_rejection(world):
     worked(world, "pull")
     world.shop.end_pull(1, PullRequestState.CLOSED)

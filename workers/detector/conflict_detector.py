@@ -90,7 +90,8 @@ class Detector(workspace_fields.WorkspaceFold[Workspace]):
         payload = proposal.payload
         after, verdict = fold(state, proposal, record.offset)
         place = f"workspace={proposal.workspace} offset={record.offset}"
-        line = f"{place} task={proposal.task_id or '-'} round={proposal.round}: {describe(payload)}"
+        author = f" task={proposal.task_id} round={proposal.round}" if proposal.task_id else ""
+        line = f"{place}{author}: {describe(payload)}"
         if verdict.is_repeat:
             line += " -> late or repeated"
         elif answer := verdict.answer:
@@ -101,6 +102,10 @@ class Detector(workspace_fields.WorkspaceFold[Workspace]):
             line += " -> queued for the gate"
         elif verdict.conflict:
             line += f" -> {describe(verdict.conflict)}"
+            if isinstance(payload, Proposed):  # for other records, the state may lack these files
+                latest = sorted({state.file(path).change for path in verdict.conflict.files})
+                if rivals := tuple(change for change in latest if change > payload.snapshot):
+                    line += f" with changes={describe(rivals)}"
         elif blocker := find_blocker(after.claims, proposal.task_id):
             line += f" -> waits for the claim of task {blocker[0].task_id}"
         yield line

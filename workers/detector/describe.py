@@ -8,8 +8,9 @@ from codeconvoy.schemas.excerpts import first_names
 
 _NUMBERS = ("snapshot", "head", "change", "proposal", "dequeues", "stacked_on", "number", "size")
 _PATHS = ("path", "paths", "files", "unmerged", "contested", "stale")
-_OTHERS = ("merge", "rules", "tried", "strategies", "stamp", "weakened", "tasks", "result", "passed")
-_SHOWN = frozenset((*_NUMBERS, *_PATHS, *_OTHERS))
+_MERGES = ("merge", "rules", "tried", "strategies", "overlaps")
+_OTHERS = ("stamp", "weakened", "tasks", "result", "passed")
+_SHOWN = frozenset((*_NUMBERS, *_PATHS, *_MERGES, *_OTHERS))
 _MAX_ITEMS = 64  # the tasks of the gate's largest batch
 
 

@@ -2,7 +2,8 @@
 
 An agent's files can be newer than what it remembers: its conversation is resumed, or it is a user's own
 program, whose checkout is updated while it runs. git sees no conflict if it then writes a file from memory.
-A read is no proof that it knows a change: a search reads files that its model never sees. Its text is.
+An agent *knows* a change if it was asked about it, was sent back with it, or has fetched it itself. Having
+read the file does not count, since a search reads files that the model never sees. So its edits are judged.
 
 Suppose that a change adds `fee += self.tax` to a method in shop.py. `fate.trace_changes` reports:
 

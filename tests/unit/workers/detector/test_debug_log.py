@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from unittest.mock import AsyncMock, patch
 
 import pytest
 from msgspec.structs import replace
@@ -17,13 +18,24 @@ from codeconvoy.schemas.gate_records import (
     Stamp,
 )
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
-from codeconvoy.schemas.proposals import FilesClaimed, FilesReleased, MergeTry, Terms, Unmerged, Void
+from codeconvoy.schemas.proposals import (
+    ClaimKind,
+    FilesClaimed,
+    FilesReleased,
+    MergeTry,
+    Terms,
+    Unmerged,
+    Void,
+)
 from codeconvoy.schemas.reasons import FailedTests
-from codeconvoy.schemas.results import Checked, Worked
+from codeconvoy.schemas.results import Checked, Overlap, Worked
 from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.coding.rounds.agent_check import AgentCheck, CheckFailure
 from codeconvoy.workers.detector.conflict_detector import Detector
 from codeconvoy.workers.gate.memory import MAX_BATCH
 from codeconvoy.workers.runtime.bus.protocol import Record
+from tests.support.agents.agent_rounds import Agent
 from tests.support.samples.git_repos import git, repository
 from tests.support.samples.workspaces import WORKSPACE, ProposalLog, edit, proposed, record
 from tests.support.waits import WAIT_SECONDS
@@ -54,7 +66,7 @@ class ExplainedLog(ProposalLog):
         lines = list(Detector(CODEC, Topics()).explain(self.workspace, read))
         self.add(added)
         assert SECRET not in str(lines)
-        return [line.removeprefix(f"workspace=w offset={read.offset} ") for line in lines]
+        return [line.removeprefix(f"workspace=w offset={read.offset}").lstrip(": ") for line in lines]
 
 
 def change(snapshot, **fields):
@@ -67,7 +79,7 @@ def test_a_conflict_can_be_followed_through_merges_a_claim_and_the_gate():
     log = ExplainedLog()
     assert log.explain(change(0)) == [
         "task=t round=1: Proposed(snapshot=0 result=Worked())"
-        " -> Conflict(proposal=2 merge=MergeTry(strategy=three_way number=1) files=[f])"
+        " -> Conflict(proposal=2 merge=MergeTry(strategy=three_way number=1) files=[f]) with changes=[1]"
     ]
     [line] = log.explain(Unmerged(merge=THREE_WAY, reason=SECRET, paths=("f",)))
     assert "-> Conflict(proposal=2 merge=MergeTry(strategy=structural number=2)" in line
@@ -92,13 +104,20 @@ def test_a_conflict_can_be_followed_through_merges_a_claim_and_the_gate():
     assert line.endswith("stamp=Stamp(head=1 size=1 basis=passed)) -> Answer(kind=landed change=2)")
 
 
+def test_a_file_that_is_only_reserved_names_no_change():
+    log = ExplainedLog()
+    log.explain(FilesClaimed(paths=("f",), kind=ClaimKind.RESERVE), "rival")
+    [line] = log.explain(change(1))
+    assert line.endswith("files=[f] is_deferred=True)")
+
+
 def test_a_failure_at_the_gate_is_logged_once_and_without_output():
     log = ExplainedLog()
     log.explain(change(1))
     ended = CheckEnded(
         run_id="r", head=1, tasks=("t",), outcome=CheckOutcome.FAILED, output=SECRET, failed_tests=(SECRET,)
     )
-    assert log.explain(ended, "") == ["task=- round=1: CheckEnded(head=1 tasks=[t] outcome=failed)"]
+    assert log.explain(ended, "") == ["CheckEnded(head=1 tasks=[t] outcome=failed)"]
     tests = FailedTests(names=(SECRET,), count=1)
     failed = CheckFailed(
         head=1, proposal=2, output=SECRET, cause=SECRET, failed_tests=tests, misses_quota=True
@@ -115,6 +134,7 @@ def test_each_task_of_the_largest_batch_is_named():
 
 
 WEAKENED = (CheckFinding(kind=FindingKind.SKIPPED, name=SECRET, reason=SECRET),)
+ALTERED = Worked(overlaps=(Overlap(path="f", change=1, title=SECRET, is_undone=True),))
 
 
 @pytest.mark.parametrize(
@@ -122,6 +142,7 @@ WEAKENED = (CheckFinding(kind=FindingKind.SKIPPED, name=SECRET, reason=SECRET),)
     [
         (change(1, terms=replace(TERMS, protect=("f",))), "Answer(kind=refused change=1): protect"),
         (change(1, terms=replace(TERMS, has_failed_check=True), weakened=WEAKENED), "kind=sent_back"),
+        (change(1, result=ALTERED), "overlaps=[Overlap(path=f change=1 is_undone=True)]"),
         (Void(reason=SECRET, check_cause=SECRET, is_over_budget=True), "Void(is_over_budget=True)"),
         (proposed(result=Checked(passed=False, executed=True, exit_code=1, detail=SECRET)), "passed=False"),
     ],
@@ -139,6 +160,17 @@ def test_the_reason_of_a_merge_is_not_quoted_if_a_proposal_ends_the_round():
     [line] = log.explain(change(0, terms=Terms(strategies=(Strategy.THREE_WAY,)), merge=overwriting))
     assert "kind=sent_back" in line
     assert line.endswith(")")
+
+
+@pytest.mark.extended
+def test_a_turn_that_fails_the_check_is_logged_without_the_output(tmp_path, caplog):
+    caplog.set_level(logging.DEBUG, "codeconvoy")
+    agent = Agent(tmp_path)
+    failure = CheckFailure("test", CommandOutcome(CheckOutcome.FAILED, SECRET, cause=SECRET))
+    with patch.object(AgentCheck, "failure", AsyncMock(side_effect=[failure, None])):
+        agent.do_round(lambda root: (root / "b.py").write_text(f"x = {SECRET!r}\n"))
+    about = f"task={agent.task.task_id} round=1"
+    assert caplog.messages == [repr(f"{about}: the turn's edits are not proposed: reason=check paths=[]")]
 
 
 @pytest.mark.extended

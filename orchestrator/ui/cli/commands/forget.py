@@ -175,7 +175,7 @@ def _remaining_lines(known: Known) -> list[str]:
     left = ["branches in git, mirrors of repositories in CONVOY_CACHE, backups and logs of processes"]
     records = f"the records of {counted(len(known.jobs), 'job')} in Kafka, with the contents of files"
     left.append(f"{records}. They are marked as forgotten, but any Kafka client can read them")
-    left.append("replies in Redis that are kept so that no prompt is paid for twice, for up to an hour")
+    left.append("replies in Redis, kept so that no prompt is paid for twice: by default for up to 3 hours")
     for origin in map(plain, known.origins):
         left.append(f"earlier versions of its goals, which may show as pending again: convoy forget {origin}")
     if known.others:

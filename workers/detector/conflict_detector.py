@@ -8,13 +8,14 @@ It never waits for a merge, a model or a person: those answer on `proposals`.
 import logging
 from collections.abc import Iterator, Mapping, Sequence
 
+import msgspec
 from typing_extensions import override
 
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, TooLarge, Unencodable
 from codeconvoy.schemas.events import Event
 from codeconvoy.schemas.job_facts import JobFact
-from codeconvoy.schemas.proposals import ProposalRecord, Proposed
+from codeconvoy.schemas.proposals import Close, ProposalRecord, Proposed
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import Topics, file_key
 from codeconvoy.schemas.workspace.claims import find_blocker
@@ -89,6 +90,8 @@ class Detector(workspace_fields.WorkspaceFold[Workspace]):
         proposal = self._proposals.take(record)
         payload = proposal.payload
         after, verdict = fold(state, proposal, record.offset)
+        if isinstance(payload, Close):  # it lists all tasks, and would show in the search for each
+            payload = msgspec.structs.replace(payload, tasks=())
         place = f"workspace={proposal.workspace} offset={record.offset}"
         author = f" task={proposal.task_id} round={proposal.round}" if proposal.task_id else ""
         line = f"{place}{author}: {describe(payload)}"

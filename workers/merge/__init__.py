@@ -1,7 +1,7 @@
 """Combines the edits of agents that worked at the same time. Nothing here reads a log or writes a checkout.
 
 Suppose that agent A moves `class Cart` from shop.py to cart.py and lands first, while B changes a rate in it.
-`workers.tasks.merge_work` then merges B's proposal with the newest snapshot:
+`workers.tasks.merge_work` then merges B's proposal with the newest snapshot, which has all landed work:
 
 1. `three_way` runs git's merge of the three trees. Here shop.py conflicts.
 2. `structural` tries rules on the syntax trees of a conflicting file, as for two added imports. None fits.
@@ -15,7 +15,8 @@ remains, `workers.snapshots.update` puts A's work into B's checkout, with marker
 5. B may now write cart.py from memory, and drop a line of A's without any conflict. `concurrent` finds that,
    and merges the line back or asks B. Its `__init__.py` has the cases.
 
-Edits that merge but fail together are caught later: `workers.gate` runs the check on both before B lands.
+Edits that merge but fail together are caught later: `workers.gate` runs the check on both before B lands,
+and sends B the failure.
 
 `standalone` runs steps 1, 2 and 4 on one file, for `convoy merge`. All steps share the lower parts:
 

@@ -1,6 +1,7 @@
 """Judges an agent's turn: first its edits themselves, then by the hooks, and last by the check."""
 
 import asyncio
+import logging
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
@@ -46,6 +47,8 @@ from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable
 
 ASSESSMENT = AnswerFile(ASSESSMENT_NOUN, parse_assessment)
+
+logger = logging.getLogger(__name__)
 
 
 def _answer_in(text: str) -> str:
@@ -107,12 +110,23 @@ class TurnJudge:
         if objection is None:
             self._state.objection = ""
             return reconciled
+        self._log_objection(objection, reconciled)
         await self._state.others.hand_back(reconciled)
         notice = reconciled.notice
         # The stored objection names no attached file, which a later round's sandbox lacks.
         self._state.objection = paragraphs("" if objection.is_conflict else objection.message, notice.stored)
         diffs = await attach_diffs(self._run.sandbox, notice.diffs)
         return replace(objection, message=paragraphs(objection.message, attached, notice.stored, diffs))
+
+    def _log_objection(self, objection: Objection, reconciled: Reconciled) -> None:
+        """Log only codes, numbers and paths, since an objection's words may quote a file."""
+        line = f"task={self._task.task_id} round={self._task.round}: the edits are not proposed:"
+        line += f" reason={objection.turn_cause.reason}"
+        line += f" began={self._state.others.began} snapshot={self._checkout.snapshot}"
+        for undoing in reconciled.questions:
+            changes = [after.change for _, after in undoing.changes]
+            line += f", {undoing.path} would undo changes={changes}"
+        logger.debug("%r", line)
 
     def _take_assessment(self, ended: Ended) -> tuple[Assessment | None, Ended]:
         """Return the last assessment in the messages of a turn, and remove all from what users get."""

@@ -1,7 +1,6 @@
 """Runs a coding agent in its sandbox, turn by turn, until the caller accepts its work."""
 
 import asyncio
-import logging
 import re
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -54,8 +53,6 @@ _SERVER_REMEDY = (
     "a remote one needs a job with --internet"
 )
 _SLASH_COMMAND = re.compile(r"/[\w:.-]+(?:\s|$)")
-
-logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 Update = Callable[[Collected], Awaitable[str]]
@@ -160,9 +157,6 @@ class AgentRun:
             objection = verdict
             message = verdict.message
             self.next_cause = objection.turn_cause
-            about = f"task={self.task.task_id} round={self.task.round}"
-            reason = f"reason={self.next_cause.reason} paths=[{', '.join(self.next_cause.paths)}]"
-            logger.debug("%r", f"{about}: the turn's edits are not proposed: {reason}")
             turns.add(objection, ended)
             fault = objection.phrase if objection.is_fault or objection.check_cause else ""
             await self.reporter.show_fault(fault)

@@ -2,8 +2,8 @@
 
 An agent's files can be newer than what it remembers: its conversation is resumed, or it is a user's own
 program, whose checkout is updated while it runs. git sees no conflict if it then writes a file from memory.
-An agent *knows* a change if it was asked about it, was sent back with it, or has fetched it itself. Having
-read the file does not count, since a search reads files that the model never sees. So its edits are judged.
+An agent *knows* a change if it was asked about it, was sent back with it, or got it with `convoy-sync`.
+Having read the file does not count, since a search reads files that the model never sees.
 
 Suppose that a change adds `fee += self.tax` to a method in shop.py. `fate.trace_changes` reports:
 
@@ -20,5 +20,5 @@ That also holds if a third agent has moved the class meanwhile: see `authorship`
 2. Otherwise `restoration` merges a doubtful or gone change back, if that merge is clean.
 3. Otherwise the agent is asked, with its files as it has left them. From then on it knows the change.
 
-The audit reports a change that is gone, although the agent did not know it.
+`convoy audit` reports a change that is gone, although the agent did not know it.
 """

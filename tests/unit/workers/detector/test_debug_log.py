@@ -20,6 +20,7 @@ from codeconvoy.schemas.gate_records import (
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
 from codeconvoy.schemas.proposals import (
     ClaimKind,
+    Close,
     FilesClaimed,
     FilesReleased,
     MergeTry,
@@ -35,7 +36,7 @@ from codeconvoy.workers.coding.rounds.agent_check import AgentCheck, CheckFailur
 from codeconvoy.workers.detector.conflict_detector import Detector
 from codeconvoy.workers.gate.memory import MAX_BATCH
 from codeconvoy.workers.runtime.bus.protocol import Record
-from tests.support.agents.agent_rounds import Agent
+from tests.support.agents.agent_rounds import Agent, two
 from tests.support.samples.git_repos import git, repository
 from tests.support.samples.workspaces import WORKSPACE, ProposalLog, edit, proposed, record
 from tests.support.waits import WAIT_SECONDS
@@ -133,6 +134,11 @@ def test_each_task_of_the_largest_batch_is_named():
     assert line.endswith(f"{tasks[-1]}])")
 
 
+def test_the_end_of_a_job_names_no_task():
+    [line] = ExplainedLog().explain(Close(number=1, tasks=("t",)), "")
+    assert line.startswith("Close(number=1) -> ")
+
+
 WEAKENED = (CheckFinding(kind=FindingKind.SKIPPED, name=SECRET, reason=SECRET),)
 ALTERED = Worked(overlaps=(Overlap(path="f", change=1, title=SECRET, is_undone=True),))
 
@@ -170,7 +176,18 @@ def test_a_turn_that_fails_the_check_is_logged_without_the_output(tmp_path, capl
     with patch.object(AgentCheck, "failure", AsyncMock(side_effect=[failure, None])):
         agent.do_round(lambda root: (root / "b.py").write_text(f"x = {SECRET!r}\n"))
     about = f"task={agent.task.task_id} round=1"
-    assert caplog.messages == [repr(f"{about}: the turn's edits are not proposed: reason=check paths=[]")]
+    assert caplog.messages == [repr(f"{about}: the edits are not proposed: reason=check began=0 snapshot=0")]
+
+
+@pytest.mark.extended
+def test_an_overwrite_is_logged_with_the_change_that_it_would_undo(tmp_path, caplog):
+    caplog.set_level(logging.DEBUG, "codeconvoy")
+    agent = Agent(tmp_path)
+    agent.interrupt_round(lambda root: (root / "b.py").write_text("x = 2\n"))
+    agent.world.edit({"two.py": two(3, 1)})
+    agent.do_round(lambda root: (root / "two.py").write_bytes(two(2, 1)))
+    [line] = caplog.messages
+    assert line.endswith("reason=conflict began=0 snapshot=1, two.py would undo changes=[1]'")
 
 
 @pytest.mark.extended

@@ -325,7 +325,7 @@ def test_one_terminal_is_enough(returning_user):
         shell.run(f"{convoy} status --review")
         shell.shows("1 of 2 ready", "c continue")
         shell.press("d", "y")
-        shell.shows("1 of 1 ready", "+hello", "a apply")
+        shell.shows("1 of 1 ready", "1 file, +1 −0", "+hello", "a apply")
         shell.press("q")
         shell.returns("Dropped goal")
     assert user.published("banner.txt") == "hello"

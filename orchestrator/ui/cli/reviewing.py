@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.ui.cli.common import print_note, stdout
 from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.orchestrator.ui.cli.live.review import Review
 from codeconvoy.orchestrator.ui.cli.live.terminal import full_screen, own_console, read_key
+from codeconvoy.orchestrator.ui.cli.status_results import read_summary
 from codeconvoy.orchestrator.ui.cli.terminal.cells import named_row
 from codeconvoy.orchestrator.ui.cli.terminal.result_summary import REVIEW_COMMAND
 from codeconvoy.orchestrator.views.results.inbox import main_inbox, read_inbox_of, read_inboxes
@@ -64,7 +65,8 @@ async def _ask(fleet: Fleet, job: JobState | None) -> Sequence[str]:
     if inbox is None or not any(goal.goal_id for goal in inbox.kept_goals):
         print_note("There is no goal to review")
         return ()
-    view = Review(own_console(), inbox, lambda task_id: read_diff(fleet, task_id, here, with_binary=False))
+    summary = await read_summary(fleet, inbox)
+    view = Review(own_console(), inbox, summary, partial(read_diff, fleet, directory=here, with_binary=False))
     async with full_screen(view) as showing:
         showing.add_done_callback(lambda _: view.leave())  # the terminal is gone
         return await view.decision

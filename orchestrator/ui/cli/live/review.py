@@ -11,7 +11,6 @@ from rich.console import Console
 from rich.text import Text
 from typing_extensions import override
 
-from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.cli.live.dialogs import FullScreenView, InputRequest
 from codeconvoy.orchestrator.ui.cli.live.page import Page
@@ -24,7 +23,7 @@ from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
 from codeconvoy.orchestrator.views.results.read_first import Point
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
-from codeconvoy.orchestrator.views.results.summary import summarize_result
+from codeconvoy.orchestrator.views.results.summary import Summary
 from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
 from codeconvoy.schemas.errors import ConvoyError
 
@@ -38,7 +37,11 @@ class Review(FullScreenView):
     """Lays the review out, and turns keys into a command."""
 
     def __init__(
-        self, console: Console, inbox: BranchInbox, read_diff: Callable[[str], Awaitable[JobDiff]]
+        self,
+        console: Console,
+        inbox: BranchInbox,
+        summary: Summary,
+        read_diff: Callable[[str], Awaitable[JobDiff]],
     ) -> None:
         """`read_diff` is given the id of a goal's task."""
         super().__init__(console)
@@ -46,7 +49,7 @@ class Review(FullScreenView):
         self.goals = [goal for goal in inbox.kept_goals if goal.goal_id]
         self.decision: asyncio.Future[Sequence[str]] = asyncio.get_running_loop().create_future()
         """The arguments of the command that the user has chosen; empty if they leave."""
-        self._summary = summarize_result(inbox, now_ms())
+        self._summary = summary
         self._read_diff = read_diff
         self._index = 0
         self._diffs: dict[str, Page] = {}

@@ -26,7 +26,9 @@ def test_only_json_keeps_the_internal_terms(output, erased, left, monkeypatch, t
     printed = "".join(capsys.readouterr())
     assert erased in printed
     assert left in printed
-    assert "convoy forget old" in " ".join(printed.split())
+    unwrapped = " ".join(printed.split())
+    assert "replies in Redis" in unwrapped
+    assert "convoy forget old" in unwrapped
 
 
 def test_the_cost_that_a_group_loses_is_named_before_the_question(monkeypatch, tmp_path, capsys):

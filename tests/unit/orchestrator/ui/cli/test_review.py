@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
 from codeconvoy.orchestrator.views.results.result_goals import follow_goals
+from codeconvoy.orchestrator.views.results.summary import summarize_result
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
@@ -90,9 +91,13 @@ def test_in_a_file_a_long_phrase_widens_only_its_own_row(monkeypatch):
     assert "x" * 200 in long.plain
 
 
+def review_of(inbox: BranchInbox, read_diff) -> Review:
+    return Review(console(), inbox, summarize_result(inbox, 0), read_diff)
+
+
 def review_with(keys: str, read_diff) -> tuple[Review, tuple[str, ...]]:
     async def run():
-        view = Review(console(), partial_result(), read_diff)
+        view = review_of(partial_result(), read_diff)
         with create_pipe_input() as keyboard:
             app = application(view, DummyOutput(), keyboard)
             showing = asyncio.create_task(app.run_async(handle_sigint=False))
@@ -149,7 +154,7 @@ def test_the_review_shows_the_votes_and_findings_from_before_a_follow_up():
     assert [goal.job for goal in inbox.goals] == [later.state]
 
     async def screen():
-        view = Review(console(), inbox, diff_of)
+        view = review_of(inbox, diff_of)
         view.lines(80, 20)
         await asyncio.sleep(0)  # the reading takes one iteration of the loop
         return "\n".join(line.plain for line in view.lines(80, 20))
@@ -172,7 +177,7 @@ def test_the_review_shows_the_diff_of_the_chosen_goal_or_why_it_can_not():
 
     async def run() -> None:
         nonlocal view
-        view = Review(console(), partial_result(), read_diff)
+        view = review_of(partial_result(), read_diff)
         assert f"+of {view.goals[0].goal_id}" in await screen()
         view.choose(1)
         assert "too hard\nThe diff can't be read now" in await screen()

@@ -31,6 +31,7 @@ MAX_PAGE_CHARS = 200_000
 """The characters of diffs that fit on a page."""
 _FILE = re.compile(r"^(?=diff --git )", re.MULTILINE)
 _NEW_NAME = re.compile(r'^(?:rename to |\+\+\+ (?="?b/))(.+?)\t?$', re.MULTILINE)
+_OLD_NAME = re.compile(r"^rename from (.+)$", re.MULTILINE)
 _HUNK = re.compile(r"@@ -(\d+)(?:,\d+)? \+(\d+)")
 _BLOBS = re.compile(r"^index (?P<before>[0-9a-f]+)\.\.(?P<after>[0-9a-f]+)", re.MULTILINE)
 _NOTE = re.compile(
@@ -57,6 +58,7 @@ class FileDiff:
     """`lock file` or `generated` if a program writes the file."""
     pictures: tuple[tuple[str, str], ...] = ()
     """For each version of a picture, `before` or `after`, and the start of its blob id."""
+    moved_from: str = ""
 
     @property
     def is_folded(self) -> bool:
@@ -126,6 +128,8 @@ def split_diff(diff: str) -> list[FileDiff]:
         is_binary = not _BINARY_MARKS.isdisjoint(marks)
         if is_binary and file.path.lower().endswith(PICTURE_SUFFIXES):
             file = replace(file, pictures=_versions_in(head))
+        if old_name := _OLD_NAME.search(head):
+            file = replace(file, moved_from=_unquoted(old_name[1]))
         files.append(replace(file, is_deleted="deleted file" in marks, is_binary=is_binary))
     return files
 

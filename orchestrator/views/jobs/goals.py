@@ -4,7 +4,7 @@ In a job on files, each file is a goal.
 """
 
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Sequence, Set
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import reduce
@@ -132,6 +132,8 @@ class GoalView:
     """The URL of its pull request, if the goal was dropped because that was closed."""
     will_continue: str = ""
     """The id of the goal that its task will continue, until the job has created that task."""
+    paths: Set[str] = frozenset()
+    """The files that a landed goal has changed. The log knows a moved file only as two paths."""
 
     @property
     def result(self) -> ResultState:
@@ -158,6 +160,14 @@ class GoalView:
         """Return the goal as ready, although its last job, such as a mere question, has landed nothing."""
         ready = replace(self.standing_as(ResultState.READY), detail=detail)
         return ready.standing_as(ResultState.READY, ready._describe_ready(detail))
+
+    def with_moves(self, moves: Sequence[tuple[str, str]]) -> "GoalView":
+        """Return a ready goal with each file that it has moved counted once."""
+        own = [move for move in moves if self.paths >= set(move)]
+        stated = counted(len(self.paths), "file")
+        if not own or self.result is not ResultState.READY or not self.detail.startswith(stated):
+            return self
+        return self.as_ready(counted(len(self.paths) - len(own), "file") + self.detail.removeprefix(stated))
 
     @property
     def is_incomplete(self) -> bool:
@@ -202,15 +212,15 @@ class GoalView:
     def standing_as(self, result: ResultState, phrase: str = "") -> "GoalView":
         return replace(self, standing=(result, phrase or result.label))
 
-    def across_jobs(self, files: int, authors: Sequence[TaskView]) -> "GoalView":
+    def across_jobs(self, paths: Set[str], authors: Sequence[TaskView]) -> "GoalView":
         """Return a landed goal with the files and findings of all its jobs. One job knows only its own."""
         if self.is_partly_undone:
             return self
-        detail = _describe_landing(self.authors, counted(files, "file"))
+        detail = _describe_landing(self.authors, counted(len(paths), "file"))
         findings = _describe_findings(authors)
         if findings and not _describe_findings(self.authors):
             detail = f"{findings} in an earlier job"  # a follow-up may have restored the tests
-        return replace(self, reason=f"{self.state}, {detail}", detail=detail)
+        return replace(self, reason=f"{self.state}, {detail}", detail=detail, paths=paths)
 
     @property
     def goal_id(self) -> str:
@@ -255,6 +265,7 @@ class _Standing(NamedTuple):
     detail: str = ""
     separator: str | None = None
     """Joins the state and the detail; None if the detail implies the state."""
+    paths: Set[str] = frozenset()
 
     def view(
         self, title: str, role: str, authors: Sequence[TaskView] = (), helpers: Sequence[TaskView] = ()
@@ -262,7 +273,7 @@ class _Standing(NamedTuple):
         reason = self.detail or self.state.value
         if self.detail and self.separator is not None:
             reason = f"{self.state}{self.separator}{self.detail}"
-        return GoalView(title, self.state, reason, role, authors, helpers, self.detail)
+        return GoalView(title, self.state, reason, role, authors, helpers, self.detail, paths=self.paths)
 
 
 _NEEDS_YOU = {
@@ -504,7 +515,7 @@ def _final_standing(unit: Unit, authors: Sequence[TaskView]) -> _Standing:
     files = counted(len(changed), "file")
     if any(_follows_earlier_job(author) for author in authors):
         files += " in this job"
-    return _Standing(GoalState.LANDED, _describe_landing(authors, files), ", ")
+    return _Standing(GoalState.LANDED, _describe_landing(authors, files), ", ", changed)
 
 
 def _follows_earlier_job(author: TaskView) -> bool:

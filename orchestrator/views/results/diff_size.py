@@ -2,7 +2,6 @@
 
 import asyncio
 from contextlib import suppress
-from dataclasses import replace
 
 from redis.exceptions import RedisError
 
@@ -31,5 +30,5 @@ async def with_diff_size(fleet: Fleet, summary: Summary, subject: BranchInbox | 
                 parts = [part.changes for part in whole.parts]
             else:
                 parts = [await read_job_changes(fleet, subject)]
-            return replace(summary, size=await measure_diff(fleet, parts))
+            return summary.with_size(await measure_diff(fleet, parts))
     return summary

@@ -307,8 +307,8 @@ def _on_branch(
         files = first_names(sorted(paths.intersection(conflicts)) or conflicts, _PATHS_SHOWN)
         return goal.standing_as(ResultState.CONFLICTS, f"conflicts with {branch} in {files}")
     if goal.state is GoalState.LANDED:
-        return goal.across_jobs(len(paths), _kept_authors(attempts))
-    return goal.as_ready(counted(len(paths), "file"))
+        return goal.across_jobs(paths, _kept_authors(attempts))
+    return replace(goal, paths=paths).as_ready(counted(len(paths), "file"))
 
 
 def _was_closed(workspace: ResultLedger, pull: PullRecord) -> bool:

@@ -148,6 +148,13 @@ class Summary:
         """As much of the rest as anybody reads in one list."""
         return self.rest[:_MAX_LISTED]
 
+    def with_size(self, size: DiffSize) -> "Summary":
+        """Return the summary with the size of its diff, whose moved files count once in the rows too."""
+        goals = (row.goal.with_moves(size.moves) for row in self.rows)
+        pairs = zip(self.rows, goals, strict=True)
+        rows = [replace(row, goal=goal, detail=_describe_goal(goal)) for row, goal in pairs]
+        return replace(self, size=size, rows=rows)
+
 
 def summarize(
     goals: Sequence[GoalView],
@@ -248,17 +255,20 @@ def _find_goals(view: JobView, goals: Sequence[GoalView]) -> dict[str, GoalView]
     return found
 
 
+def _describe_goal(goal: GoalView) -> str:
+    if goal.result is not ResultState.READY:
+        return goal.phrase
+    return f"{goal.result_label}, {goal.detail}" if goal.is_incomplete else goal.detail
+
+
 def _make_row(goal: GoalView, tasks: Sequence[TaskView]) -> GoalRow:
-    detail = goal.phrase
-    if goal.result is ResultState.READY:
-        detail = f"{goal.result_label}, {goal.detail}" if goal.is_incomplete else goal.detail
     turns = sum((Counter(task.state.paid_turns.counts) for task in tasks), Counter[str]())
     reasons = {reason: words for reason, words in _FURTHER_TURNS.items() if turns[reason]}
     count = turns.total() - turns[TurnReason.HELPER]
     if paths := [basename(path) for task in tasks for path in task.state.paid_turns.conflicts]:
         reasons[TurnReason.CONFLICT] = f"conflict in {first_names([*dict.fromkeys(paths)], _PATHS_SHOWN)}"
     described = f"{count} turns: {', '.join(reasons.values())}" if reasons and count > 1 else ""
-    return GoalRow(goal, detail, sum(task.usd for task in tasks), described)
+    return GoalRow(goal, _describe_goal(goal), sum(task.usd for task in tasks), described)
 
 
 def _judge_check(view: JobView, views: Sequence[JobView]) -> CheckVerdict | None:

@@ -142,7 +142,8 @@ async def show(visit: Visit) -> PageView:
     if chosen or since:  # the diff is only a part
         summary = replace(summary, size=DiffSize(0))
     elif files := diff.section.files:
-        summary = replace(summary, size=DiffSize(len(files), diff.section.added, diff.section.removed))
+        moves = [(file.moved_from, file.path) for file in files if file.moved_from]
+        summary = summary.with_size(DiffSize(len(files), diff.section.added, diff.section.removed, moves))
     goals = list(zip(result.goals, summary.rows, strict=True))
     if len(goals) > GOALS_PER_PAGE:
         goals.sort(key=lambda pair: pair[1].urgency)

@@ -270,9 +270,15 @@ def test_a_moved_file_counts_once_and_is_not_new(jobs, monkeypatch):
     inbox = jobs.wait(read_inbox(jobs.fleet, jobs.repo))
     summary = summarize_result(inbox, 0)
     assert [text for text, _ in summary.verdict[:3]] == ["1 of 1 ready", "check passes", "2 files"]
-    for subject in (inbox, job):
-        size = jobs.wait(diff_size.with_diff_size(jobs.fleet, summary, subject)).size
+    for subject, unmeasured in ((inbox, summary), (job, summarize_job(JobView(job), None, 0))):
+        measured = jobs.wait(diff_size.with_diff_size(jobs.fleet, unmeasured, subject))
+        size = measured.size
         assert size == DiffSize(1, 1, 0, [("old.txt", "new.txt")])
+        assert [(row.detail, row.goal.phrase) for row in measured.rows] == [("1 file", "ready, 1 file")]
+    others = DiffSize(3, moves=[("old.txt", "of another goal.txt")])
+    assert summary.with_size(others).rows == summary.rows
+    page = Renderer(str, is_read_only=False).page(visit(jobs, job, result_page.show))
+    assert ('title="coder: 1 file"' in page, "2 files" in page) == (True, False)
     view = JobView(with_goals(job, {"move": {"result": Worked(new_files=("new.txt",))}}))
     rows = dict(job_rows(view, 0, moves=size.moves))
     assert (rows["changed"], rows["moved"], rows.get("new")) == (

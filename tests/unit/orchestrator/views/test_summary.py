@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.ui.board.pages import result as result_page
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.ui.cli.terminal.result_summary import summary_lines
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary as job_rows
+from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, ResultState
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
 from codeconvoy.orchestrator.views.results import diff_size, read_first
@@ -262,6 +263,16 @@ def test_no_front_end_lacks_a_warning(jobs, monkeypatch, red_branch, absent):
     assert f'<div class="diff" id="{links["conflict"].partition("#")[2]}">' in page
     opened = Renderer(str, is_read_only=False).page(visit(jobs, ended, result_page.show, goal=goal_id))
     assert re.findall(r'id="report-(\S*)" open', opened) == [goal_id]
+
+
+def test_moves_change_only_a_count_of_files_that_a_ready_goal_states():
+    moves = [("old.txt", "new.txt")]
+    goal = GoalView("Move it", GoalState.LANDED, "").across_jobs({"old.txt", "new.txt", "user.py"}, ())
+    moved = goal.with_moves(moves)
+    assert (moved.phrase, moved.reason) == ("ready, 2 files", "landed, 3 files")
+    applied = goal.standing_as(ResultState.APPLIED)
+    for other in (applied, dataclasses.replace(goal, detail="with weakened tests")):
+        assert other.with_moves(moves) is other
 
 
 @pytest.mark.extended

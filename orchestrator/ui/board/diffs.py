@@ -59,6 +59,7 @@ class FileDiff:
     pictures: tuple[tuple[str, str], ...] = ()
     """For each version of a picture, `before` or `after`, and the start of its blob id."""
     moved_from: str = ""
+    """The old path, if the file was moved."""
 
     @property
     def is_folded(self) -> bool:
@@ -125,11 +126,11 @@ def split_diff(diff: str) -> list[FileDiff]:
         marks = _NOTE.findall(head)
         notes = ("binary file" if note in _BINARY_MARKS else note for note in marks)
         file = file_diff(_path_in(head), mark[1:] + rest, ", ".join(notes))
-        is_binary = not _BINARY_MARKS.isdisjoint(marks)
-        if is_binary and file.path.lower().endswith(PICTURE_SUFFIXES):
-            file = replace(file, pictures=_versions_in(head))
         if old_name := _OLD_NAME.search(head):
             file = replace(file, moved_from=_unquoted(old_name[1]))
+        is_binary = not _BINARY_MARKS.isdisjoint(marks)
+        if is_binary and file.path.lower().endswith(PICTURE_SUFFIXES):
+            file = replace(file, pictures=_versions_in(head, was_moved=bool(file.moved_from)))
         files.append(replace(file, is_deleted="deleted file" in marks, is_binary=is_binary))
     return files
 
@@ -208,11 +209,11 @@ def _highlighted_hunk(rows: Sequence[DiffRow], language: str) -> Iterator[DiffRo
         yield replace(row, html=as_html(tokens[index], changed.get(index, ()))) if index in tokens else row
 
 
-def _versions_in(head: str) -> tuple[tuple[str, str], ...]:
+def _versions_in(head: str, *, was_moved: bool) -> tuple[tuple[str, str], ...]:
     """Return the blobs that the file has had at its present path. Git writes zeros for a missing one."""
     if (blobs := _BLOBS.search(head)) is None:
         return ()
-    sides = ("after",) if "\nrename from " in head else ("before", "after")
+    sides = ("after",) if was_moved else ("before", "after")
     return tuple((side, blobs[side]) for side in sides if blobs[side].strip("0"))
 
 

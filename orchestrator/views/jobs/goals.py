@@ -133,7 +133,7 @@ class GoalView:
     will_continue: str = ""
     """The id of the goal that its task will continue, until the job has created that task."""
     paths: Set[str] = frozenset()
-    """The files that a landed goal has changed. The log knows a moved file only as two paths."""
+    """The paths that the goal's landed changes touch. The log records a moved file as two paths."""
 
     @property
     def result(self) -> ResultState:
@@ -162,12 +162,13 @@ class GoalView:
         return ready.standing_as(ResultState.READY, ready._describe_ready(detail))
 
     def with_moves(self, moves: Sequence[tuple[str, str]]) -> "GoalView":
-        """Return a ready goal with each file that it has moved counted once."""
-        own = [move for move in moves if self.paths >= set(move)]
-        stated = counted(len(self.paths), "file")
-        if not own or self.result is not ResultState.READY or not self.detail.startswith(stated):
+        """Count each moved file once, if the goal is ready and its detail begins with a count of files."""
+        own_moves = [move for move in moves if self.paths >= set(move)]
+        old_count = counted(len(self.paths), "file")
+        if not own_moves or self.result is not ResultState.READY or not self.detail.startswith(old_count):
             return self
-        return self.as_ready(counted(len(self.paths) - len(own), "file") + self.detail.removeprefix(stated))
+        new_count = counted(len(self.paths) - len(own_moves), "file")
+        return self.as_ready(new_count + self.detail.removeprefix(old_count))
 
     @property
     def is_incomplete(self) -> bool:

@@ -149,10 +149,11 @@ class Summary:
         return self.rest[:_MAX_LISTED]
 
     def with_size(self, size: DiffSize) -> "Summary":
-        """Return the summary with the size of its diff, whose moved files count once in the rows too."""
-        goals = (row.goal.with_moves(size.moves) for row in self.rows)
-        pairs = zip(self.rows, goals, strict=True)
-        rows = [replace(row, goal=goal, detail=_describe_goal(goal)) for row, goal in pairs]
+        """Return the summary with the size of its diff. Each row then counts a moved file once."""
+        rows = []
+        for row in self.rows:
+            goal = row.goal.with_moves(size.moves)
+            rows.append(replace(row, goal=goal, detail=_describe_goal(goal)))
         return replace(self, size=size, rows=rows)
 
 

@@ -289,7 +289,8 @@ def test_a_moved_file_counts_once_and_is_not_new(jobs, monkeypatch):
     others = DiffSize(3, moves=[("old.txt", "of another goal.txt")])
     assert summary.with_size(others).rows == summary.rows
     page = Renderer(str, is_read_only=False).page(visit(jobs, job, result_page.show))
-    assert ('title="coder: 1 file"' in page, "2 files" in page) == (True, False)
+    assert 'title="coder: 1 file"' in page
+    assert "2 files" not in page
     view = JobView(with_goals(job, {"move": {"result": Worked(new_files=("new.txt",))}}))
     rows = dict(job_rows(view, 0, moves=size.moves))
     assert (rows["changed"], rows["moved"], rows.get("new")) == (

@@ -275,6 +275,11 @@ def test_a_goal_counts_the_files_of_all_its_jobs_once(jobs):
     second = jobs.wait(jobs.fleet.do("second", follow_up))
     assert [goal.phrase for goal in goals_of(JobView(second))] == ["ready, 1 file in this job"]
     assert [goal.detail for goal in inbox_of(jobs).goals] == ["ready, 3 files"]
+    jobs.write = lambda context: Edits(())
+    question = jobs.wait(tell(jobs.fleet, inbox_of(jobs).goals[0].goal_id, "Why?")).successor
+    jobs.wait(jobs.fleet.do("third", question))
+    [goal] = inbox_of(jobs).goals
+    assert goal.view.with_moves([("a.txt", "b.txt")]).phrase == "ready, 2 files"
 
 
 def test_a_follow_up_does_not_hide_that_its_goal_has_weakened_tests(jobs):

@@ -6,7 +6,7 @@
 name: codeconvoy
 
 x-process: &process
-  image: codeconvoy:0.9.0
+  image: codeconvoy:0.10.0-dev1
   # The service `image` builds it.
   pull_policy: never
   user: "${CONVOY_UID:-1000}:${CONVOY_GID:-1000}"
@@ -65,7 +65,7 @@ x-remote: &remote
 x-sandbox: &sandbox
   <<: *reader
   # Agents and checks need the same tools: CONVOY_SANDBOX_IMAGE names an image with your project's.
-  image: ${CONVOY_SANDBOX_IMAGE:-codeconvoy:0.9.0}
+  image: ${CONVOY_SANDBOX_IMAGE:-codeconvoy:0.10.0-dev1}
   pull_policy: missing
   env_file: [variables/fleet.list, variables/sandbox.list]
   # A sandbox needs namespaces and a /proc of its own, which Docker forbids by default.
@@ -73,7 +73,7 @@ x-sandbox: &sandbox
 
 x-agent: &agent
   <<: *sandbox
-  image: ${CONVOY_SANDBOX_IMAGE:-codeconvoy-agents:0.9.0}
+  image: ${CONVOY_SANDBOX_IMAGE:-codeconvoy-agents:0.10.0-dev1}
   depends_on:
     <<: *needed
     agents-image:
@@ -82,7 +82,7 @@ x-agent: &agent
 services:
   # These two only build. If several services build the same tag at once, all but one can fail.
   image:
-    image: codeconvoy:0.9.0
+    image: codeconvoy:0.10.0-dev1
     build:
       context: ..
       dockerfile: deploy/Dockerfile
@@ -91,7 +91,7 @@ services:
 
   agents-image:
     profiles: [agents, claude-code, codex]
-    image: codeconvoy-agents:0.9.0
+    image: codeconvoy-agents:0.10.0-dev1
     build:
       context: ..
       dockerfile: deploy/Dockerfile

@@ -67,6 +67,8 @@ class CarriedChange(msgspec.Struct, frozen=True, kw_only=True):
     """It has to pass the check without the other goals."""
     may_stack: bool = False
     """It may be merged onto the changes that wait for the gate, and share their run of the check."""
+    follows_choice: bool = False
+    """The user has dropped or reordered goals, so the files differ not only by new commits."""
 
     @property
     def numbers(self) -> tuple[int, ...]:

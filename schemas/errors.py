@@ -301,7 +301,7 @@ class FilesNotMerged(AgentError):
 
 
 class MergeNotConfirmed(FilesNotMerged):
-    """Rules have merged these files, and the proposal's author has to read the result."""
+    """Both sides have changed functions of these files, and the proposal's author has to read the merge."""
 
 
 class OverBudget(AgentError):

@@ -110,6 +110,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """See `Switches.takes_turns`. False in records from before those rules."""
     pauses_late: bool = False
     """See `Switches.pauses_late`. False in records from before those rules."""
+    lands_unread_merges: bool = False
+    """See `Switches.lands_unread_merges`. False in records from before that rule."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):

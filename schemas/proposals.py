@@ -22,6 +22,7 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.gate_records import CheckFailed, GateRecord, GateSettings, Stamp
 from codeconvoy.schemas.job_spec import Budget
+from codeconvoy.schemas.meetings import Meeting
 from codeconvoy.schemas.merge_rules import needs_check
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.reasons import FailedTests
@@ -324,7 +325,7 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     early_check_edits: tuple[str, ...] = ()
     """The files of the check that the author has not edited again since the check first failed."""
     confirms_merges: bool = False
-    """The author has to confirm a merge of its function or class by a rule that needs a check."""
+    """The author can be resumed, and so has to read a merge of its functions with others' changes."""
     merged_on: int = 0
     """The snapshot with which the edits were last merged; 0 if they were not."""
     is_stacked: bool = False
@@ -334,6 +335,8 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     Until then, `notices`, `known_changes` and overlaps count them as the changes after `snapshot`."""
     known_changes: tuple[int, ...] = ()
     """The changes that the author has asked for, or was sent back with. Its edits may rewrite them."""
+    meetings: tuple[Meeting, ...] = ()
+    """The functions in which the edits were merged with other work, and which no agent has read since."""
 
     @property
     def last_seen(self) -> int:
@@ -361,7 +364,7 @@ class Unmerged(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     paths: tuple[str, ...] = ()
     """The first files that could not be merged; empty in old records."""
     to_confirm: bool = False
-    """Rules can merge these files. Instead of the next strategy, the author confirms or corrects that."""
+    """These files merge, but share functions. Instead of the next strategy, the author reads that merge."""
 
 
 class Void(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Void"):

@@ -67,7 +67,7 @@ class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     answers: tuple[TaskAnswer, ...] = ()
     """The answers of the tasks that this one needs."""
     confirmations: tuple[int, ...] = ()
-    """The rounds in which the agent was to confirm or correct a merge by rules."""
+    """The rounds in which the agent was to confirm or correct a merge."""
     was_overtaken: bool = False
     """The last feedback finds no fault with the work: others have changed its files in the meantime."""
     example: Example | None = None
@@ -442,7 +442,7 @@ class Task(_Part, frozen=True, kw_only=True):
 
     @property
     def is_confirmation(self) -> bool:
-        """Whether the author is to confirm or correct a merge by rules in this round."""
+        """Whether the author is to confirm or correct a merge in this round."""
         return isinstance(self.work, EditWork) and self.round in self.work.confirmations
 
     @property

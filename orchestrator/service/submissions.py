@@ -82,6 +82,7 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int, 
         names_sections=True,
         takes_turns=True,
         pauses_late=True,
+        lands_unread_merges=True,
     )
     return _fact(job_id, submitted, now)
 

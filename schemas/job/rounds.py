@@ -326,7 +326,7 @@ def _on_not_landed(step: Step, state: TaskState, answer: Answer) -> None:
         _count_strategy(step, state.strategy, is_resolved=False)
     if answer.kind is AnswerKind.VOID and state.status is not TaskStatus.VOIDED:
         state = step.trouble(state, answer.reason)
-    if step.job.ends_as is not None or not kind_of(state.task.work).is_authored:
+    if not (step.starts_rounds(is_confirmation=answer.to_confirm) and kind_of(state.task.work).is_authored):
         _try_again(step, state, _reason_in(answer), answer)
     elif state.waits_for_person:
         _on_person_answered(step, state, answer)
@@ -365,7 +365,7 @@ def _on_sent_back(step: Step, state: TaskState, answer: Answer) -> None:
 
 
 def _confirm_merge(step: Step, state: TaskState, answer: Answer) -> None:
-    """Have the author read what rules have merged. It has made no mistake, so that costs no round."""
+    """Have the author read the functions that were merged. It has made no mistake, so that costs no round."""
     task = state.task
     if isinstance(task.work, EditWork):
         work = msgspec.structs.replace(task.work, confirmations=(*task.work.confirmations, task.round + 1))

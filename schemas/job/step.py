@@ -451,6 +451,12 @@ class Step:
         """Sort tasks, the highest priority first. Tasks of equal priority keep their order."""
         return tuple(sorted(task_ids, key=lambda task_id: -self.tasks[task_id].task.priority))
 
+    def starts_rounds(self, *, is_confirmation: bool) -> bool:
+        """Return whether an agent's round may begin. To land a merge unread needs no money."""
+        if self.job.ends_as is JobStatus.BUDGET_EXHAUSTED:
+            return is_confirmation and self.job.switches.lands_unread_merges
+        return self.job.ends_as is None
+
     def abandon(self, task_id: str) -> None:
         """Void a waiting task, because its job is ending."""
         if (voided := self.move(self.tasks[task_id], TaskEvent.GIVEN_UP, reason=self.job.reason)) is not None:

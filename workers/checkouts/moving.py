@@ -15,6 +15,7 @@ from codeconvoy.workers.checkouts.own_commits import MOVED_COMMITS
 from codeconvoy.workers.checkouts.replacement import replace_files
 from codeconvoy.workers.checkouts.sandboxed_git import UnreadableCheckout
 from codeconvoy.workers.checkouts.working_tree import CheckoutFiles, updating
+from codeconvoy.workers.meetings.shared_functions import SharedFunction
 from codeconvoy.workers.merge.moved_code.stranded import StrandedEdit
 from codeconvoy.workers.sandbox.directory import Directory, set_owner
 from codeconvoy.workers.snapshots.git_directory import current_branch, make_submodule, move_repository
@@ -38,8 +39,8 @@ class Moved:
     conflicts: Mapping[str, str] = field(default_factory=dict)
     """Files that both sides have changed and git can't merge, with the reason. They hold conflict markers. If
     these were not wanted, they are as the program has left them, and the checkout went no further."""
-    to_confirm: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """The functions and classes that a rule has merged and the program has to read, by path."""
+    to_confirm: tuple[SharedFunction, ...] = ()
+    """See `Move.to_confirm`."""
     refusals: Mapping[str, str] = field(default_factory=dict)
     """See `Move.refusals`."""
     followed: Mapping[str, str] = field(default_factory=dict)

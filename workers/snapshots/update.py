@@ -10,6 +10,7 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.git.rebase.operation import MergeTerms, NetChange, put_on_base
+from codeconvoy.workers.meetings.shared_functions import SharedFunction, Version, find_shared_functions
 from codeconvoy.workers.merge.history.folder_renames import FolderMoves, SideChanges, find_moves
 from codeconvoy.workers.merge.lines.kinds import split_lines
 from codeconvoy.workers.merge.lines.markers import (
@@ -24,10 +25,10 @@ from codeconvoy.workers.merge.lines.markers import (
 from codeconvoy.workers.merge.lines.text_merge import conflict_reason, merge_text
 from codeconvoy.workers.merge.moved_code.following import is_plain_text
 from codeconvoy.workers.merge.moved_code.stranded import StrandedEdit, strand_edits
-from codeconvoy.workers.merge.moved_code.trees import find_successors, read_texts
+from codeconvoy.workers.merge.moved_code.trees import Read, Trees, find_successors, read_texts
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.standalone import mark_conflicts
-from codeconvoy.workers.merge.three_way import Clash, MergedTree
+from codeconvoy.workers.merge.three_way import Clash, MergedFile, MergedTree
 from codeconvoy.workers.merge.validation.validate import needs_markers
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
@@ -58,8 +59,8 @@ class Move:
     """Files with edits of both sides."""
     conflicts: dict[str, str] = field(default_factory=dict)
     """Files that both sides have changed and git can't merge, with the reason."""
-    to_confirm: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    """See `MergedFile.to_confirm`; by path."""
+    to_confirm: tuple[SharedFunction, ...] = ()
+    """The functions that both sides have changed."""
     refusals: dict[str, str] = field(default_factory=dict)
     """The conflicts that git has merged into a broken file. No marker shows the reason."""
     unmarked: dict[str, str] = field(default_factory=dict)
@@ -156,7 +157,23 @@ def plan_move(
             move.files[path] = entry
             if entry is not None and entry.blob not in new.contents:  # the program's, under another name
                 new.contents.add(entry.blob, read(entry.blob))
-    return move
+    return replace(move, to_confirm=_find_shared(tree, wanted, (base, others, mine), read))
+
+
+def _find_shared(
+    tree: MergedTree, wanted: Mapping[str, Entry], trees: Trees, read: Read
+) -> tuple[SharedFunction, ...]:
+    """Return the shared functions of the files as the program gets them, which may be with markers."""
+    given = {entry.blob for side in trees for entry in side.values()}
+    known = {file.path: file for file in tree.merged}
+    merged = [
+        replace(known.get(path) or MergedFile(path, b"", Sides(None, None, None)), content=read(entry.blob))
+        for path, entry in wanted.items()
+        if entry.blob not in given
+    ]
+    if not merged:
+        return ()
+    return tuple(find_shared_functions(merged, *(Version.read(side, read) for side in trees)))
 
 
 def _contents_by_blob(edits: Mapping[str, FileChange]) -> dict[str, bytes]:
@@ -184,8 +201,6 @@ def _choose_contents(tree: MergedTree, move: Move, mine: Mapping[str, Entry]) ->
             continue
         move.merged.append(file.path)
         move.tree.contents.add(wanted[file.path].blob, file.content)
-        if file.to_confirm:
-            move.to_confirm[file.path] = file.to_confirm
     for clash in tree.clashes:
         sides = clash.sides if clash.path in move.refusals else None
         content = merge_text(sides) if sides and not _is_unresolved(sides) else None
@@ -219,6 +234,9 @@ def _strand(
     if not (targets and given.base and edited and is_plain_text(given)):
         return move
     left, texts, stranded = strand_edits(source, given.base, sides, targets, is_yours=is_yours)
+    merged = {
+        path: split_lines(take_own_side(text)) for path, text in {source: left or b"", **targets}.items()
+    }
     for path, text in texts.items():
         wanted[path] = _store(move, text, wanted[path].mode)
         move.conflicts.setdefault(path, f"an edit of {source} could not follow the moved code")
@@ -228,7 +246,7 @@ def _strand(
             for one in (edited, text, targets[path])
         )
         if missing := find_missing(path, *map(split_lines, versions)):
-            flaws = (move.refusals.get(path), describe_missing(source, missing))
+            flaws = (move.refusals.get(path), describe_missing(source, missing, merged))
             move.refusals[path] = "; ".join(filter(None, flaws))
     if texts or sides.ours is None:
         for reasons in (move.conflicts, move.refusals, move.unmarked):

@@ -40,11 +40,13 @@ from codeconvoy.schemas.job.reviews.written_tests import KeptTests, kept_tests
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.meetings import Meeting
 from codeconvoy.schemas.messages import AgentQuestion
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.queues import split_queue
 from codeconvoy.schemas.results import Overlap, Published, PullRequestLink, Worked
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
+from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.undoes import is_undo
 
 
@@ -60,6 +62,8 @@ class JobView:
     """What `convoy undo` has taken back."""
     pull: PullRecord | None = None
     """The record of its workspace's pull request, once it has ended."""
+    meetings: Sequence[Meeting] = ()
+    """The functions in which its work has met other work, and which no agent has read since."""
 
     @property
     def status(self) -> str:
@@ -311,9 +315,16 @@ async def read_job_view(fleet: Fleet, job: JobState, timeline: Timeline | None =
     )
     # A live view is read several times a second, and an undo is one of the changes that the job lacks.
     may_be_undone = workspace is not None and workspace.changes - job.since > job.tally.changes
-    undone = (await read_job_views(fleet, [job]))[0].undone if may_be_undone else None
+    if may_be_undone or job.ended:
+        return replace((await read_job_views(fleet, [job]))[0], observed=observed, timeline=timeline)
     pulls = await read_job_pulls(fleet.jobs(), [job])
-    return JobView(job, observed, timeline, undone, pulls.get(job.job_id))
+    return JobView(job, observed, timeline, pull=pulls.get(job.job_id))
+
+
+def view_with_changes(job: JobState, changes: Sequence[Change]) -> JobView:
+    """Return a job with what the changes of its workspace tell of it."""
+    meetings = [one for change in changes for one in change.meetings if one.task_id in job.tasks]
+    return JobView(job, undone=undone_files(job, changes), meetings=meetings)
 
 
 async def read_job_views(fleet: Fleet, jobs: Sequence[JobState]) -> list[JobView]:
@@ -323,19 +334,19 @@ async def read_job_views(fleet: Fleet, jobs: Sequence[JobState]) -> list[JobView
         may_be_rescued = job.status is not JobStatus.SUCCEEDED
         if job.spec is not None and (job.tally.changes or may_be_rescued):
             by_workspace.setdefault(job.spec.workspace, []).append(job)
-    undone: dict[str, UndoneFiles | None] = {}
+    views = {job.job_id: JobView(job) for job in jobs}
     reader, ordered = await fleet.workspaces().locate(list(by_workspace))
 
     async def read(workspace: str) -> None:
         members = by_workspace[workspace]
         with suppress(Unavailable):  # jobs can be listed while the projection of workspaces is rebuilt
             changes = await reader.changes(workspace, min(job.since for job in members))
-            if any(map(is_undo, changes)):
-                undone.update({job.job_id: undone_files(job, changes) for job in members})
+            if any(is_undo(change) or change.meetings for change in changes):
+                views.update({job.job_id: view_with_changes(job, changes) for job in members})
 
     await read_each(read, ordered)
     pulls = await read_job_pulls(fleet.jobs(), jobs)
-    return [JobView(job, undone=undone.get(job.job_id), pull=pulls.get(job.job_id)) for job in jobs]
+    return [replace(views[job.job_id], pull=pulls.get(job.job_id)) for job in jobs]
 
 
 async def with_absent_roles(fleet: Fleet, view: JobView) -> JobView:

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of
-from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.job_view import JobView, view_with_changes
 from codeconvoy.orchestrator.views.pull_requests.proposed_goals import TITLE_CHARS, ProposedGoal, choose_title
 from codeconvoy.orchestrator.views.results.read_first import Point, PointKind, count_points
 from codeconvoy.orchestrator.views.results.summary import DiffSize, Summary, summarize, with_branch
@@ -14,7 +14,6 @@ from codeconvoy.orchestrator.views.results.undone import (
     DROPPED,
     PARTLY_UNDONE,
     UNDONE,
-    undone_files,
 )
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.excerpts import last_lines
@@ -94,7 +93,7 @@ class WorkspaceReport:
 
     @cached_property
     def _views(self) -> list[JobView]:
-        return [JobView(job, undone=undone_files(job, self.changes)) for job in self.jobs]
+        return [view_with_changes(job, self.changes) for job in self.jobs]
 
     @cached_property
     def _summary(self) -> Summary:

@@ -17,7 +17,12 @@ from codeconvoy.orchestrator.views.jobs.goals import (
     GoalView,
     goals_of,
 )
-from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, with_absent_roles
+from codeconvoy.orchestrator.views.jobs.job_view import (
+    JobView,
+    read_job_view,
+    view_with_changes,
+    with_absent_roles,
+)
 from codeconvoy.orchestrator.views.owners import result_owners
 from codeconvoy.orchestrator.views.pull_requests.pull_status import read_job_pulls
 from codeconvoy.orchestrator.views.results.branch_result import BranchResult
@@ -25,7 +30,6 @@ from codeconvoy.orchestrator.views.results.left_work import facts_of_ended
 from codeconvoy.orchestrator.views.results.remote_results import divergence_of
 from codeconvoy.orchestrator.views.results.result_goals import follow_goals
 from codeconvoy.orchestrator.views.results.situation import facts_of, left_in_result
-from codeconvoy.orchestrator.views.results.undone import undone_files
 from codeconvoy.orchestrator.views.results.user_branch import (
     UserBranch,
     UserRepository,
@@ -220,4 +224,4 @@ async def _read_view(fleet: Fleet, job: JobState, workspace: ResultLedger | None
             return await read_job_view(fleet, job)
     if workspace is None:
         return JobView(job)
-    return JobView(job, undone=undone_files(job, workspace.changes))
+    return view_with_changes(job, workspace.changes)

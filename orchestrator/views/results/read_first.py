@@ -1,7 +1,7 @@
 """Lists what a reviewer has to know about a result, and ranks it. Pure: only recorded facts count."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.views.jobs.gate import describe_flaky
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, ResultState
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
-from codeconvoy.orchestrator.views.titles import describe_overlap, reply_command
+from codeconvoy.orchestrator.views.titles import describe_overlap, reply_command, short_goal
 from codeconvoy.schemas.excerpts import first_names, group_paths
 from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.gate_records import FLAKY_CHECK
@@ -19,6 +19,7 @@ from codeconvoy.schemas.job.campaign.task_goal import count_of
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.meetings import Meeting
 from codeconvoy.schemas.reports import INCOMPLETE
 from codeconvoy.schemas.results import Worked
 
@@ -36,6 +37,7 @@ class PointKind(StrEnum):
     WEAKENED = "weakened"
     SILENCED = "silenced"
     ALTERED = "altered"
+    MEETING = "meeting"
     DROPPED = "dropped"
     WITHHELD = "withheld"
     QUEUED = "queued"
@@ -43,8 +45,8 @@ class PointKind(StrEnum):
     SKIPPED = "skipped"
     SETUP = "setup"
     FLAKY = "flaky"
-    WARNING = "warning"
     CAVEAT = "caveat"
+    WARNING = "warning"
     REPORT = "report"
     CONFLICT = "conflict"
     CHECK = "check"
@@ -90,6 +92,7 @@ def rank_points(points: Iterable[Point]) -> list[Point]:
     2. The other warnings.
     3. The first caveat of each goal, and then the files with conflicts.
     4. The second caveat of each goal, then the third, and so on.
+    5. What the sandbox has refused, such as a download. If that has mattered, its agent has a caveat.
 
     Equal points keep their order, and those of a goal that is applied already come after all others.
     """
@@ -104,7 +107,8 @@ def rank_points(points: Iterable[Point]) -> list[Point]:
         series = (goal_id if kind.is_quote else kind, is_applied)
         place = seen[series]
         seen[series] += 1
-        ranks[identity] = (is_applied, not kind.is_warning, place, _URGENCY[kind]), point
+        is_refusal = kind is PointKind.WARNING
+        ranks[identity] = (is_applied, not kind.is_warning, is_refusal, place, _URGENCY[kind]), point
     return [point for _, point in sorted(ranks.values(), key=lambda ranked: ranked[0])]
 
 
@@ -115,7 +119,7 @@ def count_points(points: Sequence[Point]) -> str:
 
 
 def _noun_for(kind: PointKind) -> str:
-    if kind.is_warning:
+    if kind.is_warning or kind is PointKind.WARNING:
         return "warning"
     return "caveat" if kind is PointKind.CAVEAT else "note"
 
@@ -176,6 +180,19 @@ def list_change_points(view: JobView, goals: dict[str, GoalView]) -> Iterator[Po
         findings = describe_findings([silenced.finding for silenced in campaign.silenced[:NAMES_SHOWN]])
         places = count_of(campaign.silenced_count, "place")
         yield Point(PointKind.SILENCED, f"{doubt}in {places}, instead of a fix: {'; '.join(findings)}")
+
+
+def list_meeting_points(meetings: Iterable[Meeting], goals: Mapping[str, GoalView]) -> Iterator[Point]:
+    """Yield the shared functions that nobody has read. `goals` are those of the summary, by task id."""
+    for meeting in meetings:
+        goal = goals.get(meeting.task_id)
+        other = goals.get(meeting.other_task_id)
+        if goal is None or ResultState.DROPPED in (goal.result, other and other.result):
+            continue
+        title = f"“{short_goal(other.title if other else meeting.other_title)}”"
+        side = title if meeting.other_task_id else f"the commit {title}"
+        text = f"{meeting.function} in {meeting.path} is also changed by {side}, and nobody has read both"
+        yield Point(PointKind.MEETING, text, goal)
 
 
 def list_conflict_points(goals: Sequence[Sequence[TaskView]]) -> Iterator[Point]:

@@ -183,8 +183,12 @@ def summarize(
     dearest_first = sorted(kept, key=lambda goal: -sum(task.usd for task in tasks[goal.goal_id]))
     points = [point for goal in dearest_first for point in read_first.list_goal_points(goal)]
     points += read_first.list_conflict_points([tasks[goal.goal_id] for goal in kept])
+    by_task: dict[str, GoalView] = {}
     for view in (*others, *views):
         points += read_first.list_change_points(view, _find_goals(view, kept))
+        by_task |= _find_goals(view, goals)
+    for view in (*others, *views):
+        points += read_first.list_meeting_points(view.meetings, by_task)
     # If later jobs have continued all goals of a job, its own warnings are outdated.
     job_ids = {task.job.job_id for goal in kept for task in goal.authors}
     for view in (*(view for view in views if view.job.job_id in job_ids), *latest):

@@ -58,6 +58,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
             names_sections=fact.names_sections,
             takes_turns=fact.takes_turns,
             pauses_late=fact.pauses_late,
+            lands_unread_merges=fact.lands_unread_merges,
         ),
         gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),
     )

@@ -126,7 +126,7 @@ def _follow_task(step: Step, state: TaskState) -> None:
     elif state.claim.status is ClaimStatus.HOLDING:
         _limit_claim(step, state)
     elif state.waits_for_turn and state.status is TaskStatus.WAITING:
-        if step.job.ends_as is not None:
+        if not step.starts_rounds(is_confirmation=state.task.is_confirmation):
             step.abandon(state.task.task_id)
         elif any(not message.is_rule for message in state.unread):  # a user's correction does not wait
             _start_rework(step, _release(step, state))

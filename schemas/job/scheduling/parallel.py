@@ -45,9 +45,10 @@ def limit_agents(step: Step) -> None:
     at_work = (*_AT_WORK, TaskStatus.QUEUED) if parallel == 1 else _AT_WORK
     working = [task_id for task_id in step.job.slots.working if step.tasks[task_id].status in at_work]
     if step.job.ends_as is not None:
-        for task_id in queue:
-            step.abandon(task_id)
-        queue = []
+        for task_id in tuple(queue):
+            if not step.starts_rounds(is_confirmation=step.tasks[task_id].task.is_confirmation):
+                step.abandon(task_id)
+                queue.remove(task_id)
     free = max(0, parallel - len(working)) if parallel else len(queue)
     # Only the head of the queue is looked at, so that a fact costs no more in a large job.
     head: list[str] = []

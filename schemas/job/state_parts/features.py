@@ -71,6 +71,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """Reworks claim their files and cost no round, and landings extend the default deadline."""
     pauses_late: bool = False
     """Only a shortfall of money pauses goals, and their workers do that between two model calls."""
+    lands_unread_merges: bool = False
+    """If the budget ends, a finished goal that only has to read a merge still gets its round, and lands."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):

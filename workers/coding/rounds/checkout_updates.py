@@ -17,7 +17,7 @@ from codeconvoy.schemas.job_spec import OnMove
 from codeconvoy.schemas.named_checks import shell_line
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
-from codeconvoy.workers.coding.rounds.handover import Handover, describe_changes
+from codeconvoy.workers.coding.rounds.handover import Handover
 from codeconvoy.workers.coding.rounds.offers import choose_offer
 from codeconvoy.workers.coding.rounds.others_work import change_title
 from codeconvoy.workers.coding.rounds.round_state import READ_SECONDS, RoundState
@@ -133,8 +133,8 @@ class CheckoutUpdates:
             return sync_offer.POSTPONED
         read = {*collected.reads, *checkout.named, *(edit.path for edit in collected.edits)}
         new = self._others.select_unknown(changes)
-        request, news = await retry_while_unavailable(
-            lambda: self._handover.explain(former, moved.conflicts, describe_changes(new, read), read),
+        request, news, _ = await retry_while_unavailable(
+            lambda: self._handover.explain(former, moved.conflicts, changes, new, read),
             READ_SECONDS,
             "reading the workspace's changes",
         )

@@ -21,7 +21,7 @@ from functools import partial
 
 import msgspec
 
-from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, TurnNeeded, Unavailable
+from codeconvoy.schemas.errors import AgentError, OverBudget, Refused, TooLarge, TurnNeeded, Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.proposals import (
     SCRIPT_AUTHOR,
@@ -232,12 +232,13 @@ class EditRound:
         unchecked = [change_title(change) for change in base.landed] if base else []
         message = paragraphs(message, stacked_message(unchecked), red_head)
         is_retry = draft is not None and not is_of_round(draft, self.task)
-        has_new_work = is_retry and bool(red_head or self.checkout.last_move.to_confirm)
+        has_met = self._proposer.confirms_merges and any(met.needs_agent for met in self._state.met)
         is_finished = draft and (awaits_judgement(draft, self.task) or may_land_as_merged(draft, self.task))
         if draft is not None and draft.edited_by:
             outcome = await self._continue_hand_edits(description, message)
-        elif draft is not None and is_finished and not has_new_work:
-            outcome = await self._continue_finished_turn(draft, description, message)
+        elif draft is not None and is_finished and not (is_retry and red_head):
+            go_on = self._fit_together if has_met else self._continue_finished_turn
+            outcome = await go_on(draft, description, message)
         elif script and self.task.script and not (script.needs_agent or was_sent_back):
             outcome = await self._continue_script(script, description, message)
         else:
@@ -257,6 +258,7 @@ class EditRound:
     async def _run_agent(self, description: str, message: str) -> Reconciled | Asked:
         message = paragraphs(message, self._opening.ask_for_revision())
         self.others.merged_after = None
+        self._state.met = []
         self.others.learn(self._opening.sent_back_with)
         if self.run.program.preset.calls_model:
             self.run.sync.install()
@@ -305,14 +307,33 @@ class EditRound:
             return None
         return await self._judge.judge(Ended(Progress(has_ended=True)))
 
-    async def _continue_finished_turn(
-        self, draft: StoredResult, description: str, message: str
-    ) -> Reconciled | Asked:
+    async def _fit_together(self, draft: StoredResult, description: str, message: str) -> Reconciled | Asked:
+        """Have the agent read the shared functions. If that can't be paid, its finished work lands unread."""
+        met = self._state.met
+        merged = (await self.checkout.collect()).edits
+        try:
+            return await self._run_agent(description, message)
+        except OverBudget:
+            if (await self.checkout.collect()).edits != merged:
+                raise
+            self._state.met = met
+            self.run.has_started = False  # no turn has ended, so there is none to report on
+            verdict = await self._judge_finished_turn(draft)
+            if not isinstance(verdict, Reconciled):
+                raise
+            return verdict
+
+    async def _judge_finished_turn(self, draft: StoredResult) -> Reconciled | Asked | Objection | None:
         proposed = draft.proposal.payload
         if isinstance(proposed, Proposed) and isinstance(proposed.result, Worked):
             self.run.summary = proposed.result.reply  # the reviewers have yet to read it
             self.others.merged_after = proposed.snapshot
-        verdict = await self._judge_draft()
+        return await self._judge_draft()
+
+    async def _continue_finished_turn(
+        self, draft: StoredResult, description: str, message: str
+    ) -> Reconciled | Asked:
+        verdict = await self._judge_finished_turn(draft)
         if isinstance(verdict, Reconciled):
             return verdict
         if isinstance(verdict, Objection):

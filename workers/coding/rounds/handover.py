@@ -13,6 +13,7 @@ from typing import NamedTuple
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Consistency, Entry, Mode
 from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
 from codeconvoy.workers.coding.rounds.others_work import change_title
 from codeconvoy.workers.coding.rounds.output_file import attach_diffs
@@ -20,10 +21,12 @@ from codeconvoy.workers.coding.rounds.round_state import RoundState
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.file_diff import diff_file
 from codeconvoy.workers.coding.wording.first_message import paragraphs
+from codeconvoy.workers.coding.wording.meetings import ask_to_fit, quote_goals
 from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherChanges, whole_diffs
 from codeconvoy.workers.coding.wording.shared_places import MergedText, is_secondary, quote_places
 from codeconvoy.workers.coding.wording.stranded_edits import stranded_message
 from codeconvoy.workers.git.commit_text import purpose_of
+from codeconvoy.workers.meetings.other_side import MetChange, read_met_changes
 from codeconvoy.workers.merge.history.marker_labels import label_conflicts
 from codeconvoy.workers.merge.lines.kinds import strip_lines
 from codeconvoy.workers.merge.lines.markers import conflicts_by_line, has_conflict, original_of, take_own_side
@@ -43,6 +46,7 @@ class MergeMessage(NamedTuple):
     request: str
     """What the agent has to resolve or confirm."""
     news: str
+    met: list[MetChange]
 
 
 class Handover:
@@ -50,26 +54,41 @@ class Handover:
 
     def __init__(self, tools: Tools, state: RoundState) -> None:
         self._checkouts = tools.checkouts
+        self._records = tools.records
         self._state = state
         self._others = state.others
         self._run = state.run
         self._checkout = state.run.checkout
 
     async def explain(
-        self, former: SnapshotTree, conflicts: Mapping[str, str], changes: OtherChanges, read: Collection[str]
+        self,
+        former: SnapshotTree,
+        conflicts: Mapping[str, str],
+        merged: Sequence[Change],
+        new: Sequence[Change],
+        read: Collection[str],
     ) -> MergeMessage:
         """Put the titles of the other changes on the conflict markers, and write the message.
 
         Args:
             former: the agent's files before the move.
             conflicts: the files that have conflicts now, with the reason.
-            changes: the changes of others that are new to the agent.
+            merged: the changes that the move has brought.
+            new: the changes of others that are new to the agent.
             read: the files that it has read or edited.
         """
         moved = self._checkout.last_move
         edits = {edit.path: edit for edit in (await self._checkout.collect()).edits}
         if conflicts or moved.to_confirm:
-            edits |= await self._label_markers(edits, {*conflicts, *moved.to_confirm})
+            edits |= await self._label_markers(edits, {*conflicts, *(one.path for one in moved.to_confirm)})
+        met = await read_met_changes(
+            self._checkouts.files, self._run.task.workspace, merged, moved.to_confirm
+        )
+        goals = await self._read_goals(met)
+        changes: OtherChanges = {
+            number: change._replace(purpose="") if number in goals else change
+            for number, change in describe_changes(new, read).items()
+        }
         request = self._write_request(edits, conflicts)
         places = await asyncio.to_thread(quote_places, [*self._list_merged(edits, former)])
         changed = {path for change in changes.values() for path in (*change.paths, *change.deleted)}
@@ -83,11 +102,21 @@ class Handover:
         is_strong = self._run.task.terms.consistency is Consistency.STRONG
         news = paragraphs(
             places,
+            quote_goals([*goals.values()]),
             messages.moved_code_message(successors, has_conflicts=bool(conflicts)),
             messages.changes_message(changes, must_read=is_strong),
             diffs,
         )
-        return MergeMessage(request, news)
+        return MergeMessage(request, news, met)
+
+    async def _read_goals(self, met: Sequence[MetChange]) -> dict[int, str]:
+        """Return what the other side was asked for, by its change. Only that tells how both work together."""
+        goals = {}
+        for change in dict.fromkeys(one.change for one in met if not one.change.commit):
+            record = await self._records.proposal(self._run.task.workspace, change.offset)
+            if record and isinstance(record.payload, Proposed) and record.payload.terms.goal:
+                goals[change.number] = record.payload.terms.goal
+        return goals
 
     def _write_request(self, edits: Edits, conflicts: Mapping[str, str]) -> str:
         moved = self._checkout.last_move
@@ -110,7 +139,7 @@ class Handover:
             stranded_message(moved.stranded),
             messages.refusal_message(refusals),
             unfinished,
-            messages.confirm_message(moved.to_confirm, has_conflicts=bool(marked)),
+            ask_to_fit(self._run.task, moved.to_confirm, has_conflicts=bool(marked)),
         )
 
     async def _label_markers(self, edits: Edits, paths: Collection[str]) -> Edits:
@@ -144,8 +173,10 @@ class Handover:
             is_merged = edit.after != former.files.get(path) or has_conflict(edit.content or b"")
             if edit.content and is_merged and not original_of(path):
                 names = (path, *self._list_sources(path))
-                yours, others = (_read_first(tree, names) for tree in (former, self._checkout.tree))
-                yield MergedText(path, edit.content, yours, others)
+                yours, others = (_read_all(tree, names) for tree in (former, self._checkout.tree))
+                shared = [one for one in self._checkout.last_move.to_confirm if one.path == path]
+                functions = [lines for function in shared for lines in function.lines]
+                yield MergedText(path, edit.content, yours, others, functions)
 
     async def _add_diffs(
         self, changes: OtherChanges, read: Collection[str], edited: Collection[str]
@@ -176,10 +207,9 @@ class Handover:
         return described
 
 
-def _read_first(tree: SnapshotTree, paths: Sequence[str]) -> bytes:
-    entries = (tree.files.get(path) for path in paths)
-    entry = next((entry for entry in entries if entry and entry.mode is not Mode.SUBMODULE), None)
-    return tree.contents.read(entry.blob) if entry else b""
+def _read_all(tree: SnapshotTree, paths: Sequence[str]) -> bytes:
+    entries = filter(None, map(tree.files.get, paths))
+    return b"".join(tree.contents.read(entry.blob) for entry in entries if entry.mode is not Mode.SUBMODULE)
 
 
 def describe_changes(changes: Sequence[Change], own: Collection[str]) -> OtherChanges:

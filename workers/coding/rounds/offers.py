@@ -4,8 +4,9 @@ Taking them costs the agent a call, and merging them at its end is usually free.
 its further work would be wasted without them:
 
 1. They do not merge with its edits so far.
-2. They move, rename or remove code that it has read or edited.
-3. Under strong consistency, they change a file that it has read, which would send it back.
+2. They change a function that it has changed, which would cost it another turn.
+3. They move, rename or remove code that it has read or edited.
+4. Under strong consistency, they change a file that it has read, which would send it back.
 """
 
 from collections.abc import Iterator, Sequence, Set
@@ -35,6 +36,9 @@ def choose_offer(
         move = plan_move(old, new, edits, all_rules=is_checked, follows_moves=is_checked)
         if move.conflicts:
             return Offer(OfferReason.CONFLICT, sorted(move.conflicts, key=is_secondary))
+        if shared := move.to_confirm:
+            paths = [*dict.fromkeys(function.path for function in shared)]
+            return Offer(OfferReason.MEETING, paths, [function.title for function in shared])
     lost = {path: _find_lost_names(path, old, new) for path in known if not is_secondary(path)}
     if moved := [path for path, names in lost.items() if names or path not in new.files]:
         names = [name for path in moved for name in lost[path]]
@@ -63,4 +67,4 @@ def _list_names(path: str, tree: SnapshotTree) -> Iterator[str]:
         return
     content = tree.contents.read(entry.blob)
     yield from (name.label for name in read_names(language, content, is_deep=False) if not name.source)
-    yield from (function.name for function in list_functions(path, content))
+    yield from (function.name for function in list_functions(path, content) if not function.is_nested)

@@ -24,6 +24,7 @@ from codeconvoy.workers.coding.wording.first_message import (
     paragraphs,
     standing_rules,
 )
+from codeconvoy.workers.coding.wording.meetings import ask_to_fit
 from codeconvoy.workers.coding.wording.pull_request_form import SMALL_EDITS, revision_request
 from codeconvoy.workers.coding.wording.script_message import script_message
 from codeconvoy.workers.git.commit_text import default_message
@@ -85,7 +86,9 @@ class RoundOpening:
         is_sent_back = bool(self._state.work.feedback) and not self._has_seen_feedback(stored)
         resolve = ""
         if isinstance(draft, Proposed):
-            resolve, self.news = await self._hand_over(stored, draft, is_sent_back=is_sent_back)
+            resolve, self.news, self._state.met = await self._hand_over(
+                stored, draft, is_sent_back=is_sent_back
+            )
         if not is_sent_back:
             request = messages.continuation_message(self._run.inbox.unread)
         elif self._state.work.was_overtaken:
@@ -97,7 +100,7 @@ class RoundOpening:
                 messages.again_message(self._task, self._run.briefing.checks),
                 await self._attach_gate_output(),
             )
-        confirm = messages.confirm_message(self._checkout.last_move.to_confirm)
+        confirm = ask_to_fit(self._task, self._checkout.last_move.to_confirm)
         objection = stored.objection.removeprefix(confirm).strip()
         # The next draft holds the merged files. Unlike markers, they don't show that nobody has read them.
         self._state.objection = paragraphs(confirm, self._state.objection, objection)
@@ -114,6 +117,7 @@ class RoundOpening:
         is_committed = has_landed(stored.proposal, changes)
         self._state.others.resume(stored, draft, has_landed=is_committed)
         self._recall(draft, read, changes)
+        self._state.meetings = () if is_committed else draft.meetings
         own = task_ids(self._task)
         outdating = [change for change in changes if change.task_id not in own and _outdates(change, read)]
         if is_sent_back and not is_committed:
@@ -126,8 +130,9 @@ class RoundOpening:
             listed = {change.number: change for change in self._state.others.select_unknown(listed.values())}
         old = await self._tools.checkouts.snapshots.read(self._task.workspace, draft.snapshot)
         former = with_edits(old, [file_change(edit, old) for edit in draft.edits])
-        described = describe_changes([*listed.values()], read)
-        return await Handover(self._tools, self._state).explain(former, self._run.conflicts, described, read)
+        merged = [change for change in changes if change.number > draft.snapshot]
+        handover = Handover(self._tools, self._state)
+        return await handover.explain(former, self._run.conflicts, merged, [*listed.values()], read)
 
     async def _attach_gate_output(self) -> str:
         """Give the agent the output of the gate's runs for its previous round, after a failed check."""

@@ -4,6 +4,7 @@ import asyncio
 
 import msgspec
 
+from codeconvoy.schemas.meetings import join_meetings
 from codeconvoy.schemas.proposals import IN_GIT, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.agents.contract import Edits
@@ -11,6 +12,7 @@ from codeconvoy.workers.coding.rounds.agent_setup import Tools
 from codeconvoy.workers.coding.rounds.commit_message import commit_message
 from codeconvoy.workers.coding.rounds.others_work import Reconciled
 from codeconvoy.workers.coding.rounds.round_state import RoundState
+from codeconvoy.workers.meetings.other_side import list_meetings
 from codeconvoy.workers.snapshots.update import FileChange
 from codeconvoy.workers.tasks.agent_work.proposals import edit_of, proposal_of
 
@@ -60,14 +62,15 @@ class RoundProposer:
             proposed,
             role=self._state.author,
             terms=terms,
-            confirms_merges=self._confirms_merges,
+            confirms_merges=self.confirms_merges,
+            meetings=join_meetings(self._state.meetings, list_meetings(self._state.met, self._task.task_id)),
             rules=self._run.checkout.rules,
         )
         proposed = self._state.others.record(proposed, reconciled)
         return self._tools.queued_base.mark(proposed) if self._tools.queued_base else proposed
 
     @property
-    def _confirms_merges(self) -> bool:
+    def confirms_merges(self) -> bool:
         """Whether the agent may be asked to confirm a merge. That needs a resumable conversation."""
         program = self._run.program
         return bool(self._run.conversation.session_id) and program.can_resume

@@ -1,5 +1,6 @@
 """The state that the steps of a round of edits share."""
 
+from codeconvoy.schemas.meetings import Meeting
 from codeconvoy.schemas.messages import MAX_QUESTIONS
 from codeconvoy.schemas.proposals import ScriptRun
 from codeconvoy.schemas.tasks import EditWork
@@ -9,6 +10,7 @@ from codeconvoy.workers.coding.rounds.unseen_files import UnseenFiles
 from codeconvoy.workers.coding.rounds.weakening_notes import WeakeningNotes
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.git.commit_text import default_message
+from codeconvoy.workers.meetings.other_side import MetChange
 
 READ_SECONDS = (0.5, 10.0)
 """The first and the longest pause before an unavailable workspace is read again."""
@@ -29,6 +31,10 @@ class RoundState:
         """The role that the edits are credited to."""
         self.objection = ""
         """The message about the last fault that was found in the edits."""
+        self.met: list[MetChange] = []
+        """The changes that the draft has met in a function, until the agent gets a turn with them."""
+        self.meetings: tuple[Meeting, ...] = ()
+        """The draft's earlier meetings, which no message shows."""
         self.failed_turns = 0
         """See `Worked.failed_turns`."""
         self.earlier_message = ""

@@ -31,7 +31,7 @@ INTERRUPTED = (
     "edits, but files outside it, such as a worktree or a clone, are gone. Your last steps may have run in "
     "part or unseen, so check their effect, and redo what is missing."
 )
-_BOTH_SIDES = (
+BOTH_SIDES = (
     "Make the changes work together: a case, a call or a signature that one side has added must also handle "
     "what the other has added. You may edit their lines for that."
 )
@@ -182,7 +182,7 @@ def conflict_message(marked: Sequence[str], aside: Mapping[str, str], back: Sequ
     if marked:
         parts.append(
             f"Resolve the merge conflicts in {listed(marked)}. Keep the intent of both sides, and leave no "
-            f"conflict marker. Outside the markers, both sides are merged already. {_BOTH_SIDES}"
+            f"conflict marker. Outside the markers, both sides are merged already. {BOTH_SIDES}"
         )
     if locks := tuple(filter(is_lock_file, marked)):
         parts.append(f"Don't merge {listed(locks)} by hand: {REGENERATE}.")
@@ -211,22 +211,6 @@ def unfinished_merge_message(flaws: Mapping[str, str]) -> str:
     if not flaws:
         return ""
     return f"Correct {listed(with_reasons(flaws))}. Apart from that, both sides are merged there."
-
-
-def confirm_message(merged: Mapping[str, Sequence[str]], *, has_conflicts: bool = False) -> str:
-    """Ask the agent to read the definitions that rules have merged, by path; empty if there are none."""
-    places = listed(
-        [f"{', '.join(f'`{name}`' for name in names)} in {path}" for path, names in merged.items()]
-    )
-    if not merged:
-        return ""
-    request = (
-        f"Check the merge of {places}. Others have changed the same code, and a program has merged both "
-        "versions without understanding them."
-    )
-    if has_conflicts:  # the request to resolve those has the advice, and needs edits
-        return request
-    return f"{request} {_BOTH_SIDES} If all is right, end your turn at once: the check is run for you."
 
 
 def changes_message(changes: OtherChanges, *, must_read: bool = False) -> str:

@@ -1,21 +1,18 @@
 """Quotes the places of merged files where both an agent and others have worked. Pure.
 
-A place is a conflict, a function that both sides have changed, or one that others have changed and that a
-conflict calls. It is quoted as it is now, and as a whole function if that is not too long, so that the agent
-can edit it without reading the file first.
+A place is a conflict, or a function that both sides have changed. It is quoted as it is now, and as a whole
+function if that is not too long, so that the agent can edit it without reading the file first.
 """
 
-import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from codeconvoy.workers.coding.wording.messages import listed
 from codeconvoy.workers.merge.languages.changelogs import is_changelog
 from codeconvoy.workers.merge.languages.documents import DOCUMENTS
-from codeconvoy.workers.merge.languages.functions import list_functions
 from codeconvoy.workers.merge.lines.kinds import split_lines
 from codeconvoy.workers.merge.lines.line_diff import diff_lines
-from codeconvoy.workers.merge.lines.markers import conflicts_by_line, take_own_side
+from codeconvoy.workers.merge.lines.markers import conflicts_by_line, list_marked_lines, take_own_side
 from codeconvoy.workers.merge.lines.regions import is_binary_to_git
 from codeconvoy.workers.weakening.source_tests import belongs_to_tests
 
@@ -26,7 +23,12 @@ MAX_FUNCTION_LINES = 150
 MAX_OWN_LINES = 40
 """A longer side of a conflict is usually a run of new definitions, which stay as they are."""
 CONTEXT_LINES = 3
-_HEADING = "Both you and others have worked at these places. Outside of conflicts, + marks their lines."
+_HEADING = (
+    "Both you and others have worked at these places. Outside of conflicts, + marks their lines, > yours, "
+    "and * a line with edits of both."
+)
+_MARKS = {(True, False): "+", (False, True): ">", (True, True): "*", (False, False): " "}
+"""By whether the agent's version lacks a line, and whether that of the others does."""
 
 
 class MergedText(NamedTuple):
@@ -36,6 +38,8 @@ class MergedText(NamedTuple):
     merged: bytes
     yours: bytes
     others: bytes
+    functions: Sequence[range] = ()
+    """The lines of the functions that both sides have changed."""
 
 
 class _Place(NamedTuple):
@@ -73,26 +77,15 @@ def _name(place: _Place) -> str:
 
 
 def _find_places(file: MergedText) -> Iterator[_Place]:
-    if any(map(is_binary_to_git, file[1:])):
+    if any(map(is_binary_to_git, (file.merged, file.yours, file.others))):
         return
     lines = split_lines(file.merged)
     conflicts = {first - 1: text for first, text in conflicts_by_line(file.merged).items()}
-    marked = {first + line for first, text in conflicts.items() for line in range(text.count("\n"))}
+    marked = list_marked_lines(file.merged)
     added, theirs = _find_changed(split_lines(file.yours), lines)
-    _, mine = _find_changed(split_lines(file.others), lines)
+    own, mine = _find_changed(split_lines(file.others), lines)
     shown = _with_context(marked)
-    called = {name for text in conflicts.values() for name in re.findall(r"(\w+)\(", text)}
-    code = b"" if is_secondary(file.path) else _without_conflicts(lines, conflicts)
-    functions = list_functions(file.path, code)
-    for function in functions:
-        span = function.lines
-        # Overloads count as one function, since a new one must handle what the other side has added.
-        overloads = [other.lines for other in functions if function.name and other.name == function.name]
-        whole = set(span).union(*overloads)
-        is_shared = bool(mine & whole and theirs & whole and (mine | theirs).intersection(span))
-        is_called = function.name in called and not theirs.isdisjoint(span)
-        if not (is_shared or is_called or marked.intersection(span)):
-            continue
+    for span in file.functions:
         if len(span) <= MAX_FUNCTION_LINES:
             shown.update(span)
         else:
@@ -103,7 +96,8 @@ def _find_places(file: MergedText) -> Iterator[_Place]:
             shown.difference_update(range(first + 1 + CONTEXT_LINES, first + 1 + own_lines - CONTEXT_LINES))
     for span in _list_runs(sorted(shown.intersection(range(len(lines))))):
         # Indented, so that no line of a file passes for one of the message.
-        rows = (_quote_line(lines[at], is_new=at in added and at not in marked) for at in span)
+        marks = (" " if at in marked else _MARKS[at in added, at in own] for at in span)
+        rows = (_quote_line(lines[at], mark) for at, mark in zip(span, marks, strict=True))
         yield _Place(file.path, span, "\n".join(rows), not marked.isdisjoint(span))
 
 
@@ -111,22 +105,14 @@ def _find_changed(side: Sequence[bytes], merged: Sequence[bytes]) -> tuple[set[i
     """Return the merged lines that a side lacks; and those together with the lines before a removal."""
     added = set[int]()
     removals = set[int]()
-    for hunk in diff_lines(side, merged):
-        added.update(at for at in hunk.new if merged[at].strip())
+    hunks = diff_lines(side, merged)
+    moved = {b"", *(side[at].strip() for hunk in hunks for at in hunk.old)}
+    for hunk in hunks:
+        added.update(at for at in hunk.new if merged[at].strip() not in moved)
         # A definition that has moved away is no change of its neighbours. It goes with a blank line.
         if not hunk.new and all(side[at].strip() for at in (hunk.old[0], hunk.old[-1])):
             removals.add(hunk.new.start - 1)
     return added, added | removals
-
-
-def _without_conflicts(lines: Sequence[bytes], conflicts: dict[int, str]) -> bytes:
-    """Return a text that may parse, with the agent's side of each conflict, and the same line numbers."""
-    kept = list(lines)
-    for first, text in conflicts.items():
-        end = first + text.count("\n")
-        own = split_lines(take_own_side(b"".join(lines[first:end])))
-        kept[first:end] = [b"\n"] * (end - first - len(own)) + own
-    return b"".join(kept)
 
 
 def _with_context(numbers: set[int]) -> set[int]:
@@ -141,6 +127,6 @@ def _list_runs(numbers: Sequence[int]) -> list[range]:
     return runs
 
 
-def _quote_line(line: bytes, *, is_new: bool) -> str:
+def _quote_line(line: bytes, mark: str) -> str:
     text = line.decode(errors="replace").replace("\0", "\\0")
-    return f"{'  + ' if is_new else '    '}{text}".rstrip()
+    return f"  {mark} {text}".rstrip()

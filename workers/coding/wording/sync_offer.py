@@ -17,6 +17,7 @@ class OfferReason(StrEnum):
     """Why the changes of others matter to an agent. The value completes the offer."""
 
     CONFLICT = "conflicts with your edits in"
+    MEETING = "changes what you have changed too:"
     MOVED = "moves, renames or removes code that you have read:"
     STALE = "changes what you have read in"
 
@@ -27,7 +28,7 @@ class Offer(NamedTuple):
     reason: OfferReason
     paths: Sequence[str]
     names: Sequence[str] = ()
-    """The definitions that are no longer in those files."""
+    """The shared functions, or the definitions that are no longer in those files."""
 
 
 def offer_message(offer: Offer, titles: Sequence[str], command: str) -> str:
@@ -36,6 +37,12 @@ def offer_message(offer: Offer, titles: Sequence[str], command: str) -> str:
     subject = first_names(offer.paths, _NAMED)
     if offer.names:
         subject = f"{first_names([f'`{name}`' for name in offer.names], _NAMED)} in {subject}"
+    if offer.reason is OfferReason.MEETING:
+        return (
+            f"Work of others ({named}) {offer.reason} {subject}. Run `{command}` before you end, best "
+            "together with your next command: it merges that work into your files, and shows what has to fit "
+            "together. Otherwise you are called again for that."
+        )
     return (
         f"Work of others ({named}) {offer.reason} {subject}. If that affects much code that you have yet to "
         f"write, run `{command}` first: it merges that work into your files, and shows what is new. "

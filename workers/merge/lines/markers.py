@@ -65,6 +65,21 @@ def take_own_side(content: bytes) -> bytes:
     return _REGION.sub(lambda region: region["mine"], content)
 
 
+def blank_other_side(content: bytes) -> bytes:
+    """Return a text that may parse, with the agent's side of each conflict, and the same line numbers."""
+
+    def blank(region: re.Match[bytes]) -> bytes:
+        return b"\n" + region["mine"] + b"\n" * (region[0].count(b"\n") - region["mine"].count(b"\n") - 1)
+
+    return _REGION.sub(blank, content)
+
+
+def list_marked_lines(content: bytes) -> set[int]:
+    """Return the numbers of the lines of all conflicts, from 0."""
+    conflicts = conflicts_by_line(content).items()
+    return {first - 1 + line for first, text in conflicts for line in range(text.count("\n"))}
+
+
 def drop_settled(content: bytes) -> bytes:
     """Remove the markers around sides that have become equal, as when a search and replace runs again."""
 

@@ -93,7 +93,7 @@ def follow_imports(
             missing -= {one.name for one in added}
             followed |= {one for one in after - before if one.name in used}
         if missing:
-            flaws[path] = describe_missing(source, missing)
+            flaws[path] = describe_missing(source, missing, editor)
     used = find_uses(source, editor[source])
     editor[source] = _edit(editor[source], {one for one in followed if one.name not in used})
     # If only blank lines and imports that the mover lacks as well differ now, they are not worth a conflict.
@@ -112,8 +112,13 @@ def find_missing(path: str, source: Lines, edited: Lines, moved: Lines = (), bas
     return set() if "*" in bound else used & find_bound(path, source) - bound
 
 
-def describe_missing(source: str, names: Set[str]) -> str:
-    return f"code has moved out of {source}, and the import of {', '.join(sorted(names))} is missing"
+def describe_missing(source: str, names: Set[str], files: Files) -> str:
+    """Name what a file lacks. One of the `files` may define it, and may be the wrong place for it."""
+    homes = {name: path for path, lines in files.items() for name in names & find_defined(path, lines)}
+    flaws = [f"{name} is used here, but now defined in {path}" for name, path in sorted(homes.items())]
+    if imported := sorted(names - homes.keys()):
+        flaws.append(f"the import of {', '.join(imported)} is missing")
+    return f"code has moved out of {source}, and {'; '.join(flaws)}"
 
 
 def _has_imports(language: str) -> bool:

@@ -169,6 +169,7 @@ def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change |
         taken_from=proposed.taken_from,
         rules=proposed.rules,
         weakened=proposed.weakened,
+        meetings=proposed.meetings,
         merged_by=merged_by,
         files=verdict.changed,
         message=proposed.message,

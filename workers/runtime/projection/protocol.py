@@ -16,6 +16,7 @@ from codeconvoy.schemas.choices import NO_CHOICES, Choices
 from codeconvoy.schemas.events import Entry, Strategy
 from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.gate_records import Stamp
+from codeconvoy.schemas.meetings import Meeting
 from codeconvoy.schemas.proposals import (
     IN_GIT,
     UNKNOWN_START,
@@ -93,6 +94,7 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """The job whose changes it takes back."""
     reverted_tasks: tuple[str, ...] = ()
     """The tasks whose changes it takes back; empty: all of that job."""
+    meetings: tuple[Meeting, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,7 @@
 """Merges a proposal with what has landed since its snapshot: tasks of the role `merge`, and of mergers.
 
 git merges the trees. What it could not merge is left to the merge rules (`structural`), or to an agent
-(`semantic`). A merge is never trusted because it is clean: see `validate`.
+(`semantic`). A merge is never trusted because it is clean: see `validate` and `meetings`.
 """
 
 import asyncio
@@ -14,6 +14,7 @@ from codeconvoy.schemas.errors import AgentError, FilesNotMerged, MergeNotConfir
 from codeconvoy.schemas.events import Entry, Strategy, Usage
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.meetings import join_meetings
 from codeconvoy.schemas.merge_rules import needs_check
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, Edit, Proposed
 from codeconvoy.schemas.tasks import MergeWork, ReleaseWork, Task
@@ -23,6 +24,8 @@ from codeconvoy.workers.agents.validators import DROPPED, lost_by_merge
 from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.llm.usage import total
+from codeconvoy.workers.meetings.other_side import MetChange, list_meetings, read_met_changes
+from codeconvoy.workers.meetings.shared_functions import Version, find_shared_functions, may_share_functions
 from codeconvoy.workers.merge.lines.partial_merge import partial_merge
 from codeconvoy.workers.merge.moved_code.trees import may_follow_moves, may_miss_moves, merge_moved_code
 from codeconvoy.workers.merge.three_way import Clash, MergedFile, MergedTree, merge_by_structure, unite
@@ -77,13 +80,21 @@ class MergeTasks(Executor):
                 raise FilesNotMerged(*((clash.path, clash.reason) for clash in merged.clashes))
             merged, usage = await self._ask(self._agent, task, proposed, sides, merged)
         await asyncio.to_thread(_check, merged)
+        met = await self._find_met_changes(task.workspace, proposed, sides, merged)
         if proposed.confirms_merges:
-            _ask_to_confirm(merged.merged)
+            _ask_to_confirm(met)
+        unread = list_meetings(met, task.task_id, proposed.summary if proposed.commit else "")
         edits = merged_edits(proposed, sides.now, merged, sides.contents)
         # A queued proposal is merged again, and still needs the check that its first merge needed.
         rules = tuple(sorted({*proposed.rules, *merged.rules}))
         result = msgspec.structs.replace(
-            proposed, edits=edits, merge=work.merge, usage=usage, rules=rules, merged_on=sides.now.number
+            proposed,
+            edits=edits,
+            merge=work.merge,
+            usage=usage,
+            rules=rules,
+            merged_on=sides.now.number,
+            meetings=join_meetings(proposed.meetings, unread),
         )
         if work.merge.strategy is Strategy.SEMANTIC or needs_check(merged.rules):
             result = msgspec.structs.replace(result, keeps_own_lines=False)
@@ -92,6 +103,20 @@ class MergeTasks(Executor):
         held = HeldProposals(self._files, self._records)
         is_same = await held.keeps_own_lines(task.workspace, proposed, result)
         return msgspec.structs.replace(result, keeps_own_lines=is_same)
+
+    async def _find_met_changes(
+        self, workspace: str, proposed: Proposed, sides: MergeSides, merged: MergedTree
+    ) -> list[MetChange]:
+        may_share = await asyncio.to_thread(any, map(may_share_functions, merged.merged))
+        if not (may_share or merged.moved_code):
+            return []
+        if not merged.moved_code:  # else all files are read already
+            sides = await read_all_sides(self._files, workspace, proposed, sides) or sides
+        # With too many changed files, only the contents of the merged ones are known.
+        versions = (Version.read(tree, lambda blob: sides.contents.get(blob, b"")) for tree in sides.trees)
+        shared = await asyncio.to_thread(find_shared_functions, merged.merged, *versions)
+        changes = await self._files.workspaces.changes(workspace, proposed.last_seen, sides.now.number)
+        return await read_met_changes(self._files, workspace, changes, shared)
 
     async def _resolve(
         self, workspace: str, work: MergeWork, proposed: Proposed, merged: MergedTree
@@ -227,15 +252,14 @@ def merged_edits(
     return tuple(edits)
 
 
-def _ask_to_confirm(merged: Sequence[MergedFile]) -> None:
+def _ask_to_confirm(met: Sequence[MetChange]) -> None:
     """Refuse a merge that a check can't judge: each side tests its own feature, and nobody both at once."""
-    files = [
-        (file.path, f"rules have merged two changes of {first_names(file.to_confirm, MAX_NAMES)}")
-        for file in merged
-        if file.to_confirm
-    ]
-    if files:
-        raise MergeNotConfirmed(*files)
+    titles: dict[str, dict[str, None]] = {}
+    for function in (one.function for one in met if one.needs_agent):
+        titles.setdefault(function.path, {})[function.title] = None
+    if titles:
+        reasons = (f"both sides changed {first_names([*names], MAX_NAMES)}" for names in titles.values())
+        raise MergeNotConfirmed(*zip(titles, reasons, strict=True))
 
 
 def _check(tree: MergedTree) -> None:

@@ -10,6 +10,7 @@ from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.meetings import Meeting, join_meetings
 from codeconvoy.schemas.merge_rules import MergeRule
 from codeconvoy.schemas.proposals import IN_GIT, Edit, Proposed
 from codeconvoy.schemas.results import Worked
@@ -68,6 +69,18 @@ async def merge_change(
     message = change.summary if change.commit else change.message
     if revisions:
         message = "\n\n".join(dict.fromkeys(one.message or one.summary for one in (change, *revisions)))
+    unread = (
+        Meeting(
+            path=function.path,
+            function=function.title,
+            task_id=task.task_id,
+            other_task_id="",
+            other_title=carried.commits,
+        )
+        for function in move.to_confirm
+        if carried.commits and not (carried.follows_choice or change.commit)
+        if function.path not in move.conflicts  # else its author reads that file
+    )
     proposed = Proposed(
         snapshot=newest,
         began=newest,
@@ -81,6 +94,7 @@ async def merge_change(
         message=message,
         rules=(MergeRule.MOVES.value,) if move.moved_code else (),
         weakened=tuple(finding for one in (change, *revisions) for finding in one.weakened),
+        meetings=join_meetings(unread),
     )
     return MergedChange(proposed, sorted(move.conflicts), old, new, move.unmarked)
 

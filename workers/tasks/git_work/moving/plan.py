@@ -243,6 +243,7 @@ class _Planner:
             cause=cause,
             resolution=resolution,
             is_first=is_first,
+            follows_choice=bool(choice),
             may_stack=resolution is None,
             earlier=tuple(revised.number for revised in kept.earlier),
             revisions=tuple(revision.number for revision in kept.revisions),

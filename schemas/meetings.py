@@ -1,0 +1,24 @@
+"""The record of two changes of one function, whose merge nobody has read."""
+
+from collections.abc import Iterable
+
+import msgspec
+
+MAX_MEETINGS = 200
+"""The most meetings that one change records."""
+
+
+class Meeting(msgspec.Struct, frozen=True, kw_only=True):
+    """A goal and other work have changed one function, and no agent has seen both versions."""
+
+    path: str
+    function: str
+    task_id: str
+    """The goal's task."""
+    other_task_id: str
+    """The other goal's task; empty if the other work is a commit of a person or of another pull request."""
+    other_title: str
+
+
+def join_meetings(*groups: Iterable[Meeting]) -> tuple[Meeting, ...]:
+    return tuple(dict.fromkeys(meeting for group in groups for meeting in group))[:MAX_MEETINGS]

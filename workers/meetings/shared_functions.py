@@ -1,0 +1,156 @@
+"""Finds the functions of a merge that both sides have changed. Pure.
+
+A function is shared if its merged version is new to both sides. So nothing has to be followed from the base:
+a function that one side has only moved is known to the other, and if an edit has followed the code of a
+split, the new helper is known to neither.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cached_property
+from typing import NamedTuple
+
+from codeconvoy.workers.meetings.comparison import has_news, read_code
+from codeconvoy.workers.merge.edits.renames import count_names, has_mostly_gone
+from codeconvoy.workers.merge.languages import detect_language, is_data, load_syntax
+from codeconvoy.workers.merge.languages.functions import Function, list_functions
+from codeconvoy.workers.merge.lines.markers import blank_other_side, list_marked_lines
+from codeconvoy.workers.merge.object_store import Tree
+from codeconvoy.workers.merge.structural.files import MAX_BYTES
+from codeconvoy.workers.merge.three_way import TEXT_MODES, MergedFile
+from codeconvoy.workers.weakening.source_tests import belongs_to_tests, is_collected
+
+
+class SharedFunction(NamedTuple):
+    """A function that both sides of a merge have changed, or a definition that a rule has merged."""
+
+    path: str
+    name: str
+    title: str
+    """See `Function.title`."""
+    lines: tuple[range, ...]
+    """The functions to read in the merged file, numbered from 0."""
+    is_by_rule: bool = False
+    """A rule that needs a check has merged its file. Its author confirms that, whoever the other side is."""
+
+
+def is_project_code(path: str) -> bool:
+    """Return whether goals can meet in a file: its syntax is known, and it is neither data nor a test."""
+    language = detect_language(path)
+    return bool(language) and not (is_data(language) or belongs_to_tests(path) or is_collected(path))
+
+
+class Version:
+    """The files of one side, as far as either side has changed them. They are parsed on demand."""
+
+    def __init__(self, files: Mapping[str, bytes]) -> None:
+        self._files = {path: text for path, text in files.items() if len(text) <= MAX_BYTES}
+        self._functions: dict[str, Sequence[Function]] = {}
+
+    @classmethod
+    def read(cls, tree: Tree, read: Callable[[str], bytes]) -> "Version":
+        """`read` returns the content of a blob."""
+        sources = (path for path, entry in tree.items() if entry.mode in TEXT_MODES and detect_language(path))
+        return cls({path: read(tree[path].blob) for path in sources})
+
+    @cached_property
+    def names(self) -> Counter[bytes]:
+        return count_names(self._files.values())
+
+    def find(self, name: str) -> Iterator[tuple[str, Function]]:
+        """Yield the functions of a name, or all anonymous ones, with their paths."""
+        for path, text in self._files.items():
+            if is_project_code(path) and name.encode() in text:
+                yield from ((path, one) for one in self._list_functions(path) if one.name == name)
+
+    def knows(self, path: str, function: Function, before: "Version", after: "Version") -> bool:
+        """Return whether these files have a function, apart from trifles. The other two show the renames."""
+        if (function.node.text or b"") in self._files.get(path, b"") and not _has_decorators(function):
+            return True
+
+        def is_rename(old: bytes, new: bytes) -> bool:
+            # A name that is replaced only once is a fix, as when `log` becomes `warn`.
+            is_repeated = before.names[old] - after.names[old] > 1
+            return is_repeated and (not before.names[new] or has_mostly_gone(old, before.names, after.names))
+
+        language = detect_language(path)
+        syntax = load_syntax(language)
+        named = [one for at, one in self.find(function.name) if detect_language(at) == language]
+        try:
+            code = read_code(syntax, function.node)
+            versions = (read_code(syntax, one.node) for one in named or self._list_functions(path))
+            return any(not has_news(code, version, is_rename) for version in versions)
+        except RecursionError:  # hundreds of levels, as in generated code
+            return False
+
+    def _list_functions(self, path: str) -> Sequence[Function]:
+        if path not in self._functions:
+            self._functions[path] = list_functions(path, self._files.get(path, b""))
+        return self._functions[path]
+
+
+def find_shared_functions(
+    merged: Sequence[MergedFile], base: Version, ours: Version, theirs: Version
+) -> list[SharedFunction]:
+    """Return the functions in which both sides have met.
+
+    Args:
+        merged: the files that differ from those of both sides. They may have conflict markers.
+        base: the files before.
+        ours: what one side has made of them.
+        theirs: what the other side has made of them.
+    """
+
+    def is_known(path: str, function: Function) -> bool:
+        return ours.knows(path, function, base, theirs) or theirs.knows(path, function, base, ours)
+
+    shared = []
+    for file in merged:
+        if not (_is_examined(file) or file.to_confirm):
+            continue
+        functions = list_functions(file.path, blank_other_side(file.content))
+        conflicting = _find_innermost(functions, list_marked_lines(file.content))
+        found = [
+            function
+            for function in functions
+            if _is_examined(file) and "tests" not in function.owners  # Rust keeps tests beside the code
+            if function in conflicting or not is_known(file.path, function)
+        ]
+        is_by_rule = bool(file.to_confirm)
+        for name in file.to_confirm:
+            inside = [one for one in functions if name in (one.title, *one.owners[:1])]
+            if not (to_read := [one for one in inside if one in found or _is_merged(one, name, file)]):
+                shared.append(SharedFunction(file.path, name, name, (), is_by_rule))
+            found += (one for one in to_read if one not in found)
+        for name, title in dict.fromkeys((one.name, one.title) for one in found):
+            lines = tuple(one.lines for one in found if one.title == title)
+            shared.append(SharedFunction(file.path, name, title, lines, is_by_rule))
+    return shared
+
+
+def _is_examined(file: MergedFile) -> bool:
+    return is_project_code(file.path) and len(file.content) <= MAX_BYTES
+
+
+def may_share_functions(file: MergedFile) -> bool:
+    """Return whether a merged file is worth reading all other changed files."""
+    functions = list_functions(file.path, file.content) if _is_examined(file) else ()
+    return bool(file.to_confirm) or any(_is_merged(function, "", file) for function in functions)
+
+
+def _is_merged(function: Function, name: str, file: MergedFile) -> bool:
+    """Return whether a function's text is that of neither side, or is a changed overload of `name`."""
+    lines = file.content.split(b"\n")[function.lines.start : function.lines.stop]
+    lacking = [b"\n".join(lines) not in (side or b"") for side in (file.sides.ours, file.sides.theirs)]
+    return any(lacking) if name and function.title == name else all(lacking)
+
+
+def _find_innermost(functions: Sequence[Function], lines: set[int]) -> list[Function]:
+    """Return the innermost function around each of some lines."""
+    # A function is listed after those around it.
+    by_line = {line: function for function in functions for line in lines.intersection(function.lines)}
+    return [*by_line.values()]
+
+
+def _has_decorators(function: Function) -> bool:
+    return function.lines.start < function.node.start_point.row

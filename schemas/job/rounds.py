@@ -326,7 +326,8 @@ def _on_not_landed(step: Step, state: TaskState, answer: Answer) -> None:
         _count_strategy(step, state.strategy, is_resolved=False)
     if answer.kind is AnswerKind.VOID and state.status is not TaskStatus.VOIDED:
         state = step.trouble(state, answer.reason)
-    if not (step.starts_rounds(is_confirmation=answer.to_confirm) and kind_of(state.task.work).is_authored):
+    is_ending = step.job.ends_as is not None and not (answer.to_confirm and step.can_confirm(state))
+    if is_ending or not kind_of(state.task.work).is_authored:
         _try_again(step, state, _reason_in(answer), answer)
     elif state.waits_for_person:
         _on_person_answered(step, state, answer)
@@ -351,7 +352,7 @@ def _on_sent_back(step: Step, state: TaskState, answer: Answer) -> None:
             state = state.with_free_round()
     if answer.stale and step.can_retry(state):
         step.send_again(state, _reason_in(answer))
-    elif answer.to_confirm and step.can_retry(state.with_free_round()):
+    elif answer.to_confirm and step.can_confirm(state):
         _confirm_merge(step, state.with_free_round(), answer)
     elif listed[:1] == (Strategy.REWORK,) and step.can_retry(state):
         if state.strategy is Strategy.REWORK and not state.claim.paths:  # the rule of old logs

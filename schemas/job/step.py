@@ -413,20 +413,21 @@ class Step:
             self.put_task(state)
         return state
 
-    def last_round(self, state: TaskState) -> int:
+    def last_round(self, state: TaskState, *, is_confirmation: bool = False) -> int:
         """Return the last round that a task may begin; 0: none. A job whose end is decided only publishes."""
         kind = kind_of(state.task.work)
         extra = state.extra_rounds
-        if (
-            state.is_blocked
-            or state.is_stopped
-            or (self.job.ends_as is not None and not kind.survives_cancel)
-        ):
+        may_start = kind.survives_cancel or self.starts_rounds(is_confirmation=is_confirmation)
+        if state.is_blocked or state.is_stopped or not may_start:
             return 0
         return self.spec.max_rounds + kind.extra_rounds + extra.free + min(extra.overtaken, MAX_OVERTAKEN)
 
     def can_retry(self, state: TaskState) -> bool:
         return state.task.round < self.last_round(state)
+
+    def can_confirm(self, state: TaskState) -> bool:
+        """Return whether a task may have a round to read a merge, which is free."""
+        return state.task.round < self.last_round(state.with_free_round(), is_confirmation=True)
 
     def void(self, state: TaskState) -> None:
         """Ask `proposals` to end a round. The round stays open until that is answered."""

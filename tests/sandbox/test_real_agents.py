@@ -191,7 +191,7 @@ def test_real_agents_go_on_after_a_usage_limit_without_losing_a_round(place: Pla
 
 
 GREET = b"def greet(name, title=None):\n    return name\n"
-CONFIRM = "Check the merge of `greet` in greet.py"
+CONFIRM = "have both changed `greet` in greet.py"
 
 
 def overtake(place: Place, **fields: object) -> tuple[str, Held]:

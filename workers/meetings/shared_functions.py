@@ -18,7 +18,7 @@ from codeconvoy.workers.merge.lines.markers import blank_other_side, list_marked
 from codeconvoy.workers.merge.object_store import Tree
 from codeconvoy.workers.merge.structural.files import MAX_BYTES
 from codeconvoy.workers.merge.three_way import TEXT_MODES, MergedFile
-from codeconvoy.workers.weakening.source_tests import belongs_to_tests, is_collected
+from codeconvoy.workers.weakening.source_tests import belongs_to_tests
 
 
 class SharedFunction(NamedTuple):
@@ -37,7 +37,7 @@ class SharedFunction(NamedTuple):
 def is_project_code(path: str) -> bool:
     """Return whether goals can meet in a file: its syntax is known, and it is neither data nor a test."""
     language = detect_language(path)
-    return bool(language) and not (is_data(language) or belongs_to_tests(path) or is_collected(path))
+    return bool(language) and not (is_data(language) or belongs_to_tests(path))
 
 
 class Version:

@@ -157,7 +157,11 @@ class Agent:
         )
         run.conversation.session_id = "s"
         run.script = script
-        records = SimpleNamespace(draft=AsyncMock(return_value=None))
+
+        async def read_proposal(_, offset):
+            return log.records[offset]
+
+        records = SimpleNamespace(draft=AsyncMock(return_value=None), proposal=read_proposal)
         return EditRound(
             SimpleNamespace(
                 instructions="",

@@ -122,6 +122,7 @@ class GitWorld:
         base: int | None = None,
         summary: str | None = None,
         message: str = "",
+        goal: str = "",
     ) -> Answer:
         """An agent's change, made on what there is now."""
         self.tasks += 1
@@ -131,7 +132,7 @@ class GitWorld:
             result = None if content is None else Entry(blob=blob_id(content), mode=mode)
             edits.append(Edit(path=path, base=now, result=result, content=content))
         snapshot = self.log.workspace.changes if base is None else base
-        terms = Terms(strategies=(Strategy.THREE_WAY,))
+        terms = Terms(strategies=(Strategy.THREE_WAY,), goal=goal)
         made = Proposed(
             snapshot=snapshot,
             edits=tuple(edits),

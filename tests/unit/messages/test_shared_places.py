@@ -1,7 +1,5 @@
 """The places that a message quotes, so that the agent need not look at its files."""
 
-import pytest
-
 from codeconvoy.workers.coding.wording.shared_places import (
     MAX_FUNCTION_LINES,
     MAX_PLACES_CHARS,
@@ -22,31 +20,33 @@ def names(text):
     return [line for line in text.splitlines()[1:] if line and not line.startswith(" ")]
 
 
-def test_a_function_that_both_have_changed_is_quoted_whole_and_no_other():
-    merged = go(b"mine()", b"theirs()", between=20, other=b"2")
-    file = MergedText(
-        "a.go", merged, go(b"mine()", b"b()", between=20), go(b"a()", b"theirs()", between=20, other=b"2")
-    )
-    text = quote_places([file])
-    assert names(text) == ["a.go:3-26"]
-    assert "    \tmine()\n" in text
-    assert "  + \ttheirs()\n" in text
+def test_a_shared_function_is_quoted_whole_with_the_author_of_each_line():
+    merged = go(b"mine()", b"theirs()", b"both(1, 2)", between=10, other=b"2")
+    yours = go(b"mine()", b"b()", b"both(1)", between=10)
+    others = go(b"a()", b"theirs()", b"both(2)", between=10, other=b"2")
+    text = quote_places([MergedText("a.go", merged, yours, others, [range(2, 27)])])
+    assert names(text) == ["a.go:3-27"]
+    marked = [line for line in text.splitlines()[3:] if line[2] != " "]
+    assert marked == ["  > \tmine()", "  + \ttheirs()", "  * \tboth(1, 2)"]
 
 
-def test_a_line_that_others_have_removed_makes_a_function_shared():
-    file = MergedText("a.go", go(b"mine()", b"b()"), go(b"mine()", b"b()", b"c()"), go(b"a()", b"b()"))
-    assert names(quote_places([file])) == ["a.go:3-6"]
+def test_an_own_line_that_has_followed_its_code_is_not_marked_as_theirs():
+    steps = b"".join(b"    step(%d)\n" % number for number in range(5))
+    yours = b"def f():\n    first()\n    mine()\n" + steps
+    others = b"def f():\n    g()\n%s\n\ndef g():\n    first()\n" % steps
+    text = quote_places([MergedText("a.py", others + b"    mine()\n", yours, others, [range(9, 12)])])
+    assert text.endswith("  + def g():\n        first()\n  >     mine()")
 
 
-def test_edits_of_different_functions_are_not_quoted():
+def test_other_functions_are_not_quoted():
     file = MergedText("a.go", go(b"mine()", other=b"2"), go(b"mine()"), go(b"a()", other=b"2"))
     assert quote_places([file]) == ""
 
 
 def test_of_a_long_function_only_its_name_and_the_changed_lines_are_quoted():
     versions = ((b"mine()", b"theirs()"), (b"mine()", b"b()"), (b"a()", b"theirs()"))
-    file = MergedText("a.go", *(go(*steps, between=MAX_FUNCTION_LINES) for steps in versions))
-    text = quote_places([file])
+    texts = (go(*steps, between=MAX_FUNCTION_LINES) for steps in versions)
+    text = quote_places([MergedText("a.go", *texts, [range(2, MAX_FUNCTION_LINES + 6)])])
     assert len(names(text)) == 2
     assert "func Serve" in text
     assert "step(50)" not in text
@@ -64,15 +64,6 @@ def test_a_conflict_without_room_is_named():
     text = quote_places([MergedText("a.txt", long, b"", b""), MergedText("b.txt", CONFLICT, b"", b"")])
     assert "b.txt:1-5\n    <<<<<<< yours" in text
     assert text.endswith("both have worked: a.txt:1-5.")
-
-
-@pytest.mark.parametrize(("call", "is_quoted"), [(b"Other()", True), (b"another()", False)])
-def test_a_function_of_others_is_quoted_if_a_conflict_calls_it(call, is_quoted):
-    filler = (b"step()",) * 10
-    conflict = CONFLICT.replace(b"theirs", call)
-    merged = go(b"HERE", *filler, other=b"2").replace(b"\tHERE\n", conflict)
-    file = MergedText("a.go", merged, go(b"mine", *filler), go(call, *filler, other=b"2"))
-    assert ("return 2" in quote_places([file])) == is_quoted
 
 
 def test_only_the_ends_of_the_agent_s_own_long_side_are_quoted():

@@ -58,6 +58,6 @@ def test_the_markers_of_a_carried_change_name_the_commit(agent, known):
     file = editing.checkout.path / "a.py"
     file.write_text("<<<<<<< yours\nx = 2\n=======\nx = 1\n>>>>>>> others\n")
     handover = editing._updates._handover
-    _, news = asyncio.run(handover.explain(editing.checkout.tree, {"a.py": "conflict"}, {}, ()))
+    news = asyncio.run(handover.explain(editing.checkout.tree, {"a.py": "conflict"}, (), (), ())).news
     assert file.read_text().endswith(">>>>>>> abc: Mine\n")
     assert indent(file.read_text().strip(), "    ") in news

@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.ui.cli.terminal.result_summary import summary_lines
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary as job_rows
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, ResultState
-from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.job_view import JobView, view_with_changes
 from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
 from codeconvoy.orchestrator.views.results import diff_size, read_first
 from codeconvoy.orchestrator.views.results import inbox as inboxes
@@ -27,6 +27,7 @@ from codeconvoy.orchestrator.views.results.read_first import PointKind
 from codeconvoy.orchestrator.views.results.result_goals import follow_goals
 from codeconvoy.orchestrator.views.results.summary import (
     DiffSize,
+    summarize,
     summarize_job,
     summarize_result,
     with_branch,
@@ -36,6 +37,7 @@ from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.job.state import Stage, TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.meetings import Meeting
 from codeconvoy.schemas.messages import AgentQuestion
 from codeconvoy.schemas.paid_turns import TurnCosts
 from codeconvoy.schemas.persistent_map import PersistentMap
@@ -100,6 +102,42 @@ def screens(inbox, width=80, height=24):
     ended = last_screen(inbox.views[0], inbox, 0, console)
     status = status_screen(inbox, 0, width, height - 3, can_review=True)
     return [([line.plain for line in ended], 2), ([line.plain for line in status], 3)]
+
+
+def with_meeting(inbox, *, is_commit=False):
+    (view,) = inbox.views
+    first, second = (task_id for task_id, state in view.job.tasks.items() if state.unit)
+    other = "" if is_commit else first
+    meeting = Meeting(
+        path="a.py", function="Cart.total", task_id=second, other_task_id=other, other_title="Fix"
+    )
+    return dataclasses.replace(inbox, views=[dataclasses.replace(view, meetings=[meeting])])
+
+
+def test_a_meeting_and_all_caveats_come_before_a_refused_download():
+    goals = {"Vouchers": {"result": Worked(warnings=("refused: example.org",))}, "Rates": caveats("a", "b")}
+    points = summarize_result(with_meeting(result_of(goals)), 0).points
+    assert [point.text for point in points] == [
+        "Cart.total in a.py is also changed by “Vouchers”, and nobody has read both",
+        "a",
+        "b",
+        "refused: example.org",
+    ]
+    assert points[0].goal.title == "Rates"
+
+
+def test_a_meeting_with_a_commit_names_that():
+    (point,) = summarize_result(with_meeting(result_of({"a": {}, "b": {}}), is_commit=True), 0).points
+    assert "also changed by the commit “Fix”" in point.text
+
+
+@pytest.mark.parametrize("dropped", [0, 1])
+def test_a_meeting_ends_if_either_goal_is_dropped(dropped):
+    inbox = with_meeting(result_of({"a": {}, "b": {}}))
+    goals = [goal.view for goal in inbox.goals]
+    goals[dropped] = dataclasses.replace(goals[dropped], state=GoalState.UNDONE)
+    assert goals[dropped].result is ResultState.DROPPED
+    assert summarize(goals, inbox.views, 0).points == []
 
 
 def test_warnings_come_before_first_caveats_and_conflicts_before_second_caveats():
@@ -229,17 +267,20 @@ def test_no_front_end_lacks_a_warning(jobs, monkeypatch, red_branch, absent):
     ledger = dataclasses.replace(
         ledger, view=dataclasses.replace(ledger.view, published=published, gate=gate)
     )
-    view = with_branch(JobView(job), published, gate)
+    task_id = next(task_id for task_id, state in job.tasks.items() if state.task.goal == "a")
+    meeting = Meeting(path="a", function="<b>", task_id=task_id, other_task_id="", other_title="Fix")
+    changes = [replace(ledger.changes[0], meetings=(meeting,))]
+    view = with_branch(view_with_changes(job, changes), published, gate)
     preflight = Checked(passed=False, executed=True, exit_code=1, reason="SECRET output")
     monkeypatch.setattr(read_first, "preflight_of", lambda _: preflight)
-    monkeypatch.setattr(inboxes, "_read_view", AsyncMock(return_value=JobView(job)))
+    monkeypatch.setattr(inboxes, "_read_view", AsyncMock(return_value=view_with_changes(job, changes)))
     monkeypatch.setattr(inboxes, "_read_workspaces", AsyncMock(return_value={name: ledger}))
     inbox = jobs.wait(read_inbox(jobs.fleet, jobs.repo))
 
     # A campaign and a partial drop need other jobs, and reach the front ends in the same list.
     kinds = set(PointKind) - {absent, PointKind.SILENCED, PointKind.DROPPED}
     page = Renderer(str, is_read_only=False).page(visit(jobs, ended, result_page.show))
-    pull = WorkspaceReport([job], published, set(job.tasks), gate=gate).sections()
+    pull = WorkspaceReport([job], published, set(job.tasks), gate=gate, changes=changes).sections()
     status = status_screen(inbox, 0, 10_000, None)
     assert {name for name, _ in piped_rows(view, 0, inbox)} >= kinds
     assert {line.plain[:10].strip() for line in status} >= kinds
@@ -251,7 +292,9 @@ def test_no_front_end_lacks_a_warning(jobs, monkeypatch, red_branch, absent):
     assert "SECRET" not in str(pull)
     assert "<b>" not in page + pull["caveats"]
     assert pull["caveats"].partition("<details>")[0].count("\n- ") == 5
-    warnings = sum(point.kind.is_warning for point in summarize_job(view, inbox, 0).rest)
+    warnings = 1 + sum(
+        point.kind.is_warning for point in summarize_job(view, inbox, 0).rest
+    )  # with the refusal
     assert f"More: {warnings} warnings, 1 caveat, " in page
     console = Console(file=io.StringIO(), width=80, height=24)
     for lines in (last_screen(view, inbox, 0, console), status_screen(inbox, 0, 80, 21, can_review=True)):

@@ -395,7 +395,7 @@ def test_a_merge_is_still_to_be_read_after_its_confirmation_was_stopped(tmp_path
     editing = agent.begin(print)
     asyncio.run(editing._opening.resume(agent.former))
     editing.tools.redact, editing.tools.writer = str, SimpleNamespace(record=lambda *_: agent.former.proposal)
-    assert "Check the merge of `greet` in b.py" in asyncio.run(editing.collect_draft()).objection
+    assert "have both changed `greet` in b.py" in asyncio.run(editing.collect_draft()).objection
 
 
 def test_a_long_refusal_of_a_hook_keeps_its_first_error():

@@ -105,7 +105,9 @@ def test_a_helper_leaves_a_file_that_stays_unless_that_uses_it_too(roles):
     tax = TAX.replace("round", "refuse")
     files, move = roles.merge(SHOP, SPLIT, {"shop.py": module(LIMIT, HELPER, MAIN, cart, tax)})
     assert files == {"shop.py": module(LIMIT, HELPER, MAIN, tax), "cart.py": cart}
-    assert move.unmarked == {"cart.py": "code has moved out of shop.py, and the import of refuse is missing"}
+    assert move.unmarked == {
+        "cart.py": "code has moved out of shop.py, and refuse is used here, but defined in shop.py"
+    }
 
 
 def test_only_the_edit_that_could_not_follow_is_between_markers(roles):

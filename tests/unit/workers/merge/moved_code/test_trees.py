@@ -88,7 +88,7 @@ def test_the_mover_s_imports_get_the_new_name_of_a_definition(base, split, name)
 
 def test_a_name_of_the_old_file_is_reported():
     assert reasons(SHOP, SPLIT, edited(SHOP, "10", "tax(10)")) == {
-        "cart.py": "code has moved out of shop.py, and the import of tax is missing"
+        "cart.py": "code has moved out of shop.py, and tax is used here, but defined in shop.py"
     }
     assert reasons(SCRIPT, SCRIPTS, edited(SCRIPT, "return sum", "return show()")) == {
         "cart/total.ts": "code has moved out of shop.ts, and the import of show is missing"

@@ -8,4 +8,5 @@ goal's tests pass, but nobody has tried both features at once. So:
 2. `other_side` finds the landed changes that have edited it.
 3. The later agent gets one turn with that function, and the other goal. If it can't be resumed or paid, or if
    the other side is a person's commit, the work lands with a `Meeting`, which "Read first" shows.
+4. `user_commits` finds the same for commits that only `convoy apply` will merge.
 """

@@ -8,7 +8,7 @@ from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.meetings import Meeting
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.meetings.shared_functions import SharedFunction, Version, is_project_code
+from codeconvoy.workers.meetings.shared_functions import SharedFunction, Version, has_changed, is_project_code
 from codeconvoy.workers.runtime.projection.protocol import Change
 
 
@@ -40,7 +40,7 @@ async def read_met_changes(
             for number in (change.number - 1, change.number)
         ]
         for function in shared:
-            if await asyncio.to_thread(_has_changed, function.name, before, after):
+            if await asyncio.to_thread(has_changed, function.name, before, after):
                 met.append(MetChange(function, change))
     found = {one.function for one in met}
     for function in shared:
@@ -54,10 +54,6 @@ async def _read_version(files: FileReader, workspace: str, paths: Iterable[str],
     versions = [await files.version(workspace, path, number) for path in paths]
     present = [file for file in versions if file.entry and file.entry.mode is not Mode.SUBMODULE]
     return Version({file.path: file.content or b"" for file in await files.fill(workspace, present)})
-
-
-def _has_changed(name: str, before: Version, after: Version) -> bool:
-    return not all(before.knows(path, function, before, after) for path, function in after.find(name))
 
 
 def list_meetings(met: Iterable[MetChange], task_id: str, commit_title: str = "") -> Iterator[Meeting]:

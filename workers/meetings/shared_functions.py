@@ -132,6 +132,11 @@ def _is_examined(file: MergedFile) -> bool:
     return is_project_code(file.path) and len(file.content) <= MAX_BYTES
 
 
+def has_changed(name: str, before: Version, after: Version) -> bool:
+    """Return whether one change has added a function of some name, or has edited it by more than trifles."""
+    return not all(before.knows(path, function, before, after) for path, function in after.find(name))
+
+
 def may_share_functions(file: MergedFile) -> bool:
     """Return whether a merged file is worth reading all other changed files."""
     functions = list_functions(file.path, file.content) if _is_examined(file) else ()

@@ -15,8 +15,8 @@ remains, `workers.snapshots.update` puts A's work into B's checkout, with marker
 5. B may now write cart.py from memory, and drop a line of A's without any conflict. `concurrent` finds that,
    and merges the line back or asks B. Its `__init__.py` has the cases.
 
-Edits that merge but fail together are caught later: `workers.meetings` has B read the functions that both have
-changed, and `workers.gate` runs the check on both before B lands.
+Edits that merge but fail together are caught later: `workers.meetings` has B read the functions that both
+have changed, and `workers.gate` runs the check on both before B lands.
 
 `standalone` runs steps 1, 2 and 4 on one file, for `convoy merge`. All steps share the lower parts:
 

@@ -22,6 +22,7 @@ from codeconvoy.orchestrator.views.titles import first_line, quoted_titles, reas
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.steering.follow_up import is_replaceable
 from codeconvoy.schemas.job_facts import ApplyRefused, RefusalCause
+from codeconvoy.schemas.meetings import Meeting
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.git.divergence import Divergence
 from codeconvoy.workers.result.carrying import carried_files, originals_of
@@ -77,6 +78,8 @@ class BranchResult:
     """The commit that the branch is on, if its repository is on this machine."""
     divergence: Divergence = field(default_factory=Divergence)
     """If the fleet follows the branch on a remote, how the user's differs from that."""
+    meetings: Sequence[Meeting] = ()
+    """The functions that pending goals share with commits of the branch which the result lacks."""
 
     @property
     def is_idle(self) -> bool:

@@ -169,6 +169,7 @@ def _assemble(
     observed = repository.observe(branch, [known[name].view for name in names], cache)
     workspaces = {name: replace(known[name], seen=seen) for name, seen in zip(names, observed, strict=True)}
     history = follow_goals(views, workspaces, branch.name)
+    meetings = [one for ledger in workspaces.values() for one in repository.find_meetings(branch, ledger)]
     worktree = repository.identity.worktree_on(branch.name)
     is_checked_out = worktree is not None or branch == repository.current_branch()
     is_current = is_checked_out if current is None else branch == current
@@ -185,6 +186,7 @@ def _assemble(
         other_worktree=worktree if is_elsewhere else None,
         head=repository.head_of(branch),
         is_branch_gone=repository.has_lost(branch.name),
+        meetings=meetings,
         divergence=_read_divergence(views[-1].job, workspaces, cache),
     )
 

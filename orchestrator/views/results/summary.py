@@ -24,6 +24,7 @@ from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.branch.publication import last_check
+from codeconvoy.schemas.meetings import Meeting
 from codeconvoy.schemas.paid_turns import TurnReason
 from codeconvoy.schemas.results import Published
 from codeconvoy.schemas.workspace.state import GateState
@@ -164,6 +165,7 @@ def summarize(
     *,
     latest: Sequence[JobView] = (),
     others: Sequence[JobView] = (),
+    meetings: Sequence[Meeting] = (),
 ) -> Summary:
     """Return the summary of some goals.
 
@@ -173,6 +175,7 @@ def summarize(
         now: in milliseconds since the epoch.
         latest: the last job of each workspace that holds the work. Default: the last of `views`.
         others: further jobs, of which only the changes to the same goals count.
+        meetings: those with commits that the result has not taken in.
     """
     latest = latest or views[-1:]
     kept = [goal for goal in goals if goal.result is not ResultState.DROPPED]
@@ -187,8 +190,8 @@ def summarize(
     for view in (*others, *views):
         points += read_first.list_change_points(view, _find_goals(view, kept))
         by_task |= _find_goals(view, goals)
-    for view in (*others, *views):
-        points += read_first.list_meeting_points(view.meetings, by_task)
+    recorded = (meeting for view in (*others, *views) for meeting in view.meetings)
+    points += read_first.list_meeting_points((*recorded, *meetings), by_task)
     # If later jobs have continued all goals of a job, its own warnings are outdated.
     job_ids = {task.job.job_id for goal in kept for task in goal.authors}
     for view in (*(view for view in views if view.job.job_id in job_ids), *latest):
@@ -215,7 +218,8 @@ def summarize(
 def summarize_job(view: JobView, inbox: BranchInbox | None, now: int) -> Summary:
     """Return the summary of one job. `inbox` is its result, if that is known."""
     others = [other for other in inbox.views if other.job.job_id != view.job.job_id] if inbox else []
-    summary = summarize(goals_now(view, inbox), [view], now, others=others)
+    meetings = inbox.meetings if inbox else ()
+    summary = summarize(goals_now(view, inbox), [view], now, others=others, meetings=meetings)
     if (campaign := view.campaign) is not None and campaign.is_counted:
         return replace(summary, count=campaign.progress)
     return summary
@@ -235,7 +239,7 @@ def summarize_result(inbox: BranchInbox, now: int, earlier: Sequence[InboxGoal] 
     latest = [
         with_branch(last_views[name], one.view.published, one.view.gate) for name, one in ledgers.items()
     ]
-    summary = summarize([goal.view for goal in goals], views, now, latest=latest)
+    summary = summarize([goal.view for goal in goals], views, now, latest=latest, meetings=inbox.meetings)
     if any(ledger.unsettled for ledger in ledgers.values()):
         return replace(summary, check=None)  # the last verdict is on other files
     return summary

@@ -19,8 +19,9 @@ from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.settings import find_root, load_settings
 from codeconvoy.orchestrator.views.owners import own_jobs
 from codeconvoy.orchestrator.views.results.remote_results import read_result_tips
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, GitUnavailable
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.meetings import Meeting
 from codeconvoy.workers.git.clones import Clone, find_clone, is_url, remotes_of
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.linked_worktrees import OPENED_REFS
@@ -34,9 +35,10 @@ from codeconvoy.workers.result.identity import (
     last_workspaces,
     opened_worktree_name,
 )
+from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.observing import GitObservation, Reflogs, ResultBranch, observe
 from codeconvoy.workers.runtime.projection.job_index import by_ref, by_workspace
-from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 
 _GIT_ERRORS = (pygit2.GitError, KeyError, ValueError, OSError)
 _COMMIT_CHARS = 12
@@ -184,6 +186,15 @@ class UserRepository:
 
         return [compare(*pair) for pair in zip_longest(workspaces, workspaces[1:])]
 
+    def find_meetings(self, branch: UserBranch, ledger: ResultLedger) -> Sequence[Meeting]:
+        """Return the functions that a result's pending goals share with newer commits of a branch."""
+        head = self.head_of(branch)
+        result = self._commit(ledger.view.published.commit) if ledger.view.published else None
+        pending = tuple(one for one in ledger.pending if not one.commit and one.number <= ledger.published)
+        if self._repo is None or not (head and result and pending):
+            return ()
+        return _find_meetings(self._repo, result, head, pending)
+
     def _commit(self, ref: str) -> str | None:
         if self._repo is None:
             return None
@@ -197,6 +208,23 @@ class UserRepository:
 @cached(LRUCache(1024), key=lambda repo, result, head: (repo.path, result, head), lock=threading.Lock())
 def _observe(repo: pygit2.Repository, result: ResultBranch, head: str) -> GitObservation:
     return observe(repo, result, head)
+
+
+@cached(LRUCache(1024), key=lambda repo, *commits: (repo.path, *commits), lock=threading.Lock())
+def _find_meetings(
+    repo: pygit2.Repository, result: str, head: str, pending: tuple[Change, ...]
+) -> Sequence[Meeting]:
+    base = repo.merge_base(result, head)
+    if base is None or str(base) == head:
+        return ()
+    from codeconvoy.workers.meetings.user_commits import (
+        list_commit_meetings,
+    )  # its parsers are slow to import
+
+    try:
+        return tuple(list_commit_meetings(repo, str(base), result, head, pending))
+    except (GitUnavailable, *_GIT_ERRORS):  # a shallow or partial clone
+        return ()
 
 
 def repository_around(directory: Path) -> UserRepository:

@@ -169,7 +169,8 @@ def _assemble(
     observed = repository.observe(branch, [known[name].view for name in names], cache)
     workspaces = {name: replace(known[name], seen=seen) for name, seen in zip(names, observed, strict=True)}
     history = follow_goals(views, workspaces, branch.name)
-    meetings = [one for ledger in workspaces.values() for one in repository.find_meetings(branch, ledger)]
+    pending = {goal.workspace for goal in history if goal.awaits_apply} & workspaces.keys()
+    meetings = [one for name in sorted(pending) for one in repository.find_meetings(branch, workspaces[name])]
     worktree = repository.identity.worktree_on(branch.name)
     is_checked_out = worktree is not None or branch == repository.current_branch()
     is_current = is_checked_out if current is None else branch == current

@@ -31,7 +31,7 @@ from codeconvoy.workers.merge.moved_code.trees import may_follow_moves, may_miss
 from codeconvoy.workers.merge.three_way import Clash, MergedFile, MergedTree, merge_by_structure, unite
 from codeconvoy.workers.runtime.projection.protocol import Change, Records, SeenFile, Snapshot
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
-from codeconvoy.workers.tasks.merge_work.sides import MergeSides, read_all_sides, read_sides
+from codeconvoy.workers.tasks.merge_work.sides import MergeSides, read_all_sides, read_last_seen, read_sides
 from codeconvoy.workers.tasks.task_handler import Executor
 
 MAX_NAMES = 5
@@ -115,7 +115,8 @@ class MergeTasks(Executor):
         # With too many changed files, only the contents of the merged ones are known.
         versions = (Version.read(tree, lambda blob: sides.contents.get(blob, b"")) for tree in sides.trees)
         shared = await asyncio.to_thread(find_shared_functions, merged.merged, *versions)
-        changes = await self._files.workspaces.changes(workspace, proposed.last_seen, sides.now.number)
+        since = await read_last_seen(self._files, workspace, proposed, {one.path for one in shared})
+        changes = await self._files.workspaces.changes(workspace, since, sides.now.number)
         return await read_met_changes(self._files, workspace, changes, shared)
 
     async def _resolve(

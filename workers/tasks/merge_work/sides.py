@@ -101,6 +101,18 @@ async def read_all_sides(
     return MergeSides(*trees, now, contents, sides.misplaced)
 
 
+async def read_last_seen(
+    files: FileReader, workspace: str, proposed: Proposed, paths: Collection[str]
+) -> int:
+    """Return the last change that a proposal's author has seen of some files.
+
+    A person's commit is proposed on the newest snapshot, although it builds on older versions.
+    """
+    bases = ((edit.path, edit.base) for edit in proposed.edits if proposed.commit and edit.path in paths)
+    versions = [await _version(files, workspace, path, base) for path, base in bases if base]
+    return min((version.change for version in versions), default=proposed.last_seen)
+
+
 async def _find_moves(files: FileReader, workspace: str, proposed: Proposed, head: int) -> FolderMoves:
     """Return where the new files of a proposal and of the changes up to `head` belong."""
     edited = [Changed(edit.path, edit.base, edit.result) for edit in proposed.edits]

@@ -122,3 +122,28 @@ def test_a_running_agent_is_offered_the_change_and_then_needs_no_further_turn(ag
     assert "A voucher lowers the price" in output
     proposed = asyncio.run(editing.complete(None))
     assert (proposed.snapshot, proposed.meetings) == (1, ())
+
+
+def test_a_draft_that_meets_nothing_needs_no_turn(agent):
+    agent.interrupt_round(add_rate)
+    agent.world.edit({"shop.py": BASE.replace(b"return 1", b"return 2")})
+    agent.task = replace(agent.task, round=1, work=EditWork(feedback=("moved",), was_overtaken=True))
+    assert agent.do_round(lambda root: None) is AnswerKind.LANDED
+    assert (agent.told, agent.former.proposal.payload.meetings) == ("", ())
+
+
+def test_a_draft_whose_agent_cannot_be_resumed_lands_with_its_meeting(agent):
+    send_back(agent)
+    editing = agent.begin(lambda root: None)
+    editing.run.program.can_resume = False
+    proposed = asyncio.run(editing.complete(agent.former))
+    assert (editing.run.told, [meeting.function for meeting in proposed.meetings]) == ("", ["price"])
+
+
+def test_a_function_below_an_uneven_conflict_is_quoted_at_its_lines(agent):
+    agent.interrupt_round(lambda root: (root / "shop.py").write_bytes(b"A = 1\n" * 9 + BASE.replace(*RATE)))
+    agent.world.edit({"shop.py": b"A = 2\n" + BASE.replace(*VOUCHER)})
+    agent.task = replace(agent.task, round=1, work=EditWork(feedback=("conflict",), was_overtaken=True))
+    agent.do_round(lambda root: (root / "shop.py").write_bytes(BASE.replace(*RATE).replace(*VOUCHER)))
+    assert "  +     return total - order.voucher\n\n" in agent.told
+    assert "class Weight" not in agent.told

@@ -82,3 +82,13 @@ def test_the_editor_is_named_and_not_the_goal_that_has_moved_the_function_since(
     propose(world, "bottom", BOTTOM, is_gated=True)
     world.drain()
     assert meetings(world) == (meeting("bottom", "top", "Do top", "b.py"),)
+
+
+def test_a_rename_is_recognised_by_its_definition_in_another_file():
+    world = GateWorld({"a.py": b"from b import *\n" + BASE, "b.py": b"def first(n):\n    pass\n"})
+    renamed = {path: text.replace(b"first", b"begin") for path, text in world.holds().items()}
+    edited = {"a.py": b"from b import *\n" + BOTTOM["a.py"]}
+    propose(world, "rename", renamed)
+    propose(world, "bottom", edited, confirms_merges=True)
+    world.drain()
+    assert (world.answer("bottom").kind, meetings(world)) == (AnswerKind.LANDED, ())

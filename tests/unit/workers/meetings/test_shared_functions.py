@@ -191,11 +191,12 @@ LIMIT = ["limit = 1", "limit = 2"]
         (["close(key)", "close(key, 1)"], ["end(1)", "end(2)"], []),
         (["end(1)", "end(2)"], LIMIT, []),
         (["  switch", "  const write = () => 1;\n  switch"], LIMIT, []),
+        (["  switch", "  function write() {}\n  switch"], LIMIT, []),
         (["  // Writing", '  app.post("/c", c);\n  // Writing'], LIMIT, []),
         (["  switch", "  app.lock(limit);\n  switch"], LIMIT, ["routes"]),
         (["return 1;\n", "return 1;\n    case 2: return 2;\n"], LIMIT, ["routes"]),
     ],
-    ids=["named", "anonymous", "two inner", "inner and outer", "helper", "route", "no route", "a new case"],
+    ids=["named", "anonymous", "two inner", "outer", "closure", "helper", "route", "no route", "a new case"],
 )
 def test_only_the_innermost_function_counts(ours, theirs, titles):
     assert in_file("a.js", ROUTES, ours, theirs) == titles

@@ -2,6 +2,7 @@
 
 import io
 import os
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -159,13 +160,31 @@ def test_standard_input_is_read_only_on_request(monkeypatch, capsys):
         os.close(writing)
         assert attach_stdin(None, ["-"]) == []
         assert not capsys.readouterr().err
-        assert attach_stdin(None, ["Fix it"]) == []
-        assert "add --attach -" in capsys.readouterr().err
+        with pytest.raises(BadInput, match="add --attach -"):
+            attach_stdin(None, ["Fix it"])
         with pytest.raises(BadInput, match="only once"):
             attach_stdin(["-"], ["-"])
         assert contents(job("Fix it", attach=attach_stdin(["-"], ["Fix it"]))) == [b"boom"]
         with pytest.raises(BadInput, match="is empty"):
             attach_stdin(["-"], ["Fix it"])
+        assert attach_stdin(None, ["Fix it"]) == [], "an empty pipe loses nothing"
+
+
+def test_the_output_of_a_program_that_has_not_yet_written_is_refused(monkeypatch):
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as silent:
+        monkeypatch.setattr("sys.stdin", silent.stdout)
+        with pytest.raises(BadInput, match="add --attach -"):
+            attach_stdin(None, ["Fix it"])
+
+
+def test_a_redirected_file_is_refused_unless_a_loop_reads_it(monkeypatch, tmp_path):
+    (tmp_path / "goals").write_text("Fix it\nTest it\n")
+    with open(tmp_path / "goals", "rb", buffering=0) as goals:
+        monkeypatch.setattr("sys.stdin", goals)
+        with pytest.raises(BadInput, match="add --attach -"):
+            attach_stdin(None, ["Fix it"])
+        goals.readline()
+        assert attach_stdin(None, ["Fix it"]) == []
 
 
 @pytest.mark.parametrize("inside", ["", "1"])

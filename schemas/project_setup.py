@@ -4,6 +4,7 @@ from typing import Self
 
 import msgspec
 
+from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.services import ServiceSpec
 
@@ -51,6 +52,15 @@ class CheckCounts(msgspec.Struct, frozen=True, kw_only=True):
     def __str__(self) -> str:
         failed = f"{self.failed:,} failed, " if self.failed else ""
         return f"{self.passed:,} passed, {failed}{self.skipped:,} skipped"
+
+
+class CheckWrites(msgspec.Struct, frozen=True, kw_only=True):
+    """The files that one run of a check has written, without those that git ignores."""
+
+    rewritten: dict[str, Entry | None] = {}
+    """The new entry of each committed file that it has changed; None if it has deleted the file."""
+    created: tuple[str, ...] = ()
+    """Its new files."""
 
 
 class ProjectSetup(msgspec.Struct, frozen=True, kw_only=True):

@@ -11,7 +11,7 @@ from codeconvoy.schemas.gate_records import DirectoryCheck
 from codeconvoy.schemas.job_settings import JobSettings
 from codeconvoy.schemas.job_spec import PullRequestSpec, TaskSpec
 from codeconvoy.schemas.named_checks import ProjectCheck
-from codeconvoy.schemas.project_setup import CheckCounts, ProjectSetup
+from codeconvoy.schemas.project_setup import CheckCounts, CheckWrites, ProjectSetup
 from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.votes import HeldProposal
 
@@ -148,6 +148,8 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """The tests in a preflight's report, if it has one."""
     timed_out: bool = False
     """A preflight's check was stopped at its time limit. False in old logs."""
+    writes: CheckWrites | None = None
+    """What a preflight's check writes without any edit, and what is therefore no agent's work."""
 
 
 class Planned(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Planned"):

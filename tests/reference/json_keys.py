@@ -198,6 +198,10 @@ class PrepareRun(Shape, source=state.PrepareRun):
     round = CommonKeys.round
 
 
+class CheckWrites(Shape, source=project_setup.CheckWrites):
+    """The files that the check writes without any edit, except those that git ignores."""
+
+
 class CheckCounts(Shape, source=project_setup.CheckCounts):
     """The tests in a check's report."""
 

@@ -106,6 +106,16 @@ def test_work_that_is_undone_after_a_notice_is_reported(place: Place) -> None:
     assert fleet.audit().clean
 
 
+def test_the_files_that_the_check_writes_do_not_land(place: Place) -> None:
+    check = "echo '# checked' >> $(ls calc.*); date > results.csv"  # the goal must not name the file
+    spec = place.job(sed(f"echo work > own.txt; {check}; git add --all"), check=check)
+    job_id = place.fleet.submit(spec)
+    summary = place.fleet.convoy("watch", job_id).good().out
+    assert "the check rewrites 'calc.py' even without edits" in summary
+    landed = git(place.directory / "repo", "diff", "--name-only", f"HEAD...convoy/{spec['workspace']}")
+    assert landed.split() == ["own.txt"]
+
+
 def test_the_whole_output_is_a_file_that_the_agent_can_read(place: Place) -> None:
     """Each goal passes alone. The later one mends their clash with a line that only the file has."""
     check = "seq 5000; if [ -e x -a -e y -a ! -s mend ]; then echo KeyError: 1; false; fi"

@@ -161,6 +161,11 @@ class Checkout:
         await asyncio.to_thread(self.exclude, self._work.known.generated)
         await asyncio.sleep(TICK_SECONDS)  # every later change has a later time
 
+    def ignore(self, paths: Collection[str]) -> None:
+        """Treat the files that a tool will create like those of `add_generated`."""
+        self._work.known.expect_generated(paths)
+        self.exclude(paths)
+
     def exclude(self, paths: Iterable[str]) -> None:
         """Keep the program's own `git add --all` from adding files, and `git clean` from removing them."""
         if rules := os.fsencode("".join(f"/{literal_pattern(path)}\n" for path in paths)):

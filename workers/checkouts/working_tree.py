@@ -35,7 +35,7 @@ class KnownVersions:
         self._untouched: dict[str, _Stamp] = {}
         """Files that held the snapshot's content when they were stamped."""
         self._generated: dict[str, _Stamp] = {}
-        """Files that `prepare` has made and that git doesn't ignore."""
+        """Files that `prepare` has made, or the check will make, and that git doesn't ignore."""
         self._prepared = frozenset[str]()
         """Ignored files and folders that `prepare` has made."""
         self._prepared_ns = 0
@@ -55,6 +55,10 @@ class KnownVersions:
     def note_generated(self, files: Mapping[str, os.stat_result], others: Iterable[str]) -> None:
         for path in files.keys() - others:
             self._generated[path] = _Stamp(files[path].st_ino, files[path].st_mtime_ns)
+
+    def expect_generated(self, paths: Iterable[str]) -> None:
+        for path in paths:
+            self._generated.setdefault(path, _Stamp(inode=0, changed_ns=0))  # no file has this stamp
 
     @property
     def generated(self) -> Collection[str]:

@@ -19,6 +19,7 @@ from codeconvoy.schemas.proposals import CommandRun
 from codeconvoy.workers.checkouts.overlay import fill_sandbox
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.runs.causes import shorten
+from codeconvoy.workers.checks.runs.check_writes import find_writes, mark_time
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Provenance
 from codeconvoy.workers.checks.runs.passes import CommandPasses, Reuse
 from codeconvoy.workers.checks.runs.preparation import (
@@ -308,6 +309,7 @@ class SnapshotCommands:
         async with self.open(tree, seconds, files, clone=clone) as project:
             command_line = _with_arguments(command, arguments) if arguments else command
             report_path = posixpath.normpath(posixpath.join(setup.directory, report)) if report else ""
+            began_ns = await mark_time()
             async with self.watching(project.sandbox):
                 outcome = await run_tests(
                     project,
@@ -318,6 +320,11 @@ class SnapshotCommands:
                     needs_junit=needs_junit,
                     needs_tests=tests,
                 )
+            if is_check:
+                writes = await project.sandbox.in_thread(
+                    find_writes, project.sandbox.checkout, tree, began_ns
+                )
+                outcome = replace(outcome, writes=writes)
             for note_need in unneeded:
                 await project.sandbox.in_thread(note_need, project.sandbox)
             if warm is not None and not (stdio or arguments):

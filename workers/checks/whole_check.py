@@ -11,6 +11,7 @@ from codeconvoy.workers.checks.blame import is_worse, judge_head
 from codeconvoy.workers.checks.diagnosis import diagnose_check
 from codeconvoy.workers.checks.regressions import regressions_of
 from codeconvoy.workers.checks.runs.causes import describe_failed
+from codeconvoy.workers.checks.runs.check_writes import join_writes
 from codeconvoy.workers.checks.runs.cores import count_cores
 from codeconvoy.workers.checks.runs.failures import MAX_DETAIL_CHARS, ShownFailure, explain_output
 from codeconvoy.workers.checks.runs.junit import JunitReport, ReportedTest, combine
@@ -211,6 +212,7 @@ def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome
         earlier_failure=earlier_failure,
         junit=None,
         failures=_join_failures(failed),
+        writes=join_writes(outcome.writes for outcome in outcomes),
     )
     if not whole.timed_out and any(outcome.name_failed_tests() for outcome in failed.values()):
         tests = (

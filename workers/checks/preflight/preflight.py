@@ -8,14 +8,12 @@ from functools import partial
 import msgspec
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.named_checks import check_commands, shell_line
-from codeconvoy.schemas.project_setup import CheckCounts
+from codeconvoy.schemas.project_setup import CheckCounts, CheckWrites
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.diagnosis import declared_packages, diagnose_check, remedy_for_prepare
 from codeconvoy.workers.checks.preflight.ignored_files import name_ignored_files
-from codeconvoy.workers.checks.preflight.stray_files import RewrittenFiles
 from codeconvoy.workers.checks.runs.causes import find_failed_tests, shorten
 from codeconvoy.workers.checks.runs.junit import ReportedTest
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Prerequisite
@@ -32,11 +30,6 @@ from codeconvoy.workers.snapshots.snapshots import SnapshotTree, describe_missin
 CHECK_SECONDS = 180.0
 """A check that runs this long has shown that it starts, and agents don't wait for its end."""
 _WATCH_MODE = "the check never ends, because its tests run in watch mode"
-_REWRITES = (
-    "\nWarning: the check rewrites {}, which gets into the change of each agent that runs it. "
-    "Run the check and commit that edit, or move the step to `prepare`"
-)
-_PATHS_SHOWN = 3
 _PROMPT_LINES = 3
 """The number of last lines in which a test runner reports that it waits for edits."""
 _OUTAGE_REMEDY = "If the network or a package index is down, try again later"
@@ -69,13 +62,13 @@ async def run_preflight(
     check_directory(tree, commands.setup.directory)
     if refusal := await asyncio.to_thread(refuse_watcher, commands.setup, tree):
         return refusal
-    rewritten = RewrittenFiles(tree)
-    outcome = await run_check(replace(commands, watching=rewritten.watching), tree, seconds, reuse)
+    outcome = await run_check(commands, tree, seconds, reuse)
     on_outcome(outcome)
     checked = await explain_preflight(outcome, commands, tree, seconds)
-    if rewritten.paths:
-        paths = first_names([repr(path) for path in sorted(rewritten.paths)], _PATHS_SHOWN)
-        checked = msgspec.structs.replace(checked, reason=checked.reason + _REWRITES.format(paths))
+    writes = outcome.writes
+    if checked.is_red:  # the rewrite may be what repairs it, as with `generate && git diff --exit-code`
+        writes = CheckWrites(created=writes.created)
+    checked = msgspec.structs.replace(checked, writes=writes)
     return await with_durations(checked, outcome, commands, tree)
 
 

@@ -15,7 +15,6 @@ from codeconvoy.schemas.job_spec import TEST_GLOBS
 from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checks.preflight.preflight import explain_preflight, refuse_watcher
-from codeconvoy.workers.checks.preflight.stray_files import StrayFiles
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
@@ -118,8 +117,7 @@ async def try_settings(
     if refusal := await asyncio.to_thread(refuse_watcher, commands.setup, tree):
         return TrialVerdict(refusal, f"{refusal.reason}. {refusal.remedy}")
     began = time.monotonic()
-    stray_files = StrayFiles(tree)
-    from_scratch = replace(commands, is_fresh=True, watching=stray_files.watching)
+    from_scratch = replace(commands, is_fresh=True)
     sound = await run_check(from_scratch, tree, TRIAL_SECONDS, Reuse.NONE)
     checked = await explain_preflight(sound, commands, tree, TRIAL_SECONDS)
     checked = msgspec.structs.replace(checked, scratch_seconds=time.monotonic() - began)
@@ -128,8 +126,8 @@ async def try_settings(
         return TrialVerdict(checked, shortfall, output, sound.may_be_outage, sound.is_lasting_outage)
     if broken is None:
         return TrialVerdict(checked)
-    if stray_files.paths:
-        paths = first_names([repr(path) for path in sorted(stray_files.paths)], _PATHS_SHOWN)
+    if sound.writes.created:
+        paths = first_names([repr(path) for path in sound.writes.created], _PATHS_SHOWN)
         return TrialVerdict(checked, f"the check leaves files that git does not ignore: {paths}")
     # Jobs reuse this result. So the bug stays unnoticed, as it should, if the tests use an installed copy.
     with suppress(AgentError):

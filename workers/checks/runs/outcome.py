@@ -8,6 +8,7 @@ from typing import Self
 from codeconvoy.schemas.errors import ServiceFailed, Unavailable
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.schemas.project_setup import CheckWrites
 from codeconvoy.workers.checks.runs.causes import digest_of, find_failed_tests
 from codeconvoy.workers.checks.runs.failures import ShownFailure, describe_failures, explain_output
 from codeconvoy.workers.checks.runs.junit import JunitReport
@@ -111,6 +112,8 @@ class CommandOutcome:
     """The errors of the failed tests; empty if only the output shows what has failed."""
     output_file: str = ""
     """The file on this machine in which the whole output was saved for the user, if any."""
+    writes: CheckWrites = field(default_factory=CheckWrites)
+    """The files that a check has written. Every run records them, since its pass may replace a preflight."""
 
     @classmethod
     def without(cls, prerequisite: Prerequisite, output: str, cause: str, remedy: str = "") -> Self:

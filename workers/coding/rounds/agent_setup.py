@@ -200,6 +200,7 @@ class AgentRuns:
                 folders=tools.folders,
                 report_turn=partial(self._report_turn, calls),
             )
+            await asyncio.to_thread(checkout.ignore, run.briefing.check_writes.created)
             try:
                 yield run
             except AgentError as error:

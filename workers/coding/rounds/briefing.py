@@ -9,6 +9,7 @@ from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.named_checks import check_commands
+from codeconvoy.schemas.project_setup import CheckWrites
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.tasks import Task
@@ -70,6 +71,8 @@ def briefing_of(
     own = next((job for job in jobs if job.job_id == task.job_id), None)
     wanted = own.spec.pull_request if own and own.spec else None
     own_preflight = preflight_of(own) if own else None
+    # A script may run the check's own tools, and everything that it writes is meant.
+    writes = preflights[0].writes if preflights and not task.script else None
     return Briefing(
         checks=checks,
         check_seconds=next((preflight.seconds for preflight in preflights if _is_complete(preflight)), 0.0),
@@ -85,6 +88,7 @@ def briefing_of(
         began_green=own_preflight is not None and own_preflight.passed,
         borrowed_check=borrowed_check(own, base) if own and base else None,
         has_web_pages=bool(_WEB_WORD.search(task.goal)) or any(map(_WEB_FILE.fullmatch, project.paths)),
+        check_writes=writes or CheckWrites(),
     )
 
 

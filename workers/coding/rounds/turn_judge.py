@@ -26,6 +26,7 @@ from codeconvoy.workers.checks.missing_tools import suspect_tools
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.rounds.answer_file import AnswerFile
+from codeconvoy.workers.coding.rounds.check_rewrites import leave_out_rewrites
 from codeconvoy.workers.coding.rounds.judgement import (
     failed_check,
     judge_edits,
@@ -83,6 +84,7 @@ class TurnJudge:
         turn = ended
         assessment, ended = self._take_assessment(turn)
         await self._pictures.take((ended.progress.answer, *ended.progress.last_texts))
+        await leave_out_rewrites(self._state, ended.progress)
         collected = await self._checkout.collect()
         said = ended.progress.last_messages
         if self._run.has_started and turn is not self._reported:

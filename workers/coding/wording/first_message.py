@@ -5,7 +5,9 @@ from enum import StrEnum
 
 import msgspec
 
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.gate_records import DirectoryCheck
+from codeconvoy.schemas.project_setup import CheckWrites
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.prompt_parts import KEEP_TESTS
 from codeconvoy.workers.coding.wording.message_form import describe_form
@@ -22,6 +24,8 @@ MAX_OTHER_GOALS = 10
 MAX_OTHER_GOAL_CHARS = 4_000
 OTHER_GOALS = "Other agents have these tasks, so leave that work to them:"
 OTHER_GOALS_FILE = "convoy-other-tasks.txt"
+KEEPS_REWRITES = "Includes the edits of the check"
+_WRITES_SHOWN = 10
 
 RULES = (
     "Change nothing that the task doesn't need, and leave no stray files.",
@@ -70,6 +74,8 @@ class Briefing(msgspec.Struct, frozen=True, kw_only=True):
     has_playwright_browsers: bool = False
     has_web_pages: bool = False
     """The project or the goal has to do with web pages."""
+    check_writes: CheckWrites = CheckWrites()
+    """The preflight's `Checked.writes`."""
 
 
 def _as_line(goal: str) -> str:
@@ -123,6 +129,7 @@ def first_message(task: Task, work: EditWork, briefing: Briefing, calls_model: b
         campaign_notice(task),
         review_notice,
         project_notes(task, briefing, check_notice),
+        _rewrites_note(briefing.check_writes),
         _browser_note(briefing) if calls_model and briefing.has_web_pages else "",
         description_request(briefing.templates) if describes else "",
         _introduce_other_goals(briefing, calls_model=calls_model),
@@ -137,6 +144,7 @@ def project_notes(task: Task, briefing: Briefing, check_notice: str = "") -> str
         _check_note(briefing),
         *(f"To run only some tests: {_code(command)}" for command in some_tests),
         check_notice if briefing.checks else "",
+        _created_note(briefing.check_writes),
         _CI_NOTE if briefing.has_ci else "",
         _installation_note(task.prepare),
         _services_note(task),
@@ -191,6 +199,23 @@ def _check_note(briefing: Briefing) -> str:
     time = f", of which the slowest takes {_duration(seconds)}" if seconds else ""
     commands = "".join(f"\n  {name}: {_code(command)}" for name, command in checks.items())
     return f"The project's check has these commands{time}:{commands}"
+
+
+def _created_note(writes: CheckWrites) -> str:
+    if not writes.created:
+        return ""
+    paths = first_names(writes.created, _WRITES_SHOWN)
+    return f"Git ignores these files here, since the check creates them: {paths}"
+
+
+def _rewrites_note(writes: CheckWrites) -> str:
+    if not writes.rewritten:
+        return ""
+    paths = first_names(sorted(writes.rewritten), _WRITES_SHOWN)
+    return (
+        f"Even without your edits, the check rewrites {paths}. A file that has only that rewrite is left out "
+        f'of your change. If your task needs it, write "{KEEPS_REWRITES}" in your summary.'
+    )
 
 
 def _duration(seconds: float) -> str:

@@ -7,8 +7,10 @@ import pytest
 from codeconvoy.orchestrator.actions.project.local_commands import local_commands, local_tree
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import CheckOutcome
-from codeconvoy.schemas.project_setup import ProjectSettings
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.project_setup import CheckWrites, ProjectSettings
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.diagnosis import diagnose_check
 from codeconvoy.workers.checks.preflight.preflight import run_preflight
@@ -241,11 +243,21 @@ def test_a_stopped_check_is_refused_if_it_was_waiting_for_edits(tmp_path, monkey
     assert (result.executed, "CI=true" in result.remedy) == (executed, not executed)
 
 
-def test_a_committed_file_that_the_check_rewrites_is_named(tmp_path):
-    check = "echo more >> test.sh; touch .gitignore new.txt"
-    result = preflight(tmp_path, check, prepare="echo more >> requirements.txt")
-    assert result.passed
-    assert "Warning: the check rewrites 'test.sh', which" in result.reason
+def test_the_files_that_the_check_writes_are_recorded_also_if_its_pass_is_remembered(tmp_path):
+    check = {"one": "echo more >> test.sh; touch .gitignore new.txt a.log", "two": "rm package.json; touch b"}
+    setup = CheckSetup(check=check, prepare="echo more >> requirements.txt; touch prepared.txt")
+    settings = load_settings(cache=tmp_path / "cache")
+    tree = local_tree(settings, str(repository(tmp_path / "repo", FILES)), "HEAD")
+    rewritten = {"test.sh": Entry(blob=blob_id(b"true\nmore\n")), "package.json": None}
+    for is_remembered in (False, True):
+        result = asyncio.run(run_preflight(local_commands(settings, setup, CommandLog()), tree))
+        assert (result.passed, result.is_remembered) == (True, is_remembered)
+        assert result.writes == CheckWrites(rewritten=rewritten, created=("b", "new.txt"))
+
+
+def test_the_rewrite_of_a_failing_check_may_be_its_repair(tmp_path):
+    result = preflight(tmp_path, "echo more >> test.sh; touch new.txt; false")
+    assert result.writes == CheckWrites(created=("new.txt",))
 
 
 def test_an_agents_settings_in_watch_mode_are_refused_before_anything_runs(tmp_path):

@@ -1,0 +1,93 @@
+"""What the check writes without any edit is no agent's work, and no edit of an agent is lost with it."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.messages import UserMessage
+from codeconvoy.schemas.project_setup import CheckWrites
+from codeconvoy.schemas.proposals import Terms
+from codeconvoy.schemas.reports import AgentReport
+from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.workers.coding.programs.printed_events import Progress
+from codeconvoy.workers.coding.turns.turn import Ended
+from codeconvoy.workers.coding.wording.first_message import KEEPS_REWRITES, Briefing, first_message
+from tests.support.agents.agent_rounds import Agent
+from tests.support.worlds.checkout_world import as_agent
+
+SCHEMA = "db/schema.rb"
+WRITES = CheckWrites(
+    rewritten={SCHEMA: Entry(blob=blob_id(b"dumped\n")), "old.py": None}, created=("results.csv",)
+)
+CHECK = f"echo dumped > {SCHEMA}; rm old.py; date > results.csv"
+EDIT = "echo 'x = 2' > a.py"
+REWRITTEN = {SCHEMA, "old.py"}
+
+
+def play(root, script, *, summary="Done", answer="", report=None, messages=(), **task):
+    """Return the edited paths after one turn, and the job's warnings."""
+    agent = Agent(root, {SCHEMA: b"by hand\n"})
+    asked = EditWork(report=report, messages=messages)
+    agent.task = replace(agent.task, path="", work=asked, terms=Terms(), **task)
+    work = agent.begin(lambda root: None)
+    warnings = []
+    work.run.warn = warnings.append
+    work.run.briefing = Briefing(check_writes=WRITES)
+    work.checkout.ignore(WRITES.created)
+    as_agent(work.checkout, script)
+    ended = Ended(Progress(has_ended=True, summary=summary, answer=answer))
+    verdict = asyncio.run(work._judge.judge(ended))
+    return {edit.path for edit in verdict.collected.edits}, warnings
+
+
+@pytest.mark.parametrize("commit", ["true", "git add --all; git commit -qm work"])
+def test_what_only_the_check_has_written_is_left_out(tmp_path, commit):
+    edited, warnings = play(tmp_path, f"{EDIT}; {CHECK}; {commit}")
+    assert edited == {"a.py"}
+    assert warnings == [
+        "the check rewrites 'db/schema.rb', 'old.py' even without edits, so that rewrite was left out"
+    ]
+
+
+def test_an_agent_that_only_answers_changes_nothing(tmp_path):
+    assert play(tmp_path, CHECK, answer="All tests pass")[0] == set()
+
+
+def test_a_file_with_any_other_content_lands_whole_and_is_named(tmp_path):
+    edited, warnings = play(tmp_path, f"echo dumped > {SCHEMA}; echo new table >> {SCHEMA}")
+    assert edited == {SCHEMA}
+    assert warnings == [
+        "the check rewrites 'db/schema.rb' even without edits, so the change may include that"
+    ]
+
+
+@pytest.mark.parametrize(
+    "signs",
+    [
+        {"goal": "Set x to 2, renew schema.rb, and delete old.py"},
+        {"messages": (UserMessage(number=1, text="Renew db/schema.rb too, and delete old.py"),)},
+        {"summary": f"## Summary\nSet x. {KEEPS_REWRITES.lower()}."},
+        {"report": AgentReport(did=KEEPS_REWRITES)},
+    ],
+)
+def test_a_rewrite_that_the_user_or_the_agent_wants_lands(tmp_path, signs):
+    assert play(tmp_path, f"{EDIT}; {CHECK}", **signs) == ({"a.py", *REWRITTEN}, [])
+
+
+def test_a_rewrite_that_is_the_whole_work_lands(tmp_path):
+    assert play(tmp_path, CHECK) == (REWRITTEN, [])
+
+
+def test_a_new_file_of_the_check_lands_if_the_agent_forces_it(tmp_path):
+    assert play(tmp_path, "date > results.csv; git add --force results.csv") == ({"results.csv"}, [])
+
+
+def test_an_agent_is_told_how_to_keep_these_files(tmp_path):
+    task = Agent(tmp_path).task
+    told = first_message(task, task.work, Briefing(check_writes=WRITES))
+    assert "since the check creates them: results.csv" in told
+    assert "the check rewrites db/schema.rb, old.py." in told
+    assert KEEPS_REWRITES in told

@@ -1,11 +1,11 @@
 """Finds the files that a check writes. They would land with the work of each agent that runs it."""
 
 import asyncio
-import os
 import time
 from collections.abc import Iterable
 from contextlib import suppress
 from itertools import islice
+from pathlib import Path
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Entry
@@ -27,7 +27,7 @@ async def mark_time() -> int:
     return began_ns
 
 
-def find_writes(path: os.PathLike[str], tree: SnapshotTree, began_ns: int) -> CheckWrites:
+def find_writes(path: Path, tree: SnapshotTree, began_ns: int) -> CheckWrites:
     """Return what has changed in a checkout of `tree` since a time, without ignored files. Reads files."""
     rewritten = dict[str, Entry | None]()
     created = list[str]()

@@ -1,7 +1,7 @@
 """Finds the edits that alter a check or a finder: of the files that its command runs, and of tools' settings.
 
-No script is interpreted. So any edit of a Makefile is named, except for a new target, and a script that only
-a Makefile runs is not.
+No script is interpreted. So any edit of a Makefile or of the scripts of a `package.json` is named, except for
+a new target or script that nothing calls.
 """
 
 import configparser
@@ -11,6 +11,7 @@ import re
 import tomllib
 from collections.abc import Callable, Collection, Iterable, Sequence
 from fnmatch import fnmatchcase
+from functools import partial
 from posixpath import basename, dirname
 
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
@@ -18,6 +19,14 @@ from codeconvoy.schemas.named_checks import ProjectCheck, check_commands
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.ecosystem import Purpose, SettingsFile
 from codeconvoy.workers.weakening.by_diff import EditedFile
+from codeconvoy.workers.weakening.check_steps import (
+    as_commands,
+    find_words,
+    is_called,
+    only_adds_scripts,
+    read_rules,
+    read_scripts,
+)
 from codeconvoy.workers.weakening.source_tests import read_tests
 
 Read = Callable[[str], bytes | None]
@@ -32,6 +41,10 @@ _SCRIPT = re.compile(
     rf"(?:-(?!m )\S+ +|pipefail +)*)(?![\"']?-){_WORD}"
 )
 """A path in the place of a program, or after an interpreter. Other arguments are the code under test."""
+_RUNNER_NAME = re.compile(r"(?i)(?<![a-z])(?:(?:run)?tests?|checks?|lint|verify|ci)(?![a-z])")
+"""Marks the path of a script that runs tests. Any other program that a step starts may be under test."""
+_PLAIN_MAKE = re.compile(r"(?m)\bg?make(?: +-j? ?\d*)* *(?:$|[;&|)])")
+_STEP_FILES = ("package.json", "Makefile")
 _MODULE = re.compile(r" -m +([\w.]+)")
 _CONFIGURATION = re.compile(
     r"(?:\s(?:--(?:config(?:-file)?|rulesdir|rcfile|ignore-path|exclude-from|suppressions-list)[ =]+|@)"
@@ -131,14 +144,44 @@ def _only_adds_targets(command: str, path: str, before: bytes | None, after: byt
     return old_phony <= new_phony and earlier == [statement for statement in later if statement not in added]
 
 
+def _follow_steps(command: str, directory: str, read: Read) -> tuple[str, set[str]]:
+    """Return a command with all steps that it may start, and the paths of the test scripts among them.
+
+    For `npm test`, these are the scripts `pretest` and `test`. If one has the word `unit`, that script is a
+    step too. If one starts `./ci/test.sh`, so is the content of that file.
+    """
+    steps = dict[tuple[str, str], str]()
+    runners = set[str]()
+    while True:
+        text = "\n".join((command, *steps.values()))
+        words = find_words(text)
+        found = dict[tuple[str, str], str]()
+        for folder in _resolve(["."], text, directory):
+            manifest, makefile = (posixpath.normpath(f"{folder}/{name}") for name in _STEP_FILES)
+            rules = read_rules(read(makefile)) if _names(text, "g?make") else {}
+            if _PLAIN_MAKE.search(text):
+                words.update(list(rules)[:1])
+            scripts = read_scripts(read(manifest)) if _names(text, "p?npm|yarn|bun") else {}
+            found |= {(makefile, name): recipe for name, recipe in rules.items() if name in words}
+            found |= {(manifest, name): line for name, line in scripts.items() if is_called(name, words)}
+        runners |= _resolve(list(filter(_RUNNER_NAME.search, _SCRIPT.findall(text))), text, directory)
+        found |= {(path, ""): as_commands(read(path)) for path in runners if path.endswith(".sh")}
+        if found.keys() <= steps.keys():
+            return text, runners
+        steps |= found
+
+
+def _resolve(words: Sequence[str], command: str, directory: str) -> set[str]:
+    """Return the paths that words may mean, in a command that may enter other folders."""
+    starts = [posixpath.join(directory, folder) for folder in (".", *_ENTERED_FOLDER.findall(command))]
+    return {posixpath.normpath(posixpath.join(start, word)) for start in starts for word in words}
+
+
 def _changed_files(
     command: str, directory: str, files: Sequence[EditedFile], rows: Sequence[SettingsFile], read: Read
 ) -> list[str]:
-    starts = [posixpath.join(directory, folder) for folder in (".", *_ENTERED_FOLDER.findall(command))]
-
-    def resolve(words: Sequence[str]) -> set[str]:
-        return {posixpath.normpath(posixpath.join(start, word)) for start in starts for word in words}
-
+    resolve = partial(_resolve, command=command, directory=directory)
+    steps, runners = _follow_steps(command, directory, read)
     modules = [name.replace(".", "/") for name in _MODULE.findall(command)]
     # A module of the repository comes before an installed one.
     scripts = resolve(
@@ -151,8 +194,10 @@ def _changed_files(
         if file.path.endswith(("Makefile", "makefile")) and _only_adds_targets(command, *file):
             return False
         if describing := [row for row in rows if re.search(rf"(?:^|/)(?:{row.name})\Z", file.path)]:
+            if only_adds_scripts(steps, file.before, file.after):
+                describing = [row for row in describing if row.purpose is not Purpose.TASKS]
             return any(_alters(row, file, read) for row in describing)
-        if file.path in scripts:  # tests are judged one by one, and more may be added
+        if file.path in scripts or file.path in runners:  # tests are judged one by one, and more may be added
             is_test = not file.path.endswith(".sh") and read_tests(file.path, file.before or b"").tests
             return not is_test and _without_comments(file.before) != _without_comments(file.after)
         return any(f"{file.path}/".startswith(f"{path}/") for path in configuration)

@@ -220,3 +220,64 @@ def test_a_package_that_leaves_or_loses_files_has_not_moved():
 
 def test_a_folder_of_settings_is_no_package():
     assert changed_between({"ci/jest.config.js": "a"}, {"old/jest.config.js": "a"})
+
+
+STEPS = {
+    "Makefile": "all: unit\nunit e2e: build\n\t# ./old/test.sh\n\t@./ci/run.sh \\\n\t  tests/data.py\n"
+    "build:\n\t./shop.sh\nperf:\n\t./perf/test.sh\n",
+    "ci/run.sh": "cd web && npm test\n",
+    "web/package.json": json.dumps(
+        {
+            "scripts": {
+                "pretest": "sh lint.sh",
+                "test": "run-s unit:*",
+                "unit:a": "node test.js",
+                "b": "./ci.sh",
+            }
+        }
+    ),
+}
+
+
+def changed_step(check, path, after=b"exit 0"):
+    files = {name: text.encode() for name, text in STEPS.items()}
+    return bool(changed_check(check, "", [EditedFile(path, files.get(path, b"run"), after)], files.get))
+
+
+@pytest.mark.parametrize("check", ["make -j2", "make e2e", "./ci/run.sh"])
+@pytest.mark.parametrize("path", ["ci/run.sh", "web/lint.sh", "web/test.js"])
+def test_a_script_that_the_check_starts_through_other_steps_is_named(check, path):
+    assert changed_step(check, path)
+
+
+@pytest.mark.parametrize("path", ["shop.sh", "perf/test.sh", "old/test.sh", "tests/data.py", "web/ci.sh"])
+def test_the_code_under_test_and_the_scripts_of_other_steps_are_free(path):
+    assert not changed_step("make e2e", path)
+
+
+@pytest.mark.parametrize("check", ["make perf", "pytest unit", "cd web && pytest test"])
+def test_only_its_own_tool_starts_a_step(check):
+    assert not changed_step(check, "web/test.js")
+
+
+@pytest.mark.parametrize(
+    ("added", "is_part_of_check"),
+    [
+        ({"docs": "typedoc", "preview": "vite"}, False),
+        ({"docs": "typedoc", "test": "true"}, True),
+        ({"posttest": "true"}, True),
+        ({"preb": "true"}, True),
+        ({"postinstall": "true"}, True),
+        ({"unit:b": "true"}, True),
+        ({"node": "true"}, True),
+    ],
+)
+def test_a_new_script_is_free_unless_something_may_start_it(added, is_part_of_check):
+    after = json.dumps({"scripts": json.loads(STEPS["web/package.json"])["scripts"] | added})
+    assert changed_step("make e2e", "web/package.json", after.encode()) == is_part_of_check
+
+
+def test_a_new_script_hides_no_new_settings_of_the_runner():
+    after = json.loads(STEPS["web/package.json"]) | {"jest": {"testMatch": []}}
+    after["scripts"]["docs"] = "typedoc"
+    assert changed_step("make e2e", "web/package.json", json.dumps(after).encode())

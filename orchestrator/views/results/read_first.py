@@ -18,6 +18,7 @@ from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.job.campaign.task_goal import count_of
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
+from codeconvoy.schemas.job.steering.conversations import NO_ANSWER
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.reports import INCOMPLETE
 from codeconvoy.schemas.results import Worked
@@ -146,6 +147,10 @@ def _list_task_points(state: TaskState, goal: GoalView) -> Iterator[Point]:
     if state.blocker:
         text = f"{state.blocker} Reply: {reply_command(state)}"
         yield Point(PointKind.BLOCKED, text, goal, public_text="its agent needs a person")
+    for message in state.task.messages:
+        if message.text == NO_ANSWER:
+            text = "nobody has answered in time, so its agent has decided its own question"
+            yield Point(PointKind.WARNING, f"{text}: {message.question}", goal, public_text=text)
     if state.status is TaskStatus.CANCELLED and state.queued:
         text = "its change was still waiting for the check"
         command = f"convoy task rescue {state.task.goal_id[:SHORT_ID]}"

@@ -34,9 +34,10 @@ from codeconvoy.orchestrator.views.results.summary import (
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.job.state import Stage, TaskStatus
+from codeconvoy.schemas.job.steering.conversations import NO_ANSWER
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import TaskSpec
-from codeconvoy.schemas.messages import AgentQuestion
+from codeconvoy.schemas.messages import AgentQuestion, UserMessage
 from codeconvoy.schemas.paid_turns import TurnCosts
 from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.schemas.reports import AgentReport
@@ -57,7 +58,7 @@ LINES = "".join(f"line {number}\n" for number in range(30))
 
 
 def with_goals(job, changes):
-    """Return a job whose goals have other fields, by title. Four of the keys are no fields."""
+    """Return a job whose goals have other fields, by title. Five of the keys are no fields."""
     tasks = dict(job.tasks.items())
     units = dict(job.units.items())
     for task_id, state in tasks.items():
@@ -68,7 +69,10 @@ def with_goals(job, changes):
             turns = turns.updated(counts={"first": 1, "conflict": 1}, conflicts=(path,))
         if question := fields.pop("question", None):
             fields["conversation"] = state.conversation.updated(question=question)
-        task = replace(state.task, work=replace(state.task.work, report=fields.pop("report", None)))
+        work = replace(
+            state.task.work, report=fields.pop("report", None), messages=fields.pop("messages", ())
+        )
+        task = replace(state.task, work=work)
         tasks[task_id] = replace(state, task=task, paid_turns=turns, **fields)
         if "status" in fields:
             units[state.unit] = replace(units[state.unit], stage=Stage.FAILED, reason=fields["reason"])
@@ -122,6 +126,16 @@ def test_warnings_come_before_first_caveats_and_conflicts_before_second_caveats(
         "a2",
         "a3",
     ]
+
+
+def test_a_question_that_the_agent_had_to_decide_itself_is_read_first():
+    messages = (
+        UserMessage(number=1, text="Euros", question="Which currency?"),
+        UserMessage(number=2, text=NO_ANSWER, question="Drop the old table?"),
+    )
+    (point,) = summarize_result(result_of({"migrate": {"messages": messages}}), 0).read_first
+    assert point.kind.is_warning
+    assert point.text.endswith("decided its own question: Drop the old table?")
 
 
 def test_a_result_looks_like_this():

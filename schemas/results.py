@@ -149,7 +149,7 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     timed_out: bool = False
     """A preflight's check was stopped at its time limit. False in old logs."""
     writes: CheckWrites | None = None
-    """What a preflight's check writes without any edit, and what is therefore no agent's work."""
+    """What a preflight's check writes without any edit."""
 
 
 class Planned(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Planned"):

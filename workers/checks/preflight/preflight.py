@@ -9,7 +9,7 @@ import msgspec
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.named_checks import check_commands, shell_line
-from codeconvoy.schemas.project_setup import CheckCounts, CheckWrites
+from codeconvoy.schemas.project_setup import CheckCounts
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.diagnosis import declared_packages, diagnose_check, remedy_for_prepare
@@ -65,10 +65,7 @@ async def run_preflight(
     outcome = await run_check(commands, tree, seconds, reuse)
     on_outcome(outcome)
     checked = await explain_preflight(outcome, commands, tree, seconds)
-    writes = outcome.writes
-    if checked.is_red:  # the rewrite may be what repairs it, as with `generate && git diff --exit-code`
-        writes = CheckWrites(created=writes.created)
-    checked = msgspec.structs.replace(checked, writes=writes)
+    checked = msgspec.structs.replace(checked, writes=outcome.writes)
     return await with_durations(checked, outcome, commands, tree)
 
 

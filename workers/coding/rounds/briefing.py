@@ -89,6 +89,7 @@ def briefing_of(
         borrowed_check=borrowed_check(own, base) if own and base else None,
         has_web_pages=bool(_WEB_WORD.search(task.goal)) or any(map(_WEB_FILE.fullmatch, project.paths)),
         check_writes=writes or CheckWrites(),
+        keeps_rewrites=bool(preflights) and preflights[0].is_red,
     )
 
 

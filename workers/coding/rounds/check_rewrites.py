@@ -29,6 +29,8 @@ async def leave_out_rewrites(state: RoundState, progress: Progress) -> None:
     request = "\n".join((run.task.goal, *(message.text for message in run.task.messages)))
     unasked = [edit for edit in edits if edit.path in rewritten and basename(edit.path) not in request]
     same = [edit for edit in unasked if edit.after == rewritten[edit.path]]
+    if run.briefing.keeps_rewrites:
+        same = []
     if mixed := [edit for edit in unasked if edit not in same]:
         run.warn(f"the check rewrites {_name(mixed)} even without edits, so the change may include that")
     if same and not _is_wanted(state, progress, is_whole_change=len(same) == len(edits)):

@@ -76,6 +76,8 @@ class Briefing(msgspec.Struct, frozen=True, kw_only=True):
     """The project or the goal has to do with web pages."""
     check_writes: CheckWrites = CheckWrites()
     """The preflight's `Checked.writes`."""
+    keeps_rewrites: bool = False
+    """That check has failed, and its rewrites may repair it, as with `generate && git diff --exit-code`."""
 
 
 def _as_line(goal: str) -> str:
@@ -129,7 +131,7 @@ def first_message(task: Task, work: EditWork, briefing: Briefing, calls_model: b
         campaign_notice(task),
         review_notice,
         project_notes(task, briefing, check_notice),
-        _rewrites_note(briefing.check_writes),
+        "" if briefing.keeps_rewrites else _rewrites_note(briefing.check_writes),
         _browser_note(briefing) if calls_model and briefing.has_web_pages else "",
         description_request(briefing.templates) if describes else "",
         _introduce_other_goals(briefing, calls_model=calls_model),

@@ -255,11 +255,6 @@ def test_the_files_that_the_check_writes_are_recorded_also_if_its_pass_is_rememb
         assert result.writes == CheckWrites(rewritten=rewritten, created=("b", "new.txt"))
 
 
-def test_the_rewrite_of_a_failing_check_may_be_its_repair(tmp_path):
-    result = preflight(tmp_path, "echo more >> test.sh; touch new.txt; false")
-    assert result.writes == CheckWrites(created=("new.txt",))
-
-
 def test_an_agents_settings_in_watch_mode_are_refused_before_anything_runs(tmp_path):
     settings = load_settings(cache=tmp_path / "cache")
     tree = local_tree(settings, str(repository(tmp_path / "repo", FILES)), "HEAD")

@@ -27,7 +27,7 @@ EDIT = "echo 'x = 2' > a.py"
 REWRITTEN = {SCHEMA, "old.py"}
 
 
-def play(root, script, *, summary="Done", answer="", report=None, messages=(), **task):
+def play(root, script, *, summary="Done", answer="", report=None, messages=(), is_red=False, **task):
     """Return the edited paths after one turn, and the job's warnings."""
     agent = Agent(root, {SCHEMA: b"by hand\n"})
     asked = EditWork(report=report, messages=messages)
@@ -35,7 +35,7 @@ def play(root, script, *, summary="Done", answer="", report=None, messages=(), *
     work = agent.begin(lambda root: None)
     warnings = []
     work.run.warn = warnings.append
-    work.run.briefing = Briefing(check_writes=WRITES)
+    work.run.briefing = Briefing(check_writes=WRITES, keeps_rewrites=is_red)
     work.checkout.ignore(WRITES.created)
     as_agent(work.checkout, script)
     ended = Ended(Progress(has_ended=True, summary=summary, answer=answer))
@@ -81,6 +81,12 @@ def test_a_rewrite_that_is_the_whole_work_lands(tmp_path):
     assert play(tmp_path, CHECK) == (REWRITTEN, [])
 
 
+def test_the_rewrite_of_a_failing_check_may_be_its_repair_so_it_lands_and_is_named(tmp_path):
+    edited, (warning,) = play(tmp_path, f"{EDIT}; {CHECK}", is_red=True)
+    assert edited == {"a.py", *REWRITTEN}
+    assert warning.endswith("so the change may include that")
+
+
 def test_a_new_file_of_the_check_lands_if_the_agent_forces_it(tmp_path):
     assert play(tmp_path, "date > results.csv; git add --force results.csv") == ({"results.csv"}, [])
 
@@ -91,3 +97,6 @@ def test_an_agent_is_told_how_to_keep_these_files(tmp_path):
     assert "since the check creates them: results.csv" in told
     assert "the check rewrites db/schema.rb, old.py." in told
     assert KEEPS_REWRITES in told
+    assert "rewrites" not in first_message(
+        task, task.work, Briefing(check_writes=WRITES, keeps_rewrites=True)
+    )

@@ -284,14 +284,6 @@ class CheckStillFails(AgentError):
         self.failed_tests = failed_tests
 
 
-class TurnNeeded(AgentError):
-    """An agent's draft has conflicts, which it may resolve only while it holds the claim on these files."""
-
-    def __init__(self, reason: str, paths: Sequence[str]) -> None:
-        super().__init__(reason, retryable=True)
-        self.paths = tuple(paths)
-
-
 class FilesNotMerged(AgentError):
     """A strategy can't merge some files. Each of the `failures` is a path and a reason."""
 

@@ -138,8 +138,8 @@ class OnMove(StrEnum):
     """What happens to a running agent if a file that it was shown changes."""
 
     TELL = "tell"
-    """The agent continues. A coding agent is offered the new version, and a program without a preset gets
-    it. A model can't be reached during a call, so its edit is merged, or sent back with the changes."""
+    """The agent continues. A coding agent is offered the new version. A model can't be reached during a
+    call, so its edit is merged, or sent back with the changes."""
     RESTART = "restart"
     """A model's call is cancelled and repeated on the new version. After a few restarts, and for coding
     agents, `tell` applies."""

@@ -178,6 +178,8 @@ class Edit(_Record, frozen=True, kw_only=True):
     """The bytes of the result; None if the base has the same, or if the proposal's commit holds them."""
     strategies: tuple[Strategy, ...] = ()
     """The strategies for a conflict of this file; empty: those in `Terms`."""
+    is_shortened: bool = False
+    """Code may have moved out of the file, so it needs a merge even if others have made the same edit."""
 
 
 class Carried(_Record, frozen=True, kw_only=True):
@@ -388,7 +390,7 @@ class Void(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvo
     group_usd: float = 0.0
     """The amount of the group's budget, if the round `is_over_budget` because of that."""
     contested: tuple[str, ...] = ()
-    """The files in which the round's draft has conflicts. The job treats it as sent back."""
+    """Only in old logs: the files in which the round's draft has conflicts. It counts as sent back."""
 
 
 class Close(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Close"):

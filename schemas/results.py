@@ -34,7 +34,7 @@ class Overlap(_Result, frozen=True, kw_only=True):
     title: str
     """The title of that change."""
     is_undone: bool
-    """The agent has removed the others' work despite a notice. If false, the work was merged back in."""
+    """The agent has removed the others' work despite a notice. False only in old logs: it was merged back."""
 
 
 class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Worked"):

@@ -292,7 +292,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "workers.merge.gone_work": ("workers.merge.concurrent.remains",),
     "workers.merge.names": ("workers.merge.validation.duplicate_names",),
     "workers.merge.regions": ("workers.merge.lines.regions",),
-    "workers.merge.restoration": ("workers.merge.concurrent.restoration",),
+    "workers.merge.restoration": ("workers.merge.concurrent.undoings",),
     "workers.merge.structural.rules": ("workers.merge.structural.edit_rules",),
     "workers.projection": ("workers.runtime.projection",),
     "workers.repo_map": ("workers.agents.model.repo_map",),

@@ -402,6 +402,8 @@ def _fits(workspace: Workspace, proposed: Proposed, edit: Edit) -> bool:
     if entry is None and edit.base is not None and proposed.began != UNKNOWN_START:
         strategies = edit.strategies or proposed.terms.strategies
         return edit.result is None and Strategy.THREE_WAY not in strategies
+    if edit.is_shortened and Strategy.THREE_WAY in (edit.strategies or proposed.terms.strategies):
+        return entry == edit.base  # one side may have moved a function that the other has deleted
     return entry in (edit.base, edit.result)
 
 

@@ -230,7 +230,7 @@ class Overlap(Shape, source=results.Overlap):
 
     path = CommonKeys.path
     change = "The number of the change that was missing."
-    is_undone = "True if the agent knew the work, and it is gone; false if it was restored."
+    is_undone = "True if the agent knew the work, and it is gone; false only in old logs."
 
 
 class TaskOverlap(Overlap):

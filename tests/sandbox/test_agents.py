@@ -11,10 +11,8 @@ import psutil
 import pytest
 
 from codeconvoy.schemas.errors import AgentError, Unavailable
-from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.sandboxed_git import SandboxedGit
-from codeconvoy.workers.coding.rounds.others_work import OthersWork
 from codeconvoy.workers.sandbox import sandbox as sandbox_module
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
@@ -22,7 +20,6 @@ from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
 from codeconvoy.workers.sandbox.session import Session
 from tests.support.samples.git_repos import git
 from tests.support.worlds.checkout_world import CheckoutWorld
-from tests.support.worlds.task_world import a_task
 
 MIB = 1024**2
 LIMITS = Limits(wall_seconds=120, disk_bytes=64 * MIB, files=3_000)
@@ -150,8 +147,7 @@ def test_nothing_is_written_through_an_agents_links(tmp_path: Path) -> None:
         async with agent(world) as one:
             await one.run(f"rm -r pkg .git; ln -s {outside} pkg; ln -s {outside} .git")
             world.world.edit({"pkg/b.py": b"b = 2\n"})
-            assert (await one.checkout.move_to(1)).snapshot == 0
-            assert (await one.checkout.move_to(1, with_markers=True)).snapshot == 1
+            assert (await one.checkout.move_to(1)).snapshot == 1
             assert await one.run("cat pkg/b.py") == [b"b = 2"]
 
     asyncio.run(check())
@@ -169,20 +165,19 @@ def test_a_full_disk_moves_nothing(tmp_path: Path) -> None:
                 await one.checkout.move_to(1)
             assert await one.edits() == {}
             await one.run("rm *.log")
-            assert (await one.checkout.move_to(1)).updated == ("a.py", "pkg/b.py")
+            assert (await one.checkout.move_to(1)).snapshot == 1
 
     asyncio.run(check())
 
 
 def test_no_edit_is_lost_while_both_sides_write(tmp_path: Path) -> None:
-    """`sed -i` may read the file before an update and replace it afterwards. Reconciling repairs that."""
+    """One command of an agent may edit a file while another one asks for the changes of others."""
     lines = [b"%d\n" % number for number in range(60)]
     world = CheckoutWorld(tmp_path, {"a.txt": b"".join(lines)})
     script = 'while read x; do sed -i "1s/.*/mine $x/" a.txt; echo $x; done'
 
     async def check() -> None:
         async with agent(world) as one:
-            others = OthersWork(world.checkouts, a_task(EditWork(), workspace="w"), one.checkout)
             session = await one.start(script)
             printed = session.lines()
             for number in range(1, 26):
@@ -193,10 +188,6 @@ def test_no_edit_is_lost_while_both_sides_write(tmp_path: Path) -> None:
                 await anext(printed)
                 await moving
                 assert (one.checkout.path / "a.txt").read_bytes().startswith(b"mine %d\n" % number)
-            lines[0] = b"mine 25\n"
-            assert (await one.checkout.move_to(25)).snapshot == 25
-            made = (await others.reconcile(await one.checkout.collect())).collected
-            assert {edit.path: edit.content for edit in made.edits} == {"a.txt": b"".join(lines)}
 
     asyncio.run(check())
 

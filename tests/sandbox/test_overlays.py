@@ -77,7 +77,7 @@ def compare(place: CheckoutWorld, steps) -> None:
         if isinstance(step, str):
             result = await agent.run(f"{step}; {STATE}")
         else:
-            moved = await agent.checkout.move_to(place.world.log.workspace.changes, with_markers=True)
+            moved = await agent.checkout.move_to(place.world.log.workspace.changes)
             assert await agent.run(STALE) == ""
             result = moved, await agent.run(STATE)
         made = await agent.checkout.collect()

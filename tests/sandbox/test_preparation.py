@@ -127,7 +127,7 @@ def test_an_agent_is_followed_as_without_prepared_files(project, any_size):
             checkouts = Checkouts(FileReader(project.world.log, project.world.cache))
             checkout = await checkouts.open("w", sandbox.checkout, number)
             await checkout.add_generated(partial(result.install, sandbox))
-            assert (await checkout.move_to(number + 1)).updated == ("src/a.py",)
+            assert (await checkout.move_to(number + 1)).snapshot == number + 1
             script = "cat b.py left deps/made ~/go/mod; echo x | tee -a changed src/a.py; git add -f added"
             session = await sandbox.start(["sh", "-ec", script], read_only=checkout.tree.shared)
             assert await session.wait() == 0, session.errors()

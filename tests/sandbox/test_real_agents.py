@@ -230,7 +230,7 @@ def test_the_later_author_confirms_a_merge_of_its_function_without_losing_a_roun
         git(place.directory / "repo", "log", "-1", "--format=%s", job.published.branch).strip()
         == "Greet loudly"
     )
-    assert not re.search(r"(?m)^(altered|restored) ", place.fleet.convoy("watch", job_id).good().out)
+    assert not re.search(r"(?m)^altered ", place.fleet.convoy("watch", job_id).good().out)
 
 
 @pytest.mark.parametrize("role", REAL_ROLES)

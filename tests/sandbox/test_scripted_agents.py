@@ -72,11 +72,28 @@ SILENT = ("listening", "deaf")
 
 
 @pytest.fixture(scope="module")
-def shared(redis_server, tmp_path_factory):
+def signals(tmp_path_factory):
+    """A folder that the agents see."""
+    return tmp_path_factory.mktemp("signals")
+
+
+@pytest.fixture
+def signal(signals, tmp_path):
+    """A file that the test creates to let its agents go on."""
+    return signals / tmp_path.name
+
+
+def wait_for(signal):
+    return f"until test -e {signal}; do echo busy; sleep 0.1; done"
+
+
+@pytest.fixture(scope="module")
+def shared(redis_server, tmp_path_factory, signals):
     directory = tmp_path_factory.mktemp("fleet")
     with ModelServer(model=editor, key=KEY) as server:
         roles = SED_ROLE + ROLES.replace("SERVER", server.url)
-        with HostedFleet(redis_server, directory, roles=roles, environment=KEYS) as fleet:
+        environment = KEYS | {"CONVOY_SANDBOX_PATHS": str(signals)}
+        with HostedFleet(redis_server, directory, roles=roles, environment=environment) as fleet:
             fleet.share(*CORE, "sed", "impatient", "prompted", "afresh", "stepping", *SILENT)
             yield fleet, server
 
@@ -86,7 +103,7 @@ def place(shared, tmp_path):
     return Place(*shared, tmp_path)
 
 
-def test_work_that_is_undone_after_a_notice_is_reported(place: Place) -> None:
+def test_work_that_a_program_asks_for_and_undoes_is_reported(place: Place) -> None:
     fleet = place.fleet
     spec = place.job(
         sed(f"cp calc.py ~; {after('first.txt')}; cp ~/calc.py .; echo careless > own.txt"),
@@ -99,10 +116,9 @@ def test_work_that_is_undone_after_a_notice_is_reported(place: Place) -> None:
     place.run({**sed("sed -i 's/a - b/a + b/' calc.py; echo first > first.txt"), "role": "afresh"})
     summary = fleet.convoy("watch", job_id).good().out
     assert re.search(r"(?m)^altered .* first.txt \(change 1", summary)
-    assert re.search(r"(?m)^restored .* calc.py \(change 1", summary)
-    assert "first.txt" in fleet.ended(job_id).tally.turns_by_file
+    assert re.search(r"(?m)^altered .* calc.py \(change 1", summary)
+    assert fleet.ended(job_id).tally.turns == {"first": 2}
     assert "altered" in fleet.convoy("why", "first.txt:1", "-w", spec["workspace"]).good().out
-    assert git(place.directory / "repo", "show", f"convoy/{spec['workspace']}:calc.py").count("a + b")
     assert fleet.audit().clean
 
 
@@ -234,7 +250,7 @@ def test_a_retry_brings_back_no_work_that_the_user_has_discarded(place):
     fleet = place.fleet
     repo = place.directory / "repo"
     script = (
-        f"if test -e polished; then {RESOLVE}; else until test -e bad; do echo busy; sleep 0.1; done; "
+        f"if test -e polished; then {RESOLVE}; else {after('bad')}; "
         "echo ours >> notes.txt; echo new > new.txt; rm old.txt; exit 1; fi"
     )
     first = fleet.run_job(place.job(sed("touch bad"), sed(script), workspace="", max_rounds=1))
@@ -251,17 +267,17 @@ def test_a_retry_brings_back_no_work_that_the_user_has_discarded(place):
     assert place.files(second["branch"]) == expected
 
 
-def test_agents_without_sessions_resolve_their_conflicts_with_each_other(place):
+def test_agents_without_sessions_resolve_their_conflicts_with_each_other(place, signal):
     fleet = place.fleet
     names = ("ant", "bee", "cat")
     # Each appends its line only if it is given no draft, and waits until all have done so.
     script = (
         f"if grep -q '^<<<<<<< ' notes.txt; then {RESOLVE}; cp ~/told NAME.told; "
-        "else echo NAME >> notes.txt; until test -e go; do echo busy; sleep 0.1; done; fi"
+        f"else echo NAME >> notes.txt; {wait_for(signal)}; fi"
     )
     tasks = [{"role": "sed", "goal": f"Add {name}\nRUN {script.replace('NAME', name)}"} for name in names]
     job_id = submit_until_edited(place, *tasks)
-    place.run(sed("touch go"))
+    signal.touch()
     job = fleet.ended(job_id)
     tree = place.files(job.published.branch)
     assert (job.status, sorted(tree["notes.txt"].decode().split())) == ("succeeded", [*names, "one"])
@@ -318,14 +334,15 @@ def test_an_answer_is_shown_and_stored_whole(place):
     assert answer.replace("ANSWER:", "answer ") in fleet.convoy("task", "show", answers[0]["task_id"]).out
 
 
-def test_strong_consistency_holds_for_the_files_that_an_agent_has_opened(place: Place) -> None:
+def test_strong_consistency_holds_for_the_files_that_an_agent_has_opened(place: Place, signal) -> None:
     fleet = place.fleet
-    copy = "cat notes.txt > copy.txt; until grep -q moved docs/usage.md; do echo busy; sleep 0.1; done"
+    copy = f"cat notes.txt > copy.txt; {wait_for(signal)}"
     job_id = fleet.submit(place.job(sed(copy), consistency="strong"))
     planned = fleet.wait_job(job_id, lambda job: "copy.txt" in str(job.tasks), "the task is planned")
     task_id = state_of(planned, "copy.txt")[0]
     until(lambda: "copy.txt" in activity(fleet, task_id).files, "the agent has read")
-    place.run(sed("echo moved >> docs/usage.md; echo two > notes.txt"))
+    place.run(sed("echo two > notes.txt"))
+    signal.touch()
     assert fleet.ended(job_id).status == "succeeded", fleet.logs()
     assert place.files(f"convoy/{place.directory.name}")["copy.txt"] == b"two\n"
 
@@ -435,14 +452,15 @@ def test_an_agent_fails_if_the_check_keeps_failing_with_its_edits(place):
     assert job.tally.turns == {"first": 1, "check": 2}
 
 
-def test_agents_that_write_one_new_file_both_keep_their_work(place):
+def test_agents_that_write_one_new_file_both_keep_their_work(place, signal):
     fleet = place.fleet
-    overwrite = f"{after('both.txt')}; echo second > both.txt"
-    script = f"if grep -sq second both.txt; then git show HEAD:both.txt >> both.txt; else {overwrite}; fi"
+    overwrite = f"{wait_for(signal)}; echo second > both.txt"
+    script = f"if grep -sq second both.txt; then sed -i '/^[<=>]/d' both.txt; else {overwrite}; fi"
     job_id = fleet.submit(place.job(sed(script)))
     (state,) = authors(fleet.wait_job(job_id, lambda job: job.units, "it has a task"))
     until(lambda: activity(fleet, state.task.task_id).step, "it has begun without the file")
     place.run(sed("echo first > both.txt"))
+    signal.touch()
     job = fleet.ended(job_id)
     assert job.status == "succeeded", job.reason
     assert sorted(place.files(job.published.branch)["both.txt"].split()) == [b"first", b"second"]

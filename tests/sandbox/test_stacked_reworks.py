@@ -133,19 +133,3 @@ def test_a_stacked_round_that_is_delivered_again_continues_its_draft(fleet, tmp_
 
     monkeypatch.setattr(EditRound, "complete", fail_once)
     assert StackedJob(fleet, tmp_path, monkeypatch).finish() == [1, 2, 3]
-
-
-def test_agents_that_write_the_line_from_memory_claim_it_too(fleet, tmp_path, monkeypatch):
-    holds_gate = AsyncMock(return_value=True)
-    monkeypatch.setattr(Gate, "_expects_more", holds_gate)
-    late = "until test -e line; do sleep 0.1; done; "
-    late += "test -e turns-{0} || {{ echo {0} > line; echo turn > turns-{0}; exit; }}; "
-    goals = [sed(ADD.format("a")), *(sed((late + ADD).format(name)) for name in "bcd")]
-    place = Place(fleet, None, tmp_path)
-    job_id = fleet.submit(place.job(*goals, check="true"))
-    fleet.wait_job(job_id, lambda job: job.tally.turns.get("first") == 4, "all agents have begun")
-    holds_gate.return_value = False
-    job = fleet.ended(job_id)
-    assert sorted(place.files(job.published.branch)["line"].split()) == [b"a", b"b", b"c", b"d"]
-    assert job.tally.turns == {"first": 4, "conflict": 3}
-    fleet.convoy("audit").good()

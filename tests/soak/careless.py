@@ -1,7 +1,7 @@
 """Makes the soak's coding agents careless: they put a folder back from a copy, and write a file from memory.
 
 Each one adds a line to a shared journal, and a page of its own. So the branch alone shows whether one of them
-has undone another's work. If an agent is asked about such work, it begins again from what has landed.
+has undone another's work. In a conflict, an agent keeps both sides.
 """
 
 from pathlib import Path
@@ -15,14 +15,13 @@ QUICK = 3
 The others are still at work when those land."""
 FILES = {"journal/log": b"".join(b"section %d\n.\n.\n.\n" % number for number in range(SECTIONS))}
 SCRIPT = f"""number=${{2##*-}}; section=$((number % {SECTIONS}))
-case $message in *"your edits would undo them"*) git checkout -q HEAD -- journal; esac
 rm -rf /tmp/journal; cp -r journal /tmp/journal
 sleep $((number < {QUICK} ? 0 : number)); grep -r needle journal
 rm -r journal; cp -r /tmp/journal journal
 sed -i -e '/^[<=>]\\{{7\\}}/d' -e "/^entry $2$/d" -e "/^section $section$/a entry $2" journal/log
 echo "page $2" > "journal/$2"
 """
-"""Follows the script of `tickets`, which sets `$message` and `$2`, the name of the goal with its number."""
+"""Follows the script of `tickets`, which sets `$2`, the name of the goal with its number."""
 
 
 def find_faults(repo: Path, branch: str, goals: list[str]) -> list[str]:

@@ -13,7 +13,7 @@ from codeconvoy.schemas.decoding import from_json
 ASSESSMENT_NOUN = "outcome"
 ASSESSMENT_PATH = f"~/convoy-{ASSESSMENT_NOUN}.json"
 _IN_MESSAGE = re.compile(
-    r'^(?:```\w*\n)?[ `]*(?P<json>\{\s*"outcome"\s*:[^\[]*\[.*?\]\s*\})[ `]*$(?:\n```$)?',
+    r'^(?:```\w*\n)?[ `]*(?P<json>\{\s*"(?:outcome|caveats)"\s*:.*?\})[ `]*$(?:\n```$)?',
     re.DOTALL | re.MULTILINE,
 )
 """Matches an assessment on lines of its own, also as code."""
@@ -29,11 +29,15 @@ class AssessedOutcome(StrEnum):
     QUESTION = "question"
 
 
+OUTCOME_FIELD = re.compile(rf'"outcome"\s*:\s*"(?:{"|".join(AssessedOutcome)})"')
+"""Matches the line of an assessment that has its outcome."""
+
+
 class Assessment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The state of the whole goal, which replaces that of earlier turns."""
 
     outcome: AssessedOutcome
-    caveats: tuple[str, ...]
+    caveats: tuple[str, ...] = ()
 
 
 def parse_assessment(content: bytes) -> Assessment | str:
@@ -46,8 +50,11 @@ def parse_assessment(content: bytes) -> Assessment | str:
 
 
 def split_assessment(message: str) -> tuple[Assessment | None, str]:
-    """Return the assessment in a message, and the rest of it. An invalid one stays a part of the text."""
+    """Return the last assessment in a message, and the text around them. An invalid one stays in it."""
+    last = None
+    rest = message
     for found in _IN_MESSAGE.finditer(message):
         if isinstance(assessment := parse_assessment(found["json"].encode()), Assessment):
-            return assessment, (message[: found.start()] + message[found.end() :]).strip()
-    return None, message
+            last = assessment
+            rest = rest.replace(found[0], "", 1).strip()
+    return last, rest

@@ -117,18 +117,14 @@ class Checkout:
         """Return the ignored paths with new or changed files besides the kept ones. Reads folders."""
         return find_dropped(self._work, collected, kept)
 
-    async def move_to(
-        self, number: int, *, with_markers: bool = False, all_rules: bool = False, follows_moves: bool = False
-    ) -> Moved:
+    async def move_to(self, number: int, *, all_rules: bool = False, follows_moves: bool = False) -> Moved:
         """Bring the checkout to a newer snapshot, with the program's edits on top.
 
-        Files that the program has not edited are replaced, the others are merged. That happens by whole
-        changes: if there is a conflict, the checkout goes as far as there is none. Nothing is done if the
-        program changes the same files at the same time; then try again later.
+        Files that the program has not edited are replaced, the others are merged. Conflicts get git's
+        markers, so the program must be told. Nothing is done if it changes the same files at the same time.
 
         Args:
             number: the last change that the snapshot holds.
-            with_markers: go the whole way, and write git's conflict markers. The program must be told.
             all_rules: also merge by the rules that need a check, and name such files in `to_confirm`.
             follows_moves: edits follow moved code. The gate has to check the result.
 
@@ -136,9 +132,7 @@ class Checkout:
             AgentError: the program has made too many files, or has filled its disk.
             Unavailable: the snapshot can't be read.
         """
-        moved = await self._mover.move_to(
-            number, with_markers=with_markers, all_rules=all_rules, follows_moves=follows_moves
-        )
+        moved = await self._mover.move_to(number, all_rules=all_rules, follows_moves=follows_moves)
         self.last_move = moved
         if moved.moved_code:
             self.rules = (MergeRule.MOVES.value,)

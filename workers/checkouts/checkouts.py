@@ -114,9 +114,7 @@ class Checkouts:
         checkout = await self.open(workspace, path, draft.snapshot, overlay, git, outdated)
         edits = [file_change(edit, checkout.tree) for edit in draft.edits]
         await asyncio.to_thread(checkout.write_edits, edits)
-        moved = await checkout.move_to(
-            number, with_markers=True, all_rules=all_rules, follows_moves=follows_moves
-        )
+        moved = await checkout.move_to(number, all_rules=all_rules, follows_moves=follows_moves)
         held = {edit.path: "it holds conflict markers" for edit in edits if has_conflict(edit.content or b"")}
         aside = (original_of(edit.path) for edit in edits if edit.before is None)
         held |= dict.fromkeys(filter(None, aside), "your version was set aside")

@@ -13,7 +13,6 @@ from codeconvoy.workers.checkouts.collecting import Differences, find_edits
 from codeconvoy.workers.checkouts.listing import Listing
 from codeconvoy.workers.checkouts.own_commits import MOVED_COMMITS
 from codeconvoy.workers.checkouts.replacement import replace_files
-from codeconvoy.workers.checkouts.sandboxed_git import UnreadableCheckout
 from codeconvoy.workers.checkouts.working_tree import CheckoutFiles, updating
 from codeconvoy.workers.merge.moved_code.stranded import StrandedEdit
 from codeconvoy.workers.sandbox.directory import Directory, set_owner
@@ -31,13 +30,8 @@ class Moved:
 
     snapshot: int
     """The last change that the checkout holds now."""
-    updated: tuple[str, ...] = ()
-    """Files that are as others have left them: the program had not edited them."""
-    merged: tuple[str, ...] = ()
-    """Files that hold edits of both sides."""
     conflicts: Mapping[str, str] = field(default_factory=dict)
-    """Files that both sides have changed and git can't merge, with the reason. They hold conflict markers. If
-    these were not wanted, they are as the program has left them, and the checkout went no further."""
+    """Files that both sides have changed and git can't merge, with the reason."""
     to_confirm: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """The functions and classes that a rule has merged and the program has to read, by path."""
     refusals: Mapping[str, str] = field(default_factory=dict)
@@ -69,81 +63,40 @@ class Mover:
         self._work = work
         self._newer = newer
 
-    async def move_to(
-        self, number: int, *, with_markers: bool, all_rules: bool, follows_moves: bool
-    ) -> Moved:
-        """Move as far as `Checkout.move_to` describes, and try again if the program was in the way."""
-        work = self._work
-        try:
-            # The old files would be taken for edits, and the way back would drop the changes of others.
-            if not with_markers and await work.commits.detached_at():
-                return Moved(work.tree.number)
-        except UnreadableCheckout:  # collecting the edits reports it
-            return Moved(work.tree.number)
-        for _ in range(_ATTEMPTS):
-            moved = await self._try_to_move(
-                number, with_markers=with_markers, all_rules=all_rules, follows_moves=follows_moves
-            )
-            if moved is not None:
-                return moved
-        return Moved(work.tree.number)
+    async def move_to(self, number: int, *, all_rules: bool, follows_moves: bool) -> Moved:
+        """Move as `Checkout.move_to` describes, and try again if the program was in the way."""
+        if number > self._work.tree.number:
+            for _ in range(_ATTEMPTS):
+                if moved := await self._try_to_move(number, all_rules=all_rules, follows_moves=follows_moves):
+                    return moved
+        return Moved(self._work.tree.number)
 
-    async def _try_to_move(
-        self, number: int, *, with_markers: bool, all_rules: bool, follows_moves: bool
-    ) -> Moved | None:
+    async def _try_to_move(self, number: int, *, all_rules: bool, follows_moves: bool) -> Moved | None:
         work = self._work
         changed = await self._newer.changed_paths(work.tree.number, number)
-        newest = await self._newer.read(number)
-        listing = await asyncio.to_thread(work.list, {*changed, *newest.files.since(work.tree.files)})
+        tree = await self._newer.read(number)
+        listing = await asyncio.to_thread(work.list, {*changed, *tree.files.since(work.tree.files)})
         differences = await asyncio.to_thread(find_edits, work, listing)
         edits = {edit.path: edit for edit in differences.changes}
-        best = Move(work.tree)
-        conflicts = dict[str, str]()
-        low = work.tree.number + 1
-        high = number
-        target = number
-        while low <= high:
-            tree = newest if target == number else await self._newer.read(target)
-            move = await asyncio.to_thread(plan_move, work.tree, tree, edits, all_rules, follows_moves)
-            # Edits that can't be proposed are still the program's work.
-            for path in differences.left_out.keys() & move.files.keys():
-                move.conflicts[path] = differences.left_out[path]
-            # The rules of a submodule that comes or goes cover none of the program's files.
-            apart = tuple(f"{path}/" for path in tree.submodules.keys() ^ work.tree.submodules.keys())
-            for path in () if with_markers else move.files:
-                if path.rpartition("/")[2] == ".gitignore" and not path.startswith(apart):
-                    move.conflicts[path] = "its new rules may hide files that the program creates"
-            if with_markers or not move.conflicts:
-                best = move
-                low = target + 1
-            else:
-                conflicts = move.conflicts
-                high = target - 1
-            target = (low + high + 1) // 2
-        is_moved = best.tree is not work.tree
-        if is_moved and not await asyncio.to_thread(
-            self._apply, best, listing, differences, clear=with_markers
-        ):
+        move = await asyncio.to_thread(plan_move, work.tree, tree, edits, all_rules, follows_moves)
+        # Edits that can't be proposed are still the program's work.
+        for path in differences.left_out.keys() & move.files.keys():
+            move.conflicts[path] = differences.left_out[path]
+        if not await asyncio.to_thread(self._apply, move, listing, differences):
             return None
-        merged = {path for path in best.merged if path not in best.conflicts}
-        updated = best.files.keys() - merged - best.conflicts.keys()
-        all_conflicts = best.conflicts or conflicts
         return Moved(
-            best.tree.number,
-            tuple(sorted(updated)),
-            tuple(sorted(merged)),
-            all_conflicts,
-            best.to_confirm,
-            best.refusals,
-            best.followed,
-            best.moved_code,
-            best.stranded,
-            best.successors,
+            number,
+            move.conflicts,
+            move.to_confirm,
+            move.refusals,
+            move.followed,
+            move.moved_code,
+            move.stranded,
+            move.successors,
         )
 
-    def _apply(self, move: Move, listing: Listing, differences: Differences, *, clear: bool) -> bool:
-        """Write a newer snapshot. False if the program has just changed one of the files, or something else
-        is in the way that `clear` would remove."""
+    def _apply(self, move: Move, listing: Listing, differences: Differences) -> bool:
+        """Write a newer snapshot. Return False if the program has just changed one of the files."""
         work = self._work
         staging = work.path.with_name(f"{work.path.name}.new")
         staging.mkdir(mode=0o700)
@@ -153,9 +106,7 @@ class Mover:
             present = {path: entry for path, entry in move.files.items() if entry is not None}
             files = move.files | move.tree.conversions.on_disk(present, move.tree.contents)
             with updating(), Directory(work.path) as directory, Directory(staging) as new:
-                written = replace_files(
-                    directory, new, files, listing.files, move.tree.contents, now, clear=clear
-                )
+                written = replace_files(directory, new, files, listing.files, move.tree.contents, now)
                 if written is not None:
                     self._adopt(move, written, listing, directory, differences)
         finally:

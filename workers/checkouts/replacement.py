@@ -39,13 +39,11 @@ def replace_files(
     there: Mapping[str, os.stat_result],
     contents: ContentFile,
     now_ns: int,
-    *,
-    clear: bool = False,
 ) -> Mapping[str, os.stat_result] | None:
     """Replace, create or delete files.
 
     New contents are written to the staging directory first. Then each is exchanged with the existing file. If
-    that is not the expected one, all exchanges are undone.
+    that is not the expected one, all exchanges are undone. Anything else in a new file's way is removed.
 
     Args:
         directory: the program's working directory.
@@ -54,7 +52,6 @@ def replace_files(
         there: the expected current files; a path without an entry must not exist.
         contents: the contents of the new files.
         now_ns: the time, in nanoseconds.
-        clear: remove whatever else is in the way of a new file.
 
     Returns:
         The status of the new files. None if a path held something unexpected: then nothing was changed.
@@ -77,7 +74,7 @@ def replace_files(
                 how = _How.CREATE
             if how is _How.TAKE and path not in there:
                 continue
-            if clear and how is _How.CREATE and (blocker := directory.blocking_path(path)) is not None:
+            if how is _How.CREATE and (blocker := directory.blocking_path(path)) is not None:
                 taken = _Step(blocker, f"{staged[path]}.old", _How.TAKE)
                 if _clear(directory, staging, taken):
                     done.append(taken)

@@ -57,6 +57,8 @@ class MergedTree:
     """The files that code has left or reached, if edits have followed it, with the sides that were merged."""
     flaws: Mapping[str, str] = field(default_factory=dict)
     """The objections to such files that their own sides don't show, such as a missing import."""
+    alike: tuple[Sides, ...] = ()
+    """The versions of each text file that both sides have changed in the same way."""
 
     def has_same_result(self, other: "MergedTree") -> bool:
         """Return whether a merge without the rule `moves`, which needs a check, does as well."""
@@ -119,7 +121,13 @@ def merge_trees(base: Tree, ours: Tree, theirs: Tree, contents: Mapping[str, byt
         dropped |= {path for path in clashing if {ours.get(path), theirs.get(path)} == {None, base.get(path)}}
         clashes = tuple(sides.clash(path) for path in clashing if path not in dropped)
         shared = tuple(sides.contents(path) for path in (*files, *clashing) if sides.is_shared(path))
-        return MergedTree(files, merged, clashes, shared=shared)
+        alike = tuple(sides.contents(path) for path in files if _is_alike(path, base, ours, theirs))
+        return MergedTree(files, merged, clashes, shared=shared, alike=alike)
+
+
+def _is_alike(path: str, base: Tree, ours: Tree, theirs: Tree) -> bool:
+    is_text = all(path in tree and tree[path].mode in TEXT_MODES for tree in (base, ours, theirs))
+    return is_text and base[path].blob != ours[path].blob == theirs[path].blob
 
 
 def unite(tree: MergedTree, is_union: Callable[[str], bool]) -> MergedTree:
@@ -170,7 +178,7 @@ def needed_contents(base: Tree, ours: Tree, theirs: Tree) -> frozenset[str]:
     blobs: set[str] = set()
     for path in ours.keys() & theirs.keys():
         entries = (base.get(path), ours[path], theirs[path])
-        if len(set(entries)) == 3 and all(
+        if (len(set(entries)) == 3 or _is_alike(path, base, ours, theirs)) and all(
             entry is None or entry.mode is not Mode.SUBMODULE for entry in entries
         ):
             blobs.update(entry.blob for entry in entries if entry is not None)

@@ -114,7 +114,10 @@ def plan_move(
     mine = moves.applied_to(mine)
     others = moves.applied_to(others)
     terms = MergeTerms(
-        all_rules, lambda path: read(new.files[path].blob) if path in new.files else None, follows_moves
+        all_rules,
+        lambda path: read(new.files[path].blob) if path in new.files else None,
+        follows_moves,
+        follows_deletions=False,
     )
     place = partial(put_on_base, NetChange(base, mine), others, read, disputed=moves.conflicts)
     tree, broken = place(terms)

@@ -37,7 +37,6 @@ from codeconvoy.schemas.errors import (
     Refused,
     Relocated,
     TooLarge,
-    TurnNeeded,
     Unavailable,
     Undecodable,
     Unencodable,
@@ -409,8 +408,6 @@ class TaskHandler(Handler):
             )
         if isinstance(error, OverBudget) and isinstance(payload, Void):
             return msgspec.structs.replace(payload, ceiling=error.ceiling, group_usd=error.group_usd)
-        if isinstance(error, TurnNeeded) and isinstance(payload, Void):
-            return msgspec.structs.replace(payload, contested=tuple(map(clean, error.paths)))
         if isinstance(error, CheckStillFails) and isinstance(payload, Void):
             tests = FailedTests.of(error.failed_tests, clean)
             return msgspec.structs.replace(payload, check_cause=clean(error.cause), failed_tests=tests)

@@ -1,21 +1,10 @@
 # A stand-in for a coding agent. It calls no model, and knows only the tutorial's three goals.
 #
 # Like a real agent, it runs in a checkout of its own, once for each turn. Its message on stdin begins
-# with the goal. If its work was sent back, the message ends with the reason.
+# with the goal. If its work was sent back, the message ends with the reason. The pauses stand for the
+# time that a model needs, so the three agents overlap, and end one after the other.
 set -eu
 message=$(cat)
-
-# Changes that have landed appear in the checkout of a program without a preset. Each goal waits for the
-# previous one, so that the tutorial takes the same course every time. Real agents don't wait for each other.
-wait_for() {
-    echo "waiting for the previous goal"
-    for _ in $(seq 900); do
-        grep -q "$1" "$2" && return
-        sleep 0.2
-    done
-    echo "'$1' has not appeared in $2. Give all three goals of the tutorial in one command." >&2
-    exit 1
-}
 
 stop_if_done() {
     if grep -q "$1" "$2"; then
@@ -24,17 +13,21 @@ stop_if_done() {
     fi
 }
 
-case $message in
-*"test_price_has_cents"*)
+# A conflict comes back as git's markers in the file. The resolution keeps both features.
+if grep -q '^<<<<<<< ' shop/cart.py; then
     sleep 2 # lets you read "sent back" on the screen
-    sed -i 's/:,}/:,.2f}/' shop/prices.py
-    ;;
-*"your edits would undo them"*)
-    sleep 2
     cat > shop/cart.py <<END
 def total(prices, discount=0, shipping=0):
     return sum(prices) - discount + shipping
 END
+    echo "## Caveats: none"
+    exit
+fi
+
+case $message in
+*"test_price_has_cents"*)
+    sleep 2
+    sed -i 's/:,}/:,.2f}/' shop/prices.py
     ;;
 "Group thousands in prices"*)
     stop_if_done ':,' shop/prices.py
@@ -43,15 +36,14 @@ END
     ;;
 "Add a discount to total()"*)
     stop_if_done discount shop/cart.py
-    wait_for ':,' shop/prices.py
+    sleep 8
     sed -i 's/total(prices/&, discount=0/; s/sum(prices)/& - discount/' shop/cart.py
     ;;
 "Add shipping to total()"*)
     stop_if_done shipping shop/cart.py
-    # The conflict: this edit is based on the file as it was before the discount landed.
-    edited=$(sed 's/total(prices/&, shipping=0/; s/sum(prices)/& + shipping/' shop/cart.py)
-    wait_for discount shop/cart.py
-    echo "$edited" > shop/cart.py
+    sleep 16
+    # The conflict: this checkout lacks the discount, which has landed meanwhile.
+    sed -i 's/total(prices/&, shipping=0/; s/sum(prices)/& + shipping/' shop/cart.py
     ;;
 *)
     echo "This script knows only the goals of the tutorial. For others, use --agent claude-code." >&2

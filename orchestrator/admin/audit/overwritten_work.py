@@ -2,7 +2,7 @@
 
 It compares the contents of the files, so it does not rely on what a worker has found.
 
-Suppose that change 9 began on snapshot 3, and that its checkout was updated up to snapshot 6. Its agent then
+Suppose that change 9 began on snapshot 3, and that its agent was resumed on snapshot 6. The agent then
 answers for the changes 4 to 6. The changes 7 and 8 were merged by the job's strategies, and may lose by them.
 """
 

@@ -212,7 +212,7 @@ class JobView:
 
     @property
     def overlaps(self) -> list[tuple[TaskState, Overlap]]:
-        """The concurrent work that its agents have undone knowingly, or that was restored."""
+        """The concurrent work that its agents have undone knowingly. In old logs, also restored work."""
         return [(state, overlap) for state in self.job.tasks.values() for overlap in state.overlaps]
 
     @property

@@ -38,5 +38,5 @@ def sed(*commands: str, **fields: object) -> dict[str, Any]:
 
 
 def after(name: str) -> str:
-    """Wait until another agent's file is in the checkout, and search it."""
-    return f"until [ -e {name} ]; do echo waiting; sleep 0.2; done; grep -r needle . || :"
+    """Ask for the work of others until it has brought a file."""
+    return f"until [ -e {name} ]; do echo waiting; sleep 0.2; /codeconvoy/convoy-sync; done"

@@ -27,7 +27,7 @@ from codeconvoy.workers.merge.moved_code.trees import may_follow_moves
 from codeconvoy.workers.presets.presets import presets
 from tests.support.agents import contexts
 from tests.support.fakes.host_git import HostGit
-from tests.support.worlds.checkout_world import CheckoutWorld, collect
+from tests.support.worlds.checkout_world import CheckoutWorld, collect, move
 
 Script = Callable[[Path], object]
 
@@ -179,12 +179,8 @@ def look(work):
 
 
 def follow(work):
-    """Update a checkout as that of a program without a preset, which is not told."""
-    program = work.run.program
-    preset = program.preset
-    program.preset = replace(preset, calls_model=False)
-    look(work)
-    program.preset = preset
+    """Bring a checkout to the newest snapshot, as for a resumed conversation, which remembers older files."""
+    move(work.checkout, work.tools.workspaces.workspace.changes)
 
 
 def offered(work):

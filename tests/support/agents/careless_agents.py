@@ -39,10 +39,10 @@ from tests.support.agents import contexts
 from tests.support.samples.git_repos import git, tree_of
 from tests.support.worlds.checkout_world import CheckoutWorld, shell
 
-OWN_PROGRAM = "own program"
+FIRST_TASK = "first task"
 FOLLOW_UP = "follow-up"
-"""An agent with a preset goes on after its work has landed, and remembers the files of its first task."""
-KINDS = (OWN_PROGRAM, "preset", FOLLOW_UP)
+"""An agent goes on after its work has landed, and remembers the files of its first task."""
+KINDS = (FOLLOW_UP, FIRST_TASK)
 AGENTS = 4
 LINES = 12
 MAX_ROUNDS = 12
@@ -148,7 +148,7 @@ class ScriptedRun(AgentRun):
 class Story:
     """One seeded interleaving of agents. Only one of them moves at a time."""
 
-    def __init__(self, root, seed, overlay_files, more_files=(), kind=OWN_PROGRAM):
+    def __init__(self, root, seed, overlay_files, more_files=(), kind=FIRST_TASK):
         self.kind = kind
         self.place = CheckoutWorld(root, FILES | dict(more_files))
         self.random = Random(seed)
@@ -230,7 +230,7 @@ class Story:
                 checkout = await checkouts.open("w", sandbox.checkout, newest, overlay, reader)
             else:
                 checkout, conflicts = await checkouts.reopen(sandbox.checkout, draft, newest, overlay, reader)
-            preset = replace(presets()["claude-code"], calls_model=self.kind != OWN_PROGRAM)
+            preset = presets()["claude-code"]
             program = SimpleNamespace(preset=preset, starts_over=False, can_resume=True)
             calls = SimpleNamespace(spent=None)
             run = ScriptedRun(
@@ -242,8 +242,7 @@ class Story:
                 activities=AsyncMock(),
                 conflicts=conflicts,
             )
-            if self.kind == FOLLOW_UP:
-                run.conversation.restore(SESSION)
+            run.conversation.restore(SESSION)
             run.shell = await sandbox.start(["sh"], has_input=True)
             run.statuses = run.shell.lines()
             run.play = lambda *turn: self._take_turn(agent, *turn)

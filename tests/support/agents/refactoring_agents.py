@@ -16,7 +16,8 @@ class RefactoringStory(Story):
         agent.turns += 1
         if agent.turns == 1:
             await self._let_others_move(agent)
-            await news(await run.checkout.collect())
+            # As for a resumed conversation, which remembers the older files.
+            await run.checkout.move_to(self.log.workspace.changes)
         else:
             self.trace.append(f"{agent.name} is told: {message}")
         files = PROJECT

@@ -6,7 +6,7 @@ from codeconvoy.schemas.proposals import Notice
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.merge.concurrent.authorship import follow_authors
 from codeconvoy.workers.merge.concurrent.fate import trace_changes
-from codeconvoy.workers.merge.concurrent.restoration import restore
+from codeconvoy.workers.merge.concurrent.undoings import list_undoings
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork
 from codeconvoy.workers.merge.history.file_history import HistoryStep, trace_files
 
@@ -33,11 +33,8 @@ class Meeting:
         )
         work = follow_authors(work)
         self.traces = trace_changes(work)
-        restoration = restore(work, self.traces)
-        contents = self._contents | restoration.contents
-        self._apply({path: one and contents[one.blob].decode() for path, one in restoration.files.items()})
-        self.questions = [undoing.path for undoing in restoration.undoings if undoing.needs_agent]
-        self.is_restored = bool(restoration.undoings)
+        overwritten = (trace for trace in self.traces if trace.is_overwritten)
+        self.questions = [undoing.path for undoing in list_undoings(overwritten)]
         self.is_altered = any(trace.is_altered for trace in self.traces)
 
     def _apply(self, step):

@@ -14,7 +14,7 @@ from codeconvoy.workers.coding.wording.other_changes import (
     whole_diffs,
 )
 from codeconvoy.workers.coding.wording.undo_notice import write_notice
-from codeconvoy.workers.merge.concurrent.restoration import Undoing
+from codeconvoy.workers.merge.concurrent.undoings import Undoing
 from codeconvoy.workers.merge.history.file_history import FileVersion
 
 LINES = b"".join(b"line %d\n" % number for number in range(400))
@@ -48,19 +48,19 @@ def test_only_lines_without_room_need_a_file():
     assert "# b: Both\nbbb" in whole_diffs(both)
 
 
-def notice_of(needs_agent):
+def notice_of():
     versions = tuple(FileVersion("shop.py", Entry(blob=blob, mode=Mode.FILE), 1) for blob in "ab")
-    undoings = [Undoing("shop.py", [versions], needs_agent, ["cart.py"])]
+    undoings = [Undoing("shop.py", [versions], ["cart.py"])]
     contents = {"a": b"class Cart:\n    fee = 1\n    tax = 2\n", "b": b"class Cart:\n    tax = 2\n"}
     return write_notice(undoings, {1: "Remove the fee"}, contents, {"cart.py": contents["a"]})
 
 
 def test_a_question_about_moved_code_names_both_files(message):
-    message("sent_back/asked_for_moved_code", notice_of(True).stored)
+    message("sent_back/asked_for_moved_code", notice_of().stored)
 
 
 def test_the_notice_of_a_hook_names_the_hook():
-    notice = notice_of(False).followed_by(notice_of(True))
+    notice = notice_of(False).followed_by(notice_of())
     before, after = notice.stored.split("pre-commit hook")
     assert "now back in your files" in before
     assert "as you left them" in after

@@ -14,6 +14,7 @@ from jmespath.parser import ParsedResult
 from codeconvoy.schemas.excerpts import both_ends
 from codeconvoy.schemas.reports import Section
 from codeconvoy.schemas.results import MAX_ANSWER_CHARS
+from codeconvoy.workers.agents.assessment import OUTCOME_FIELD
 from codeconvoy.workers.agents.last_message import NOTHING_TO_DO, LastMessage, heading_in, read_last_message
 from codeconvoy.workers.llm.prompt_store import EntryKind
 from codeconvoy.workers.presets.event_paths import EventPaths
@@ -58,7 +59,7 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     """The texts that the last event adds to the transcript."""
     limit_ends: int = 0
     output: str = ""
-    """The last lines of plain text, and all from the first heading on."""
+    """The last lines of plain text, and all from the first heading or assessment on."""
     has_heading: bool = False
     endings: tuple[str, ...] = ()
     """The earlier messages with which the agent meant to finish, before a hook, news or the user came."""
@@ -118,7 +119,7 @@ def _after_text(before: Progress, line: str) -> Progress:
     elif heading and heading.section is Section.ANSWER:
         answer = _limited(text)
     output = f"{before.output}\n{text if heading else line}".lstrip("\n")
-    has_heading = before.has_heading or heading is not None
+    has_heading = before.has_heading or heading is not None or bool(OUTCOME_FIELD.search(text))
     if not has_heading:
         output = "\n".join(output.split("\n")[-PLAIN_LINES:])
     # Only capitals count: commands may print the same words in small letters.

@@ -5,7 +5,6 @@
 2. It is offered that command if the changes matter to it: see `offers`. If it does not ask, or can't be sent
    a message while it runs, its edits are merged when it ends.
 3. The changes that it has asked for are known to it, as after `git merge`.
-4. A program without a preset gets each change at once, and no message. `OthersWork` guards those changes.
 """
 
 import asyncio
@@ -61,7 +60,7 @@ class CheckoutUpdates:
             changes = await self._tools.workspaces.changes(self._task.workspace, self._checkout.snapshot)
             if not changes:  # else the failure may be in files that the agent does not have
                 return await self.red_head_message()
-            await self._offer_or_move(changes, collected)
+            await self._try_to_offer(changes, collected)
         except Unavailable:  # the next call finds the same changes
             logger.debug("task %s can't read the changes of others", self._task.task_id)
         return ""
@@ -78,20 +77,17 @@ class CheckoutUpdates:
             shell_line(view.base.check), view.gate.red_output, view.gate.red_cause, told
         )
 
-    async def _offer_or_move(self, changes: Sequence[Change], collected: Collected) -> None:
+    async def _try_to_offer(self, changes: Sequence[Change], collected: Collected) -> None:
         head = changes[-1].number
-        preset = self._run.program.preset
-        if head == self._unreachable:
+        has_offer = self._offered_at == self._checkout.snapshot
+        if has_offer or head == self._unreachable or not self._run.program.preset.listens:
             return
         try:
-            if not preset.calls_model:
-                await self._checkout.move_to(head, follows_moves=may_follow_moves(self._task.terms))
-            elif preset.listens and self._offered_at != self._checkout.snapshot:
-                await self._offer(changes, collected)
+            await self._offer(changes, collected)
         except Unavailable:
             raise
         except Exception:
-            # An update only saves a merge. It must not cost the work of an agent that has no part in it.
+            # An offer only saves a merge. It must not cost the work of an agent that has no part in it.
             logger.exception("task %s stays at snapshot %d", self._task.task_id, self._checkout.snapshot)
             self._unreachable = head
 
@@ -124,9 +120,7 @@ class CheckoutUpdates:
             changes = await self._tools.workspaces.changes(self._task.workspace, checkout.snapshot)
             if not changes:
                 return sync_offer.NOTHING_NEW
-            moved = await checkout.move_to(
-                changes[-1].number, with_markers=True, all_rules=is_checked, follows_moves=is_checked
-            )
+            moved = await checkout.move_to(changes[-1].number, all_rules=is_checked, follows_moves=is_checked)
         except Unavailable:
             return sync_offer.POSTPONED
         if moved.snapshot != changes[-1].number:  # another of its commands is writing the same files

@@ -21,8 +21,7 @@ from functools import partial
 
 import msgspec
 
-from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, TurnNeeded, Unavailable
-from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, Unavailable
 from codeconvoy.schemas.proposals import (
     SCRIPT_AUTHOR,
     AgentSession,
@@ -258,8 +257,7 @@ class EditRound:
         message = paragraphs(message, self._opening.ask_for_revision())
         self.others.merged_after = None
         self.others.learn(self._opening.sent_back_with)
-        if self.run.program.preset.calls_model:
-            self.run.sync.install()
+        self.run.sync.install()
         outcome: Reconciled | Asked = await self.run.complete(
             description, self._judge_turn, self._with_report_reminder(message), self._updates.follow_workspace
         )
@@ -275,17 +273,8 @@ class EditRound:
                 self._state.objection = ""
             raise
         if isinstance(verdict, Objection):
-            if verdict.undone_paths and self._needs_turn():
-                raise TurnNeeded(verdict.reason, verdict.undone_paths)
             return replace(verdict, message=self._with_report_reminder(verdict.message))
         return verdict
-
-    def _needs_turn(self) -> bool:
-        """Return whether a conflict has to wait. Of simultaneous resolutions, only one could land."""
-        terms = self.task.terms
-        may_wait = terms.takes_turns and terms.may_rework and Strategy.REWORK in terms.strategies
-        is_overtaken = not self.task.feedback and self.checkout.snapshot > self.task.after
-        return may_wait and is_overtaken and self._stores_failure and not self.run.program.starts_over
 
     def _with_report_reminder(self, message: str) -> str:
         state = self._state

@@ -22,7 +22,7 @@ from codeconvoy.workers.coding.rounds.drafts import stored_name
 from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
-from codeconvoy.workers.merge.concurrent.restoration import Undoing
+from codeconvoy.workers.merge.concurrent.undoings import Undoing
 from codeconvoy.workers.merge.lines.markers import (
     has_conflict,
     new_marker,

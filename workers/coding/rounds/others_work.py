@@ -6,14 +6,13 @@
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from posixpath import dirname
 
 import msgspec
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import BRANCH_CHANGE, UNKNOWN_START, Edit, Notice, Proposed, StoredResult
-from codeconvoy.schemas.results import Overlap, Worked
+from codeconvoy.schemas.results import Overlap
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.checkouts.checkout import Checkout
@@ -22,14 +21,16 @@ from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.wording.undo_notice import UndoNotice, write_notice
 from codeconvoy.workers.git.commit_text import subject_from
 from codeconvoy.workers.merge.concurrent.fate import Fate, trace_changes
-from codeconvoy.workers.merge.concurrent.restoration import Undoing, list_undoings, restore
+from codeconvoy.workers.merge.concurrent.undoings import Undoing, list_undoings
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, make_notice
 from codeconvoy.workers.merge.history.file_history import HistoryStep
 from codeconvoy.workers.merge.lines.kinds import strip_lines
 from codeconvoy.workers.merge.lines.markers import drop_settled, has_conflict, original_of
+from codeconvoy.workers.merge.moved_code.trees import may_follow_moves
+from codeconvoy.workers.merge.three_way import TEXT_MODES
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.task_records import task_ids
-from codeconvoy.workers.snapshots.update import FileChange, follow_folders
+from codeconvoy.workers.snapshots.update import FileChange
 from codeconvoy.workers.tasks.agent_work.concurrent_work import (
     BRANCH_TITLE,
     list_notices,
@@ -45,20 +46,16 @@ Edits = Mapping[str, FileChange]
 
 @dataclass(frozen=True, slots=True)
 class Reconciled:
-    """An agent's edits, with the work of others that they lacked."""
+    """An agent's edits, compared with the work of others."""
 
     collected: Collected
     writes: Sequence[FileChange]
-    """The files in which `collected` differs from the checkout."""
-    restored: Sequence[Undoing]
-    """The work that was merged back or, if the edits are as the agent has left them, that it is asked for."""
+    """The files in which `collected` differs from the checkout, because of a hook or a settled conflict."""
+    questions: Sequence[Undoing]
+    """The work that the edits lack, and that the agent has yet to be asked about."""
     overlaps: Sequence[Overlap]
     notice: UndoNotice
-    """The message that explains `restored` to the agent."""
-
-    @property
-    def questions(self) -> list[Undoing]:
-        return [undoing for undoing in self.restored if undoing.needs_agent]
+    """The message that puts `questions` to the agent."""
 
 
 class OthersWork:
@@ -79,8 +76,7 @@ class OthersWork:
         self._notices: set[Notice] = set()
         self._known_changes: set[int] = set()
         self._listed = BRANCH_CHANGE - 1
-        """All changes up to this one were listed for an agent that starts over."""
-        self._restored: list[Overlap] = []
+        """The agent remembers no files from before this change, so it is not asked about earlier ones."""
 
     def start_over(self, began: int) -> None:
         """Begin again without the edits that were made since a snapshot, knowing what has landed since."""
@@ -97,10 +93,10 @@ class OthersWork:
         self._known_changes = set(draft.known_changes)
         if stored.objection:
             self._note_own_sides(draft.edits, draft.notices)
-        if stored.session is not None and draft.began != UNKNOWN_START:  # older ones include its own edits
+        if stored.session is None:
+            self._listed = self._checkout.snapshot
+        elif draft.began != UNKNOWN_START:  # older ones include its own edits
             self.known = {file.path: file.content for file in stored.session.known}
-        if isinstance(draft.result, Worked) and not has_landed:
-            self._restored = [overlap for overlap in draft.result.overlaps if not overlap.is_undone]
 
     def learn(self, changes: Iterable[Change]) -> None:
         """Count changes as known, as after `git merge`: the agent's edits of their lines land as written."""
@@ -121,26 +117,16 @@ class OthersWork:
         self._notices.update(make_notice(version) for history in histories for version in history[1:])
 
     async def reconcile(self, collected: Collected) -> Reconciled:
-        """Put back what the agent's edits lack of the work of others. The checkout stays as it is."""
+        """Find what the agent's edits lack of the work of others. The checkout stays as it is."""
         by_path = {edit.path: edit for edit in collected.edits}
-        edits = await self._in_renamed_folders(self._without_settled(by_path))
+        edits = self._without_settled(by_path)
         changes, work = await self.read(edits)
         traces = await asyncio.to_thread(trace_changes, work)
-        restoration = await asyncio.to_thread(restore, work, traces)
-        contents = {**work.contents, **restoration.contents}
-        notice = write_notice(restoration.undoings, self.titles(changes), contents, _contents(edits))
-        restored = {
-            path: (entry, contents[entry.blob] if entry else None)
-            for path, entry in restoration.files.items()
-        }
-        edits = self._with_files(edits, restored)
+        questions = list_undoings(trace for trace in traces if trace.is_overwritten)
         rewritten = list_undoings(trace for trace in traces if trace.fate is not Fate.KEPT)
         self._notices |= notices_of(rewritten) & work.notices  # the audit needs those that were only listed
-        merged = [undoing for undoing in restoration.undoings if not undoing.needs_agent]
-        # A draft with an open question lacks that work, and the user can rescue it as it is.
-        gone = (trace for trace in traces if trace.fate is Fate.GONE)
-        is_asked = any(undoing.needs_agent for undoing in restoration.undoings)
-        undone = list_undoings(trace for trace in gone if trace.is_known or is_asked)
+        # A draft with an open question lacks that work too, and the user can rescue it as it is.
+        gone = list_undoings(trace for trace in traces if trace.fate is Fate.GONE)
         return Reconciled(
             collected=replace(
                 collected,
@@ -152,12 +138,9 @@ class OthersWork:
                 for path in by_path.keys() | edits.keys()
                 if by_path.get(path) != edits.get(path)
             ],
-            restored=restoration.undoings,
-            overlaps=[
-                *overlaps_of(undone, changes, is_undone=True),
-                *overlaps_of(merged, changes, is_undone=False),
-            ],
-            notice=notice,
+            questions=questions,
+            overlaps=overlaps_of(gone, changes),
+            notice=write_notice(questions, self.titles(changes), work.contents, _contents(edits)),
         )
 
     async def reconcile_again(
@@ -166,18 +149,12 @@ class OthersWork:
         """Reconcile edits once more, after a hook has `changed` some files: it may undo work as well."""
         later = await self.reconcile(collected)
         writes = {write.path: write for write in (*earlier.writes, *changed, *later.writes)}
-        return Reconciled(
-            collected=later.collected,
-            writes=[*writes.values()],
-            restored=[*earlier.restored, *later.restored],
-            overlaps=[*later.overlaps, *(overlap for overlap in earlier.overlaps if not overlap.is_undone)],
-            notice=earlier.notice.followed_by(later.notice),
-        )
+        return replace(later, writes=[*writes.values()], notice=later.notice.about_hook())
 
     async def hand_back(self, reconciled: Reconciled) -> None:
-        """Write the restored files to the checkout, for a turn that begins with the notice."""
+        """Prepare the checkout for a turn that begins with the notice."""
         await asyncio.to_thread(self._checkout.write_edits, reconciled.writes)
-        self._notices |= notices_of(reconciled.restored)
+        self._notices |= notices_of(reconciled.questions)
         self._note_own_sides(reconciled.collected.edits, notices_of(reconciled.questions))
 
     def _note_own_sides(self, edits: Iterable[Edit | FileChange], asked: Iterable[Notice]) -> None:
@@ -192,10 +169,18 @@ class OthersWork:
 
         A draft with open questions is stored together with its notice.
         """
-        asked = notices_of(reconciled.restored) if reconciled.questions else set()
-        overlaps = (*reconciled.overlaps, *self._restored)
-        proposed = msgspec.structs.replace(proposed, known_changes=tuple(sorted(self._known_changes)))
-        return with_overlaps(proposed, self._task, self.began, self._notices | asked, overlaps)
+        asked = notices_of(reconciled.questions)
+        known = tuple(sorted(self._known_changes))
+        edits = tuple(map(self._mark_if_shortened, proposed.edits))
+        proposed = msgspec.structs.replace(proposed, known_changes=known, edits=edits)
+        return with_overlaps(proposed, self._task, self.began, self._notices | asked, reconciled.overlaps)
+
+    def _mark_if_shortened(self, edit: Edit) -> Edit:
+        is_file = edit.base is not None and edit.base.mode in TEXT_MODES
+        if not (is_file and edit.content is not None and may_follow_moves(self._task.terms)):
+            return edit
+        before = self._checkout.content_of(edit.path) or b""
+        return msgspec.structs.replace(edit, is_shortened=edit.content.count(b"\n") < before.count(b"\n"))
 
     def titles(self, changes: Sequence[Change]) -> Mapping[int, str]:
         carried = self._task.carried
@@ -217,8 +202,7 @@ class OthersWork:
             exempt |= {change.number for change in changes if change.number > self.merged_after}
         notices = self._notices | list_notices(work, self._listed)
         work = replace(work, exempt=exempt, notices=notices, known=frozenset(self._known_changes))
-        requests = "\n".join(message.text for message in self._task.messages if message.is_follow_up)
-        return changes, replace(work, own_sides=frozenset(self.own_sides), requests=requests)
+        return changes, replace(work, own_sides=frozenset(self.own_sides))
 
     def _read_unedited(self, edits: Edits) -> Mapping[str, bytes]:
         return {
@@ -243,27 +227,6 @@ class OthersWork:
                 changed.append(Changed(path, before, after))
         return [HistoryStep(BRANCH_CHANGE, changed)]
 
-    async def _in_renamed_folders(self, edits: Edits) -> Edits:
-        """Move new files out of the folders that others have renamed, unless the agent knows of that."""
-        tree = self._checkout.tree
-        folders = {path: dirname(path) for path, edit in edits.items() if edit.before is None}
-        new = {path: edits[path] for path, folder in folders.items() if not tree.files.has_folder(folder)}
-        if not new or self.began >= tree.number:
-            return edits
-        workspaces = self._checkouts.files.workspaces
-        changes = await workspaces.changes(self._task.workspace, self.began, tree.number)
-        if not (unknown := self.select_unknown(changes)):
-            return edits
-        old = await self._checkouts.snapshots.read(self._task.workspace, unknown[0].number - 1)
-        # Older files that it has put back are for the guard.
-        new = {path: edit for path, edit in new.items() if path not in old.files}
-        moves = await asyncio.to_thread(follow_folders, old, tree, new)
-        files: dict[str, tuple[Entry | None, bytes | None]] = {}
-        for path, target in moves.targets.items():
-            if path in new and target not in edits:
-                files |= {path: (None, None), target: (new[path].after, new[path].content)}
-        return self._with_files(edits, files)
-
     def _without_settled(self, edits: Edits) -> Edits:
         """Remove what is left of conflicts that the agent has decided by doing its edit again."""
         files: dict[str, tuple[Entry | None, bytes | None]] = {}
@@ -272,9 +235,6 @@ class OthersWork:
                 files[path] = None, None
             elif edit.after is not None and has_conflict(edit.content or b""):
                 files[path] = _text(edit.after, drop_settled(edit.content or b""))
-        return self._with_files(edits, files)
-
-    def _with_files(self, edits: Edits, files: Mapping[str, tuple[Entry | None, bytes | None]]) -> Edits:
         tree = self._checkout.tree.files
         changed = {path: FileChange(path, tree.get(path), *file) for path, file in files.items()}
         return {path: edit for path, edit in {**edits, **changed}.items() if edit.before != edit.after}

@@ -131,11 +131,14 @@ class TurnJudge:
     def _take_assessment(self, ended: Ended) -> tuple[Assessment | None, Ended]:
         """Return the last assessment in the messages of a turn, and remove all from what users get."""
         progress = ended.progress
-        assessments, texts = zip(*map(split_assessment, (*progress.endings, progress.summary)), strict=True)
+        written = (*progress.endings, progress.summary, progress.output)
+        assessments, (*endings, summary, output) = zip(*map(split_assessment, written), strict=True)
         _, answer = split_assessment(progress.answer)
         _, self._run.summary = split_assessment(self._run.summary)
         _, self._run.answer = split_assessment(self._run.answer)
-        progress = msgspec.structs.replace(progress, endings=texts[:-1], summary=texts[-1], answer=answer)
+        progress = msgspec.structs.replace(
+            progress, endings=tuple(endings), summary=summary, output=output, answer=answer
+        )
         return next(filter(None, reversed(assessments)), None), replace(ended, progress=progress)
 
     def _update_report(

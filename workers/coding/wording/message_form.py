@@ -7,7 +7,7 @@ from codeconvoy.schemas.reports import Section
 _AFTER_EDITS = {
     Section.SUMMARY: "what you did, in up to three sentences.",
     Section.TESTED: "what you ran and its result, in one line.",
-    Section.CAVEATS: "a list of {caveats}, or 'None'.",
+    Section.CAVEATS: "'None', or a list. {caveats}.",
     Section.COMMIT: "the commit message, with a title of at most 72 characters and a sentence on why.",
 }
 _IF_NEEDED = {
@@ -16,7 +16,11 @@ _IF_NEEDED = {
     Section.BLOCKED: "why you can't do the task, and what the user must provide. Then nothing is merged.",
     Section.QUESTION: "a decision of the user that you can't go on without.",
 }
-_CAVEATS = "at most three short sentences on what could make the user reject the change, the worst first"
+# Agents that were allowed "at most three" wrote exactly three, so this names no number.
+_CAVEATS = (
+    "Most changes have none. Give one short sentence, the worst first, only to a defect, a risk or a guess "
+    "for which the user might reject the change. Leaving out what nobody asked for is no caveat"
+)
 ONLY_CHANGES = (
     "Your report is kept, so end with only a sentence on what you changed now. If a section or a caveat has "
     "become untrue, write that whole section, or the line of JSON, again."

@@ -6,17 +6,13 @@ from typing import NamedTuple
 from codeconvoy.workers.coding.wording.file_diff import QuotedDiff, diff_file
 from codeconvoy.workers.coding.wording.first_message import paragraphs
 from codeconvoy.workers.coding.wording.other_changes import OtherChange, list_changes, whole_diffs
-from codeconvoy.workers.merge.concurrent.restoration import Undoing
+from codeconvoy.workers.merge.concurrent.undoings import Undoing
 from codeconvoy.workers.merge.history.file_history import FileVersion
 
 _QUESTION = (
     "Others have made the changes below, and your edits would undo them. Your files are as you left them. "
     "Add each change to your files, and keep your own work. If your task requires undoing a change, leave it "
     "out. You are asked only once. Git's history has their version of each file."
-)
-_RESTORED = (
-    "Others have made the changes below, and your edits had undone them. They are now back in your files. "
-    "Read these files again before you edit them."
 )
 _BY_HOOK = "The project's pre-commit hook has edited your files. The following notice is about its edits."
 
@@ -29,9 +25,8 @@ class UndoNotice(NamedTuple):
     diffs: str = ""
     """The whole diffs, if the message has only parts."""
 
-    def followed_by(self, of_hook: "UndoNotice") -> "UndoNotice":
-        message = paragraphs(self.stored, of_hook.stored and _BY_HOOK, of_hook.stored)
-        return UndoNotice(message, self.diffs + of_hook.diffs)
+    def about_hook(self) -> "UndoNotice":
+        return self._replace(stored=self.stored and paragraphs(_BY_HOOK, self.stored))
 
 
 def write_notice(
@@ -61,8 +56,7 @@ def write_notice(
                 notes.append(f"You moved code from this file to {', '.join(undoing.targets)}.")
             diffs.setdefault(after.change, []).append(diff._replace(note=" ".join(notes)))
     changes = {number: OtherChange(titles[number], diffs=files) for number, files in diffs.items()}
-    request = _QUESTION if any(undoing.needs_agent for undoing in undoings) else _RESTORED
-    return UndoNotice(paragraphs(request, list_changes(changes)), whole_diffs(changes))
+    return UndoNotice(paragraphs(_QUESTION, list_changes(changes)), whole_diffs(changes))
 
 
 def _describe_file(before: FileVersion, after: FileVersion, diff: QuotedDiff) -> Iterator[str]:

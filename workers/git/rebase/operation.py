@@ -42,6 +42,8 @@ class MergeTerms:
     """Returns the content of a `.gitattributes` file of the base; None if it has none at that path."""
     follows_moves: bool = False
     """Edits follow moved code. That needs the check, and trees with all files that a side has changed."""
+    follows_deletions: bool = True
+    """A deleted function goes at its new place too, as the user's `undo` needs. Else that is a conflict."""
 
 
 class Placement(NamedTuple):
@@ -73,7 +75,8 @@ def put_on_base(
     tree = tree.with_conflicts(disputed or {})
     if tree.clashes:
         tree = _resolve_clashes(tree, terms)
-    if terms.follows_moves and may_miss_moves(tree) and (followed := merge_moved_code(sides, read)):
+    may_follow = terms.follows_moves and may_miss_moves(tree)
+    if may_follow and (followed := merge_moved_code(sides, read, follows_deletions=terms.follows_deletions)):
         followed = _resolve_clashes(followed.with_conflicts(disputed or {}), terms)
         if not followed.has_same_result(tree):
             tree = followed

@@ -1,7 +1,8 @@
 """Finds out what an agent's edits have made of the changes that landed while it worked.
 
-An agent's files can be newer than what it remembers: its conversation is resumed, or it is a user's own
-program, whose checkout is updated while it runs. git sees no conflict if it then writes a file from memory.
+A resumed conversation remembers older files than its checkout has, as in a follow-up or a retry. git sees no
+conflict if the agent then writes a file from memory.
+
 An agent *knows* a change if it was asked about it, was sent back with it, or got it with `convoy-sync`.
 Having read the file does not count, since a search reads files that the model never sees.
 
@@ -17,8 +18,8 @@ Suppose that a change adds `fee += self.tax` to a method in shop.py. `fate.trace
 That also holds if a third agent has moved the class meanwhile: see `authorship`.
 
 1. If the agent knows the change, its edits land as written. The summary lists a gone change as `altered`.
-2. Otherwise `restoration` merges a doubtful or gone change back, if that merge is clean.
-3. Otherwise the agent is asked, with its files as it has left them. From then on it knows the change.
+2. Otherwise it is asked about a doubtful or gone change, with its files as it has left them. From then on it
+   knows the change. Nothing is merged back, since only the agent knows whether it meant to remove that work.
 
 `convoy audit` reports a change that is gone, although the agent did not know it.
 """

@@ -18,9 +18,9 @@ def find_undone_versions(work: ConcurrentWork, history: History, edited: FileVer
         return {len(history) - 1}
     indices = set[int]()
     if edited.entry.mode is not now.entry.mode:
-        indices |= find_last_mode(history)
+        indices |= _find_last_mode(history)
     if edited.path != now.path and not _renames_new_file(work, history, edited):
-        indices |= find_last_name(history)
+        indices |= _find_last_name(history)
     if edited.entry.blob != now.entry.blob and not has_lines(work, history, edited):
         blobs = [version.entry and version.entry.blob for version in history]
         indices |= {new for old, new in pairwise(list_contents(history)) if blobs[old] != blobs[new]}
@@ -49,7 +49,7 @@ def reuses_free_name(work: ConcurrentWork, history: History, edited: FileVersion
     now = history[-1]
     if now.entry is None or edited.path == now.path or work.is_deleted(now.path):
         return False
-    return all(history[index].change in work.exempt for index in find_last_name(history))
+    return all(history[index].change in work.exempt for index in _find_last_name(history))
 
 
 def find_overwritten_rename(work: ConcurrentWork, history: History, edited: FileVersion) -> set[int]:
@@ -57,7 +57,7 @@ def find_overwritten_rename(work: ConcurrentWork, history: History, edited: File
 
     No change has written the lines of a renamed file, so their loss would otherwise count as an edit.
     """
-    named = find_last_name(history)
+    named = _find_last_name(history)
     if not named or edited.path != history[-1].path or history[min(named) - 1].entry is None:
         return set()
     moved = _read_lines(work, history[min(named)].entry) & _read_lines(work, history[-1].entry)
@@ -71,12 +71,12 @@ def list_contents(history: History) -> list[int]:
     return [index for index, version in enumerate(history) if not index or version.entry is not None]
 
 
-def find_last_name(history: History) -> set[int]:
+def _find_last_name(history: History) -> set[int]:
     """Return the index of the last version that has created or renamed the file, if there is one."""
     return _find_last_change(history, lambda version: version.entry and version.path)
 
 
-def find_last_mode(history: History) -> set[int]:
+def _find_last_mode(history: History) -> set[int]:
     return _find_last_change(history, lambda version: version.entry and version.entry.mode)
 
 

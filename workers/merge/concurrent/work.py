@@ -24,8 +24,6 @@ class ConcurrentWork:
     histories: Mapping[str, History]
     contents: Mapping[str, bytes]
     """The contents of the histories and of the edits, by blob id."""
-    unions: frozenset[str] = frozenset()
-    """The paths with the attribute `merge=union`."""
     exempt: Set[int] = frozenset()
     """The numbers of the changes that the edits may undo freely, such as the agent's own."""
     notices: Set[Notice] = frozenset()
@@ -35,14 +33,9 @@ class ConcurrentWork:
     """All files of each change, by its number. Those without a history are not edited."""
     own_sides: Set[bytes] = frozenset()
     """The stripped lines that the agent has had on its side of conflicts."""
-    requests: str = ""
-    """The user's messages to the agent, which may ask it to take the work of others back."""
 
     def has_notice(self, version: FileVersion) -> bool:
         return version.change in self.known or make_notice(version) in self.notices
-
-    def is_protected(self, version: FileVersion) -> bool:
-        return version.change not in self.exempt and not self.has_notice(version)
 
     def read(self, entry: Entry | None) -> bytes:
         if entry is None or entry.mode is Mode.SUBMODULE:
@@ -76,7 +69,6 @@ class ConcurrentWork:
         edits = [edit for edit in self.edits.values() if edit.path in self.histories or edit.before is None]
         renames = find_renames(edits, self.contents)
         sources = set(renames.values())
-        # New files come last: one that is an old name of another file is merged into that.
-        for path, _, after in sorted(edits, key=lambda edit: edit.before is None):
+        for path, _, after in edits:
             if path not in sources and (history := self.histories.get(renames.get(path, path))):
                 yield history, FileVersion(path, after)

@@ -85,29 +85,27 @@ class _Deletion(NamedTuple):
     lines: Sequence[bytes]
 
 
-def find_lacking(texts: Sequence[bytes], edited: bytes, *, ignores_blank: bool = False) -> set[int]:
+def find_lacking(texts: Sequence[bytes], edited: bytes) -> set[int]:
     """Return the versions of a text whose work an edit of the last version takes back.
 
     The edit takes back a version if it removes or rewrites one of its lines, or if it inserts lines at the
     place of a deletion. A version that only moves or repeats lines has none of its own: it is taken back if
-    the edited text is as close to the version before it.
+    the edited text is as close to the version before it. Blank lines don't count.
 
     Args:
         texts: all versions, the oldest first. The result holds indices of these.
         edited: the edited text.
-        ignores_blank: leave blank lines out of the comparison.
     """
     writers, deletions = _blame(texts)
-    counts = bytes.strip if ignores_blank else bool
     lacking: set[int] = set()
     for start, old, new in _hunks(texts[-1], edited):
-        lacking |= {writers[start + index] for index, line in enumerate(old) if counts(line)}
+        lacking |= {writers[start + index] for index, line in enumerate(old) if line.strip()}
         for gap in deletions[start : start + len(old) + 1]:
             for version, lines in gap:
-                deleted = set(filter(counts, lines))
+                deleted = set(filter(bytes.strip, lines))
                 if deleted and (len(new) > len(old) or deleted.intersection(new)):
                     lacking.add(version)
-    return lacking.union(_find_rearranged(texts, edited, counts)) - {0}
+    return lacking.union(_find_rearranged(texts, edited)) - {0}
 
 
 def blame_lines(texts: Sequence[bytes]) -> list[int]:
@@ -131,14 +129,12 @@ def find_writers(texts: Sequence[bytes], spans: Sequence[range]) -> list[set[int
     ]
 
 
-def _find_rearranged(
-    texts: Sequence[bytes], edited: bytes, counts: Callable[[bytes], object]
-) -> Iterator[int]:
+def _find_rearranged(texts: Sequence[bytes], edited: bytes) -> Iterator[int]:
     """Yield the versions without a new line that the last text has, and the edited one lacks.
 
     Blame misses these: if two lines were swapped, the diff that swaps them back may move the other one.
     """
-    distance = partial(count_changed_lines, counts=counts)
+    distance = partial(count_changed_lines, counts=bytes.strip)
     for version, (before, after) in enumerate(pairwise(texts), 1):
         if (
             set(split_lines(after)) <= set(split_lines(before))
@@ -146,13 +142,6 @@ def _find_rearranged(
             and distance(before, texts[-1]) > distance(after, texts[-1])
         ):
             yield version
-
-
-def only_repeats(merged: bytes, edited: bytes, last: bytes) -> bool:
-    """Return whether a merge into an edit of `last` adds no new line, and does not bring it closer to
-    `last`."""
-    has_same_lines = set(split_lines(merged)) == set(split_lines(edited))
-    return has_same_lines and count_changed_lines(last, merged) >= count_changed_lines(last, edited)
 
 
 def count_changed_lines(left: bytes, right: bytes, counts: Callable[[bytes], object] = bool) -> int:

@@ -15,6 +15,6 @@ so none is lost or doubled.
 1. `edits.blocks` finds the lines of one file in another, and `edits.moves` tells moves from copies.
 2. `cuts` finds the editor's version of a block, and `restyling` indents it as the mover did.
 3. `following` cuts and pastes, and `imports` adds what the edit needs at its new place.
-4. `trees` merges the result.
+4. `trees` merges the result. `deletions` makes it a conflict if the editor has deleted a moved function.
 5. If an agent gets the conflict, `stranded` puts the remaining edits between markers in cart.py.
 """

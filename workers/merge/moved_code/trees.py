@@ -13,6 +13,7 @@ from codeconvoy.workers.merge.edits.moves import find_moved_blocks
 from codeconvoy.workers.merge.history.folder_renames import SideChanges
 from codeconvoy.workers.merge.lines.kinds import has_long_word, split_lines
 from codeconvoy.workers.merge.lines.line_diff import find_removed
+from codeconvoy.workers.merge.moved_code.deletions import describe_deletions
 from codeconvoy.workers.merge.moved_code.following import read_version, rewrite_sides
 from codeconvoy.workers.merge.object_store import Tree
 from codeconvoy.workers.merge.sides import Sides
@@ -43,7 +44,8 @@ def may_miss_moves(tree: MergedTree) -> bool:
     if MergeRule.INSERTIONS in tree.rules and any(map(_removes_lines, tree.shared)):
         return True
     is_reformatted = MergeRule.LAYOUT in tree.rules
-    return bool(tree.clashes) or (not is_reformatted and any(map(_both_remove_lines, tree.shared)))
+    shared = (*tree.shared, *tree.alike)
+    return bool(tree.clashes) or (not is_reformatted and any(map(_both_remove_lines, shared)))
 
 
 def _removes_lines(sides: Sides) -> bool:
@@ -57,8 +59,11 @@ def _both_remove_lines(sides: Sides) -> bool:
     return sum(1 for at in removed if has_long_word(base[at])) >= MIN_LINES
 
 
-def merge_moved_code(trees: Trees, read: Read) -> MergedTree | None:
-    """Return git's merge, with the edits of moved code at its new place; None if there are no such edits."""
+def merge_moved_code(trees: Trees, read: Read, *, follows_deletions: bool = False) -> MergedTree | None:
+    """Return git's merge, with the edits of moved code at its new place; None if there are no such edits.
+
+    Unless it `follows_deletions`, a function that one side deletes and the other moves is a flaw.
+    """
     paths = {path for tree in trees for path in tree if len({side.get(path) for side in trees}) > 1}
     if len(paths) > MAX_FILES:
         return None
@@ -66,6 +71,8 @@ def merge_moved_code(trees: Trees, read: Read) -> MergedTree | None:
     rewritten, flaws = rewrite_sides(given)
     if not rewritten:
         return None
+    if not follows_deletions:
+        flaws |= describe_deletions(given)
     contents = {blob_id(text): text for sides in rewritten.values() for text in sides if text is not None}
     base, ours, theirs = map(dict, trees)
     for path, sides in rewritten.items():

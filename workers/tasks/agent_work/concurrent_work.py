@@ -13,11 +13,10 @@ from codeconvoy.schemas.proposals import Notice, Proposed
 from codeconvoy.schemas.results import MAX_OVERLAPS, Overlap, Worked
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.landing import Changed
-from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.merge.concurrent.authorship import follow_authors
 from codeconvoy.workers.merge.concurrent.fate import Fate, trace_changes
-from codeconvoy.workers.merge.concurrent.restoration import Undoing, list_undoings
+from codeconvoy.workers.merge.concurrent.undoings import Undoing, list_undoings
 from codeconvoy.workers.merge.concurrent.work import ConcurrentWork, make_notice
 from codeconvoy.workers.merge.history.file_history import HistoryStep, trace_files
 from codeconvoy.workers.runtime.projection.protocol import Change, Records, SeenFile
@@ -57,10 +56,7 @@ async def read_concurrent_work(
         return ConcurrentWork(by_path, {}, {})
     contents = {**contents, **await _read_contents(files, workspace, [*touched, *edits], contents.keys())}
     histories = await asyncio.to_thread(trace_files, steps, contents)
-    rules = (await files.snapshot(workspace, names_above(histories))).files.values()
-    with Attributes({file.path: file.content for file in rules if file.content is not None}) as attributes:
-        unions = frozenset(filter(attributes.is_union, histories))
-    work = ConcurrentWork(by_path, histories, contents, unions, paths=all_paths)
+    work = ConcurrentWork(by_path, histories, contents, paths=all_paths)
     return await asyncio.to_thread(follow_authors, work)
 
 
@@ -104,14 +100,14 @@ def notices_of(undoings: Iterable[Undoing]) -> set[Notice]:
     return {make_notice(after) for undoing in undoings for _, after in undoing.changes}
 
 
-def overlaps_of(undoings: Iterable[Undoing], changes: Sequence[Change], *, is_undone: bool) -> list[Overlap]:
+def overlaps_of(undoings: Iterable[Undoing], changes: Sequence[Change]) -> list[Overlap]:
     titles = {change.number: (change.summary or change.role)[:MAX_CAUSE_CHARS] for change in changes}
     return [
         Overlap(
             path=undoing.path,
             change=after.change,
             title=titles.get(after.change, BRANCH_TITLE),
-            is_undone=is_undone,
+            is_undone=True,
         )
         for undoing in undoings
         for _, after in undoing.changes
@@ -123,10 +119,10 @@ def with_overlaps(
 ) -> Proposed:
     ordered = tuple(sorted(notices, key=lambda notice: (notice.change, notice.path)))
     proposed = replace(proposed, began=began, notices=ordered, authors=task_ids(task))
-    kept = sorted(dict.fromkeys(overlaps), key=lambda overlap: not overlap.is_undone)[:MAX_OVERLAPS]
+    kept = tuple(dict.fromkeys(overlaps))[:MAX_OVERLAPS]
     if not isinstance(proposed.result, Worked):
         return proposed
-    return replace(proposed, result=replace(proposed.result, overlaps=tuple(kept)))
+    return replace(proposed, result=replace(proposed.result, overlaps=kept))
 
 
 async def read_earlier_start(records: Records, task: Task) -> int | None:
@@ -152,6 +148,4 @@ async def record_rework(files: FileReader, task: Task, proposed: Proposed, began
     traces = await asyncio.to_thread(trace_changes, work)
     rewritten = list_undoings(trace for trace in traces if trace.fate is not Fate.KEPT)
     altered = list_undoings(trace for trace in traces if trace.is_altered)
-    return with_overlaps(
-        proposed, task, began, notices_of(rewritten), overlaps_of(altered, changes, is_undone=True)
-    )
+    return with_overlaps(proposed, task, began, notices_of(rewritten), overlaps_of(altered, changes))

@@ -100,7 +100,7 @@ def test_a_file_is_merged_as_git_does_it(
     checkout = checkout_of(world, {"x.txt": base})
     change(checkout.path, {"x.txt": mine})
     answer = world.world.edit({"x.txt": others, "README": b"moved\n"})
-    moved = move(checkout, answer.change, with_markers=True)
+    moved = move(checkout, answer.change)
     assert moved.snapshot == answer.change
     file = checkout.path / "x.txt"
     there = file.read_bytes() if file.exists() else None

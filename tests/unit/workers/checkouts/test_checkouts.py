@@ -90,18 +90,15 @@ def test_all_kinds_of_edits_are_found(place: CheckoutWorld) -> None:
     ]
 
 
-def test_a_running_checkout_moves_by_whole_changes(place: CheckoutWorld) -> None:
+def test_a_running_checkout_keeps_its_edits_in_a_move(place: CheckoutWorld) -> None:
     checkout = place.open()
     mine = FILES["a.py"].replace(b"line 0", b"mine 0")
     (checkout.path / "a.py").write_bytes(mine)
     place.world.edit({"a.py": FILES["a.py"].replace(b"line 8", b"theirs"), "pkg/b.py": b"b = 2\n"})
-    place.world.edit({"a.py": FILES["a.py"].replace(b"line 0", b"theirs"), "new.py": b"n\n"})
-    moved = move(checkout, 2)
-    assert (moved.snapshot, moved.updated, moved.merged) == (1, ("pkg/b.py",), ("a.py",))
-    assert moved.conflicts.keys() == {"a.py"}
+    moved = move(checkout, 1)
+    assert (moved.snapshot, moved.conflicts) == (1, {})
     assert (checkout.path / "a.py").read_bytes() == mine.replace(b"line 8", b"theirs")
     assert (checkout.path / "pkg/b.py").read_bytes() == b"b = 2\n"
-    assert not (checkout.path / "new.py").exists()
     assert edits(checkout) == {"a.py": mine.replace(b"line 8", b"theirs")}
     assert git(checkout.path, "status", "--porcelain") == "M a.py"
     assert sorted(os.listdir(place.root)) == ["cache", "checkout", "repo"]
@@ -219,7 +216,7 @@ def test_a_large_file_that_nobody_has_edited_takes_no_room(tmp_path: Path) -> No
     newer = large + b"theirs\n"
     commit(place.root / "repo", {"large": newer})
     place.world.open("a.py")
-    assert move(checkout, 1).updated == ("large",)
+    assert move(checkout, 1).snapshot == 1
     (checkout.path / "large").write_bytes(newer + b"mine\n")
     assert collect(checkout).left_out == {"large": TOO_LARGE}
     assert collect(checkout).unread == ("large",)
@@ -231,17 +228,17 @@ def test_a_checkout_is_updated_by_the_safe_rules_only(place: CheckoutWorld) -> N
     base = file.read_bytes()
     file.write_bytes(b"import y\n" + base + b"print(1)\n")
     place.world.edit({"pkg/b.py": b"import x\n" + base})
-    assert not move(checkout, 1, with_markers=True).conflicts
+    assert not move(checkout, 1).conflicts
     assert file.read_bytes() == b"import x\nimport y\n" + base + b"print(1)\n"
     place.world.edit({"pkg/b.py": b"import x\n" + base + b"print(2)\n"})
-    assert "needs a check" in move(checkout, 2, with_markers=True).conflicts["pkg/b.py"]
+    assert "needs a check" in move(checkout, 2).conflicts["pkg/b.py"]
 
 
 def test_conflicts_get_markers_that_name_the_other_change(place: CheckoutWorld) -> None:
     checkout = place.open()
     (checkout.path / "pkg/b.py").write_bytes(b"b = 3\n")
     place.world.edit({"pkg/b.py": b"b = 2\n"})
-    moved = move(checkout, 1, with_markers=True)
+    moved = move(checkout, 1)
     assert (moved.snapshot, list(moved.conflicts)) == (1, ["pkg/b.py"])
     assert (checkout.path / "pkg/b.py").read_bytes() == (
         b"<<<<<<< yours\nb = 3\n=======\nb = 2\n>>>>>>> others\n"
@@ -326,7 +323,7 @@ def test_the_index_decides_about_files_that_git_ignores(place: CheckoutWorld) ->
     assert edits(checkout).keys() == made
     # Others' changes give the checkout another index.
     place.world.edit({"c.py": b"c\n"})
-    assert move(checkout, 1).updated == ("c.py",)
+    assert move(checkout, 1).snapshot == 1
     assert edits(checkout).keys() == made
     assert edits(checkout)["pkg/b.py"] is None
     git(checkout.path, "add", "--force", "pkg/b.py")
@@ -337,7 +334,7 @@ def test_others_files_are_not_missed_in_an_index_that_the_program_keeps(place: C
     checkout = place.open()
     git(checkout.path, "checkout", "--quiet", "-b", "topic")
     place.world.edit({"build/c.py": b"c\n"})
-    assert move(checkout, 1).updated == ("build/c.py",)
+    assert move(checkout, 1).snapshot == 1
     assert edits(checkout) == {}
 
 

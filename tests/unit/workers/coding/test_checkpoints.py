@@ -276,10 +276,10 @@ def test_only_a_turn_that_can_be_continued_gets_checkpoints(has_started, starts_
     assert EditRound._is_resumable(SimpleNamespace(run=run)) is is_stored
 
 
-def test_a_continued_checkpoint_keeps_the_work_of_others(tmp_path):
+def test_a_continued_checkpoint_asks_for_the_work_of_others(tmp_path):
     agent, _ = checkpoint_after_overwrite(tmp_path, two(3, 1))
-    agent.do_round(lambda root: (root / "two.py").write_bytes(two(4, 1)))
-    assert agent.content("two.py") == two(4, 2)
+    agent.do_round(lambda root: (root / "two.py").write_bytes(two(4, 2)))
+    assert "Their purpose" in agent.told
 
 
 @pytest.mark.parametrize("is_killed", [True, False])

@@ -1,4 +1,4 @@
-"""An edit that undoes what others have landed during its turn is merged, or put to its agent."""
+"""An edit that undoes what others have landed since a conversation began is put to its agent."""
 
 import asyncio
 from shutil import rmtree
@@ -17,7 +17,6 @@ from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.proposals import UNKNOWN_START, Proposed, StoredResult, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork
-from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checks.hooks.runner import HookResult
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.rounds.drafts import _carried_draft
@@ -33,9 +32,7 @@ FILES = {
     "d/a": TEXT,
     "d/b": b"other\n",
     "logo": b"\0 1",
-    "log": b"1\n",
     "empty": b"",
-    ".gitattributes": b"log merge=union\n",
 }
 THEIRS = TEXT.replace(b"line 9\n", b"their words\n")
 SHORTER = TEXT.replace(b"line 9\n", b"")
@@ -50,7 +47,7 @@ def mine(text):
 
 
 class Race:
-    """An agent that has a copy of the folder `d`, while others land and its checkout is updated."""
+    """An agent that has a copy of the folder `d`, and is resumed after others have landed."""
 
     def __init__(self, root, *changes, before=":"):
         self.agent = Agent(root, FILES)
@@ -65,7 +62,6 @@ class Race:
         assert self.work.checkout.snapshot == len(changes)
         # As a search does. It is no proof that the agent knows the new files.
         as_agent(self.work.checkout, "grep -r needle --exclude-dir=.git . || :")
-        follow(self.work)
 
     def finish(self, *turns):
         """Run a script in each turn, and land the result. Return the branch's files."""
@@ -99,61 +95,57 @@ def audit(agent):
     return report
 
 
-MERGED = {
-    "a line": ([{"d/a": THEIRS}], FROM_MEMORY, {"d/a": mine(THEIRS)}),
-    "a deleted line": ([{"d/a": SHORTER}], FROM_MEMORY, {"d/a": mine(SHORTER)}),
+OUTDATED = {
+    "a line": ([{"d/a": THEIRS}], FROM_MEMORY),
+    "a deleted line": ([{"d/a": SHORTER}], FROM_MEMORY),
     "a line that was rewritten twice": (
         [{"d/a": TEXT.replace(b"line 9", b"first try")}, {"d/a": THEIRS}],
         FROM_MEMORY,
-        {"d/a": mine(THEIRS)},
     ),
     "a line that came and went": (
         [{"d/a": TEXT + b"gone again\n"}, {"d/a": TEXT}],
         "(sed 2s/.*/mine/ d/a; echo gone again) > new; mv new d/a",
-        {"d/a": mine(TEXT)},
     ),
-    "swapped lines": ([{"d/a": SWAPPED}], FROM_MEMORY, {"d/a": mine(SWAPPED)}),
-    "swapped lines, and a later change": (
-        [{"d/a": SWAPPED}, {"d/a": SWAPPED + b"their words\n"}],
-        FROM_MEMORY,
-        {"d/a": mine(SWAPPED) + b"their words\n"},
-    ),
-    "a repeated line": ([{"d/a": REPEATED}], FROM_MEMORY, {"d/a": mine(REPEATED)}),
-    "a file that came back": ([{"d/a": None}, {"d/a": THEIRS}], FROM_MEMORY, {"d/a": mine(THEIRS)}),
-    "a rename": ([{"d/a": None, "e": THEIRS}], FROM_MEMORY, {"d/a": None, "e": mine(THEIRS)}),
-    "a file that the agent renames": (
-        [{"d/a": THEIRS}],
-        f"{FROM_MEMORY}; mv d/a e",
-        {"d/a": None, "e": mine(THEIRS)},
-    ),
-    "a folder from a copy": (
-        [{"d/a": None, "d/c": THEIRS, "d/b": None, "d/new": b"new file\n"}],
-        RESTORE,
-        {"d/a": None, "d/b": None, "d/c": THEIRS, "d/new": b"new file\n"},
-    ),
-    "a link": ([({"d/b": b"a"}, Mode.SYMLINK)], RESTORE, {"d/b": b"a"}),
-    "a binary file": ([{"logo": b"\0 2"}], r"printf '\0 1' > logo; echo 1 > mine", {"logo": b"\0 2"}),
-    "a union": ([{"log": b"1\ntheirs\n"}], r"printf '1\nmine\n' > log", {"log": b"1\ntheirs\nmine\n"}),
-    "an older commit": ([{"d/a": THEIRS}], "git reset -q --hard HEAD~1; echo 1 > mine", {"d/a": THEIRS}),
+    "swapped lines": ([{"d/a": SWAPPED}], FROM_MEMORY),
+    "a repeated line": ([{"d/a": REPEATED}], FROM_MEMORY),
+    "a file that came back": ([{"d/a": None}, {"d/a": THEIRS}], FROM_MEMORY),
+    "a rename": ([{"d/a": None, "e": THEIRS}], FROM_MEMORY),
+    "a file that the agent renames": ([{"d/a": THEIRS}], f"{FROM_MEMORY}; mv d/a e"),
+    "a folder from a copy": ([{"d/a": None, "d/c": THEIRS, "d/b": None, "d/new": b"new file\n"}], RESTORE),
+    "a link": ([({"d/b": b"a"}, Mode.SYMLINK)], RESTORE),
+    "a mode": ([({"d/a": TEXT}, Mode.EXECUTABLE)], f"rm d/a; {FROM_MEMORY}"),
+    "a binary file": ([{"logo": b"\0 2"}], r"printf '\0 1' > logo; echo 1 > mine"),
+    "an older commit": ([{"d/a": THEIRS}], "git reset -q --hard HEAD~1; echo 1 > mine"),
 }
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("case", sampled(MERGED, 4))
-def test_work_that_the_files_lack_is_merged_back_without_another_turn(tmp_path, case):
-    changes, script, expected = MERGED[case]
+@pytest.mark.parametrize("case", sampled(OUTDATED, 4))
+def test_older_files_land_only_after_a_question(tmp_path, case):
+    changes, script = OUTDATED[case]
     race = Race(tmp_path, *changes)
-    files = race.finish(script)
-    assert {path: files.get(path) for path in expected} == expected
-    assert race.proposed.result.overlaps
-    assert not race.undone
+    race.finish(script, ":")
+    assert "Their purpose" in race.told[1]
     assert (race.proposed.began, race.proposed.snapshot) == (0, len(changes))
 
 
-def test_a_mode_is_merged_back(tmp_path):
-    race = Race(tmp_path, ({"d/a": TEXT}, Mode.EXECUTABLE))
-    assert race.finish(f"rm d/a; {FROM_MEMORY}")["d/a"] == mine(TEXT)
-    assert race.world.files()["d/a"].mode is Mode.EXECUTABLE
+def test_a_line_that_the_agent_has_removed_is_never_merged_back(tmp_path):
+    race = Race(tmp_path, {"d/a": TEXT + b"print(password)\n"})
+    assert race.finish("sed -i '2s/.*/mine/; /password/d' d/a", ":")["d/a"] == mine(TEXT)
+    assert race.undone == [("d/a", 1)]
+
+
+def test_a_program_without_a_conversation_is_not_asked(tmp_path):
+    """It remembers no older files."""
+    race = Race(tmp_path)
+    agent = race.agent
+    agent.store_draft(race.work, Proposed(snapshot=0, began=0, result=Worked()))
+    agent.former = replace(agent.former, session=None)
+    agent.world.edit({"d/a": THEIRS})
+    turns = ["sed -i /their/d d/a"]
+    agent.do_round(lambda root: shell(root, turns.pop()))
+    assert [overlap.path for overlap in agent.former.proposal.payload.result.overlaps] == ["d/a"]
+    assert audit(agent).clean
 
 
 INNOCENT = {
@@ -227,13 +219,6 @@ def test_an_agent_is_asked_once_with_its_files_as_it_left_them(tmp_path, case):
     assert [number for _, number in race.undone] == ([] if is_kept else [1])
 
 
-def test_a_clean_merge_follows_the_answer_to_a_question(tmp_path):
-    race = Race(tmp_path, {"d/a": THEIRS}, {"new": b"their file\n"})
-    files = race.finish(f"{FROM_MEMORY}; echo mine > new", "echo their file >> new")
-    assert "their words" not in race.told[1]
-    assert (files["d/a"], files["new"], race.undone) == (mine(THEIRS), b"mine\ntheir file\n", [])
-
-
 @pytest.mark.parametrize("is_unjudged", [False, True])
 def test_a_stored_draft_keeps_its_question(tmp_path, is_unjudged):
     race = Race(tmp_path, {"new": b"their words\n"})
@@ -298,7 +283,8 @@ def test_a_notice_allows_nothing_for_later_changes(tmp_path):
     )
     race.world.edit({"d/a": b"their later words\n" + THEIRS})
     follow(race.work)
-    assert race.finish("cp ../copy/a d/a")["d/a"] == b"their later words\n" + TEXT
+    files = race.finish("cp ../copy/a d/a", "sed -i '1i their later words' d/a")
+    assert files["d/a"] == b"their later words\n" + TEXT
     assert race.undone == [("d/a", 1)]
 
 
@@ -323,12 +309,7 @@ def test_a_new_ignore_rule_of_others_drops_no_file_of_the_agent(tmp_path):
     race.world.edit({"d/a": THEIRS})
     race.world.edit({".gitignore": b"*.json\n"})
     follow(race.work)
-    assert race.work.checkout.snapshot == 1
-    assert race.finish("echo 1 > late.json; echo 1 > mine").keys() >= {
-        "early.json",
-        "late.json",
-        ".gitignore",
-    }
+    assert race.finish("echo 1 > mine").keys() >= {"early.json", ".gitignore"}
 
 
 def test_markers_that_stay_never_land(tmp_path):
@@ -339,17 +320,6 @@ def test_markers_that_stay_never_land(tmp_path):
 def test_no_parser_judges_an_agent_s_own_edit(tmp_path):
     script = "echo 'def (' > a.py; echo 'x = y' > b.py; echo { > a.json; echo = > a.toml; echo '{{' > a.yml"
     assert Race(tmp_path, {"new": b"theirs\n"}).finish(script).keys() >= {"a.py", "b.py", "a.json", "a.yml"}
-
-
-def test_a_checkout_that_can_t_be_updated_stays_as_it_is(tmp_path, monkeypatch):
-    async def fail(self, number):
-        raise KeyError("no error")
-
-    race = Race(tmp_path)
-    monkeypatch.setattr(Checkout, "move_to", fail)
-    race.world.edit({"d/a": THEIRS})
-    follow(race.work)
-    assert race.finish("echo 1 > mine").items() >= {"mine": b"1\n", "d/a": THEIRS}.items()
 
 
 @pytest.mark.parametrize(("began", "count"), [(0, 1), (1, 0), (UNKNOWN_START, 0)])
@@ -421,12 +391,6 @@ def test_an_entry_keeps_the_heading_of_a_goal_that_came_and_was_dropped_during_t
 
 
 @pytest.mark.extended
-def test_a_dropped_line_does_not_return_to_a_union_file_from_memory(tmp_path):
-    race = Race(tmp_path, {"log": b"1\ndropped\n"}, {"log": b"1\n"})
-    assert race.finish(r"printf '1\ndropped\nmine\n' > log")["log"] == b"1\nmine\n"
-
-
-@pytest.mark.extended
 def test_a_retry_in_another_workspace_knows_the_dropped_work_that_had_reached_its_agent(tmp_path):
     race = Race(tmp_path, {"d/a": THEIRS})
     proposed = Proposed(snapshot=1, began=0, result=Worked())
@@ -487,7 +451,9 @@ def test_a_rename_reaches_the_new_callers_of_two_updates_without_a_notice(tmp_pa
         assert renamer.take_turns(RENAME) == []
         assert renamer.agent.content(path) == caller.replace(b"_kwmark", b"_KWMARK")
     renamer.update({"news": b"1\n"})
-    renamer.take_turns("echo 'x = 1' > a.py")  # from memory: `sed` has shown it nothing
+    renamer.take_turns(
+        "echo 'x = 1' > a.py", "git checkout -q HEAD a.py; touch b"
+    )  # from memory: `sed` has shown it nothing
     assert b"print" in renamer.agent.content("a.py")
 
 
@@ -498,7 +464,10 @@ def test_the_next_update_repeats_no_notice_and_protects_newer_work(tmp_path):
     assert renamer.take_turns(*["sed -i /_kwmark/d new.py"] * 2) == []
     settled = renamer.agent.content("new.py")
     renamer.update({"new.py": CALLER + THEIRS})
-    assert renamer.take_turns(f"printf '{settled.decode()}' > new.py") == []
+    assert (
+        renamer.take_turns(f"printf '{settled.decode()}' > new.py", "sed -i 's/line 9/their words/' new.py")
+        == []
+    )
     assert renamer.agent.content("new.py") == settled.replace(TEXT, THEIRS)
 
 

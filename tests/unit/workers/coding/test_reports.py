@@ -126,7 +126,7 @@ def play(root, turns, report=None):
         work.run.has_started = True
         if content:
             (work.checkout.path / "a.py").write_text(content)
-        return Ended(Progress(has_ended=True, summary=text))
+        return Ended(text if isinstance(text, Progress) else Progress(has_ended=True, summary=text))
 
     work.run._run_turn = run_turn
     proposed = asyncio.run(work.complete(None))
@@ -164,6 +164,25 @@ def test_an_assessment_in_the_last_message_reaches_no_text(tmp_path, form):
     assert proposed.result.report == AgentReport(did="One", caveats=("Slow",), is_incomplete=True)
     assert proposed.message == "Add it"
     assert "outcome" not in repr(proposed)
+
+
+@pytest.mark.parametrize(
+    ("output", "caveats"),
+    [
+        (json.dumps(ASSESSED), ("Slow",)),
+        (json.dumps(ASSESSED, indent=2, sort_keys=True), ("Slow",)),
+        (json.dumps(ASSESSED) + "\ncleaning up" * 9, ("Slow",)),
+        ('{"outcome": "done", "caveats": []}\n## Summary\nOne\n{"outcome": "incomplete"}', ()),
+    ],
+    ids=["a line", "indented", "before other output", "the last one"],
+)
+def test_a_program_without_events_may_print_an_assessment(tmp_path, output, caveats):
+    progress = Progress()
+    for line in output.encode().splitlines():
+        progress = progress_after(progress, line, None)
+    report = play(tmp_path, [("x = 2\n", progress)])[0].result.report
+    assert (report.is_incomplete, report.caveats) == (True, caveats)
+    assert "outcome" not in repr(report)
 
 
 def test_an_invalid_assessment_is_shown_as_it_was_written(tmp_path):

@@ -20,8 +20,8 @@ from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck, CheckFailure
 from codeconvoy.workers.coding.turns.sync_command import SyncCommand
 from codeconvoy.workers.coding.wording import sync_offer
-from codeconvoy.workers.presets.presets import presets
-from tests.support.agents.agent_rounds import Agent, follow, offered, sync, two
+from codeconvoy.workers.presets.presets import preset_of, presets
+from tests.support.agents.agent_rounds import Agent, offered, sync, two
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.checkout_world import as_agent, collect
 
@@ -69,10 +69,13 @@ def test_no_preset_has_its_files_changed_and_only_a_listener_gets_an_offer(agent
     assert (content(work, "a.py"), content(work, "b.py")) == (b"x = 2\n", b"x = 1\n")
 
 
-def test_a_program_without_a_preset_gets_the_new_files(agent):
+def test_a_program_without_a_preset_keeps_its_files_until_it_asks(agent):
     work = running(agent)
+    work.run.program.preset = preset_of("", ["sh", "agent.sh"], "roles.own.options")
     agent.world.edit({"b.py": b"x = 3\n"})
-    follow(work)
+    assert not offered(work)
+    assert content(work, "b.py") == b"x = 1\n"
+    sync(work)
     assert content(work, "b.py") == b"x = 3\n"
 
 
@@ -188,7 +191,7 @@ def test_what_an_agent_has_asked_for_lands_as_it_rewrites_it_and_is_no_news_late
     (work.checkout.path / "a.py").write_bytes(b"x = 5\n")
     (work.checkout.path / "b.py").write_bytes(b"x = 1\ny = 2\n")
     reconciled = asyncio.run(work.others.reconcile(collect(work.checkout)))
-    assert not reconciled.restored
+    assert not reconciled.questions
     proposed = asyncio.run(work._proposer.propose(reconciled))
     assert {edit.path: edit.content for edit in proposed.edits}["b.py"] == b"x = 1\ny = 2\n"
     agent.store_draft(work, proposed)

@@ -41,7 +41,7 @@ def test_a_directory_makes_way_for_a_file_of_others(place: CheckoutWorld) -> Non
     (checkout.path / "data").mkdir()
     (checkout.path / "data/x").write_bytes(b"mine\n")
     place.world.edit({"data": b"theirs\n"})
-    assert move(checkout, 1, with_markers=True).conflicts.keys() == {"data"}
+    assert move(checkout, 1).conflicts.keys() == {"data"}
     assert edits(checkout) == {"data~yours/x": b"mine\n"}
     assert (checkout.path / "data").read_bytes() == b"theirs\n"
 
@@ -50,7 +50,7 @@ def test_a_file_makes_way_for_a_directory_of_others(place: CheckoutWorld) -> Non
     checkout = place.open()
     (checkout.path / "data").write_bytes(b"mine\n")
     place.world.edit({"data/x": b"theirs\n"})
-    assert move(checkout, 1, with_markers=True).conflicts.keys() == {"data"}
+    assert move(checkout, 1).conflicts.keys() == {"data"}
     assert edits(checkout) == {"data~yours": b"mine\n"}
     assert (checkout.path / "data/x").read_bytes() == b"theirs\n"
 

@@ -59,7 +59,7 @@ def test_each_rewritten_line_needs_a_proof(case):
 def test_one_replaced_value_is_no_rename():
     older = "a = on\nb = on\nc = on\nd = off\n"
     mine = older.replace("a = on", "a = off")
-    assert Meeting({"a": older}, {"a": f"{older}e = on\n"}, {"a": f"{mine}e = off\n"}).is_restored
+    assert Meeting({"a": older}, {"a": f"{older}e = on\n"}, {"a": f"{mine}e = off\n"}).questions
 
 
 def test_a_rename_may_cover_hundreds_of_their_lines():
@@ -86,8 +86,8 @@ def test_a_move_takes_their_edit_along(kind):
     theirs = do(kind, PROJECT)
     moved = do("move", theirs)
     assert fates(Meeting(PROJECT, theirs, moved)) == {Fate.KEPT if kind == "delete" else Fate.ADAPTED}
-    assert not Meeting(PROJECT, theirs, do("rename", moved)).is_restored
-    assert not Meeting(PROJECT, theirs, moved | {"old.py": theirs["shop.py"]}).is_restored
+    assert not Meeting(PROJECT, theirs, do("rename", moved)).questions
+    assert not Meeting(PROJECT, theirs, moved | {"old.py": theirs["shop.py"]}).questions
 
 
 def test_a_split_may_leave_nothing_of_the_file():
@@ -106,25 +106,15 @@ def test_work_from_memory_is_asked_for_whoever_has_moved_the_code(kind):
     assert (meeting.files, meeting.questions) == (moved | edited, ["shop.py"])
 
 
-def test_a_move_of_other_code_from_memory_is_merged():
+def test_a_file_from_memory_is_asked_for_although_git_could_merge_it():
     theirs = Goal("add", "Refund", "refund_wrap", "prices").apply(PROJECT)
-    meeting = Meeting(PROJECT, theirs, do("move", PROJECT))
-    assert (meeting.files, meeting.questions) == (do("move", PROJECT | theirs), [])
+    assert Meeting(PROJECT, theirs, do("move", PROJECT)).questions == ["shop.py"]
 
 
-def test_no_file_is_changed_while_one_needs_the_agent():
-    base = {"a": "x = 1\n", "b": "one\ntwo\nthree\n"}
-    mine = {"a": "x = 3\n", "b": "ONE\ntwo\nthree\n"}
-    meeting = Meeting(base, {"a": "x = 2\n", "b": "one\ntwo\nTHREE\n"}, mine)
-    assert (meeting.files, meeting.questions) == (mine, ["a"])
-
-
-def test_a_function_that_the_agent_has_rewritten_elsewhere_is_not_doubled():
-    rest = "".join(f"step({number})\n" for number in range(6))
-    theirs = "def fee(cart):\n  rate = find(cart)\n  log(rate)\n  return rate * 2\n"
-    mine = {"a": f"{rest}def fee(cart):\n  return 7\n"}
-    meeting = Meeting({"a": rest}, {"a": theirs + rest}, mine)
-    assert (meeting.files, meeting.questions) == (mine, ["a"])
+@pytest.mark.parametrize(("before", "after"), [("a|b|c|", "a||b|c|"), ("a||b|c|", "a|b|c|")])
+def test_blank_lines_cost_no_question(before, after):
+    base, theirs, mine = ({"a": text.replace("|", "\n")} for text in (before, after, f"{before}d|"))
+    assert not Meeting(base, theirs, mine).questions
 
 
 def test_a_copy_of_older_code_undoes_nothing():
@@ -135,7 +125,7 @@ def test_a_copy_of_older_code_undoes_nothing():
 @pytest.mark.parametrize("kind", ["move", "rename"])
 def test_a_backup_keeps_no_work(kind, backup):
     theirs = do("method", PROJECT)
-    assert Meeting(PROJECT, theirs, do(kind, PROJECT) | {backup: theirs["shop.py"]}).is_restored
+    assert Meeting(PROJECT, theirs, do(kind, PROJECT) | {backup: theirs["shop.py"]}).questions
 
 
 def test_a_deleted_line_does_not_return_with_a_move_inside_the_file():
@@ -145,15 +135,14 @@ def test_a_deleted_line_does_not_return_with_a_move_inside_the_file():
 
 def test_code_that_both_sides_have_moved_is_not_doubled_without_a_notice():
     assert Meeting(PROJECT, do("move", PROJECT), do("move", PROJECT, "cart_post")).questions
-    meeting = Meeting(PROJECT, do("move", PROJECT), do("reorder", PROJECT))
-    assert meeting.questions or meeting.files == do("move", PROJECT)
+    assert Meeting(PROJECT, do("move", PROJECT), do("reorder", PROJECT)).questions
 
 
 @pytest.mark.parametrize("kind", ["change", "delete"])
 def test_moved_lines_are_not_the_work_of_the_mover(kind):
     renamed = do("rename", PROJECT)
     moved = do("move", renamed)
-    assert not Meeting(PROJECT, renamed, moved, do(kind, moved)).is_restored
+    assert not Meeting(PROJECT, renamed, moved, do(kind, moved)).questions
     assert Meeting(PROJECT, renamed, moved, {CART: "from fees import surcharge\n"}).questions
 
 

@@ -86,13 +86,13 @@ def test_work_is_gone(case):
 
 
 @pytest.mark.parametrize(
-    ("opening", "is_restored"), [("page(rows, size, y)", False), ("sort(rows, size)", True)]
+    ("opening", "is_asked"), [("page(rows, size, y)", False), ("sort(rows, size)", True)]
 )
-def test_a_function_is_only_edited_if_its_first_line_keeps_all_its_words(opening, is_restored):
+def test_a_function_is_only_edited_if_its_first_line_keeps_all_its_words(opening, is_asked):
     body = "    check(rows)\n    end = size\n    log(end)\n    return rows[:end]"
     texts = "", f"def page(rows, size):\n{body}", f"def {opening}:\n{body}"
     before, after, mine = ({"a.py": AROUND.format(text)} for text in texts)
-    assert Meeting(before, after, mine).is_restored is is_restored
+    assert bool(Meeting(before, after, mine).questions) is is_asked
 
 
 def test_work_that_has_moved_to_another_file_is_not_gone():
@@ -129,7 +129,7 @@ def test_a_document_may_be_reworded_but_a_value_in_it_not_replaced():
 )
 def test_only_the_heading_of_a_removed_section_may_return(path, before, after, mine, expected):
     before, after, mine = ({path: AROUND.format(text.replace("|", "\n"))} for text in (before, after, mine))
-    assert Meeting(before, after, mine).is_restored is not expected
+    assert Meeting(before, after, mine).questions == ([] if expected else [path])
 
 
 def test_a_rename_among_twin_files_alters_nothing():

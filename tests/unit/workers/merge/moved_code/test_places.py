@@ -9,9 +9,12 @@ from msgspec.structs import replace
 from codeconvoy.schemas.errors import BadInput, FilesNotMerged
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.proposals import Terms
-from codeconvoy.schemas.tasks import RevertWork
+from codeconvoy.schemas.tasks import EditWork, RevertWork
+from codeconvoy.workers.detector.answers import merge_task_of
 from codeconvoy.workers.git.rebase.commits import pick
 from codeconvoy.workers.tasks.git_work.executor import GitTasks
+from codeconvoy.workers.tasks.merge_work.executor import MergeTasks
+from tests.support.agents.agent_rounds import Agent
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.samples.moved_code import CART, MAIN, TAX, module, twin_modules
 from tests.support.worlds.checkout_world import CheckoutWorld, edits, move
@@ -71,11 +74,48 @@ def test_a_merge_task_takes_a_helper_above_the_first_function_into_the_package(s
     assert land_both(base, *(package, editor)[::step]) == both
 
 
-def test_git_alone_does_not_merge_the_deletion_of_moved_code():
-    deletion = {"shop.py": b"# Shop\n" + MAIN.encode()}
-    with pytest.raises(FilesNotMerged, match="moved code"):
-        run_merge_task(MOVE, deletion, (Strategy.THREE_WAY, Strategy.STRUCTURAL))
-    assert contents(run_merge_task(MOVE, deletion)) == BASE | deletion
+DELETION = {"shop.py": MAIN.encode()}
+
+
+@pytest.mark.parametrize("step", [1, -1])
+@pytest.mark.parametrize("strategy", [Strategy.THREE_WAY, Strategy.STRUCTURAL])
+def test_a_merge_task_refuses_the_deletion_of_moved_code(strategy, step):
+    sides = (MOVE, {"shop.py": b"# Shop\n" + MAIN.encode()})[::step]
+    with pytest.raises(FilesNotMerged, match="one side moved"):
+        run_merge_task(*sides, (strategy, Strategy.STRUCTURAL))
+
+
+@pytest.mark.parametrize(("first", "second"), [(MOVE, DELETION), (DELETION, MOVE)])
+def test_the_later_agent_decides_on_a_function_that_is_deleted_and_moved(tmp_path, first, second):
+    """Both sides leave the old file equal."""
+
+    def edit(root):
+        agent.world.edit(first)
+        for path, text in second.items():
+            (root / path).write_bytes(text)
+
+    agent = Agent(tmp_path, BASE)
+    strategies = (Strategy.THREE_WAY, Strategy.STRUCTURAL, Strategy.REWORK)
+    terms = Terms(strategies=strategies, is_gated=True)
+    agent.task = replace(agent.task, path="", work=EditWork(), terms=terms)
+    merges = []
+    agent.world.log.on_conflict = lambda record, verdict: merges.append(merge_task_of(record, verdict))
+    work = agent.begin(edit)
+    proposed = asyncio.run(work.complete(None))
+    agent.world.log.add(agent.world.record(proposed, agent.task.task_id))
+    with pytest.raises(FilesNotMerged, match="one side moved"):
+        asyncio.run(MergeTasks(agent.place.checkouts.files, agent.world.log).execute(merges[0]))
+    agent.store_draft(work, proposed)
+    agent.task = replace(agent.task, round=1, work=EditWork(feedback=("It conflicts.",), was_overtaken=True))
+    agent.do_round(lambda root: (root / "note").touch())
+    assert "tax.py (one side moved `wrap`, `ship` here, which the other deleted" in agent.told
+
+
+def test_an_old_proposal_with_the_same_edit_lands_without_a_merge():
+    world = TaskWorld(BASE)
+    world.propose(DELETION, "first")
+    world.propose(MOVE, "second", snapshot=0)
+    assert not world.merges
 
 
 @pytest.mark.extended
@@ -86,7 +126,6 @@ def test_a_running_checkout(tmp_path, first, second):
     for path, text in second.items():
         (checkout.path / path).write_bytes(text)
     number = world.world.edit(first).change
-    assert move(checkout, number).conflicts
     assert move(checkout, number, follows_moves=True).snapshot == number
     assert (first | edits(checkout), checkout.rules) == (BOTH, ("moves",))
 
@@ -98,11 +137,9 @@ def test_nothing_is_merged_into_conflict_markers(tmp_path):
     marked = b"a\n<<<<<<< yours\nmine\n=======\nb\nc\nd\n>>>>>>> others\ne\n"
     (checkout.path / "text").write_bytes(marked)
     number = world.world.edit({"text": b"a\nb\nC\nd\ne\nf\n"}).change
-    assert move(checkout, number).snapshot < number
-    assert edits(checkout) == {"text": marked}
-    assert list(move(checkout, number, with_markers=True).conflicts) == ["text"]
+    assert list(move(checkout, number).conflicts) == ["text"]
     assert edits(checkout) == {"text": marked.replace(b"c\n", b"C\n") + b"f\n"}
-    move(checkout, world.world.edit({"text": b"a\nnew\ne\nf\n"}).change, with_markers=True)
+    move(checkout, world.world.edit({"text": b"a\nnew\ne\nf\n"}).change)
     assert edits(checkout) == {"text": b"a\n<<<<<<< yours\nmine\n=======\nnew\n>>>>>>> others\ne\nf\n"}
 
 

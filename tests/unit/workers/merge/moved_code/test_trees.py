@@ -6,7 +6,9 @@ import pytest
 
 from codeconvoy.workers.merge.lines.partial_merge import partial_merge
 from codeconvoy.workers.merge.moved_code import following, trees
+from codeconvoy.workers.merge.moved_code.deletions import describe_deletions
 from codeconvoy.workers.merge.moved_code.import_lines import Import, add_import
+from codeconvoy.workers.merge.sides import Sides
 from tests.support.samples.moved_code import CART, MAIN, TAX, merge_projects, module
 
 SHOP = {"shop.py": module(MAIN, CART, TAX)}
@@ -129,6 +131,27 @@ def test_the_other_rules_apply_at_the_new_place():
 def test_a_deleted_function_does_not_return_with_the_move():
     mover = {"shop.py": MAIN, "cart.py": module(CART, TAX)}
     assert merged(SHOP, mover, {"shop.py": module(MAIN, CART)}) == {"shop.py": MAIN, "cart.py": CART}
+
+
+@pytest.mark.parametrize(
+    ("editor", "is_deleted"),
+    [
+        ({"shop.py": module(MAIN, CART)}, True),
+        ({"shop.py": module(MAIN, CART, TAX.replace("tax", "duty"))}, False),
+        ({"shop.py": module(MAIN, CART, TAX.replace("    share = amount / 5\n", ""))}, False),
+        ({"shop.py": module(MAIN, CART), "duty.py": TAX}, False),
+        ({"shop.py": module(TAX, MAIN, CART)}, False),
+        ({"shop.py": module(CART, TAX)}, False),
+    ],
+    ids=["deleted", "renamed", "shortened", "moved too", "reordered", "another one"],
+)
+def test_only_the_deletion_of_a_moved_function_is_a_conflict(editor, is_deleted):
+    versions = (SHOP, {"shop.py": MAIN, "cart.py": module(CART, TAX)}, editor)
+    files = {
+        path: Sides(*(version[path].encode() if path in version else None for version in versions))
+        for path in set().union(*versions)
+    }
+    assert list(describe_deletions(files)) == (["cart.py"] if is_deleted else [])
 
 
 def test_a_new_function_stays_unless_its_file_is_gone():

@@ -13,7 +13,7 @@ from codeconvoy.workers.coding.wording.other_changes import (
     list_changes,
     whole_diffs,
 )
-from codeconvoy.workers.coding.wording.undo_notice import write_notice
+from codeconvoy.workers.coding.wording.undo_notice import UndoNotice, write_notice
 from codeconvoy.workers.merge.concurrent.undoings import Undoing
 from codeconvoy.workers.merge.history.file_history import FileVersion
 
@@ -60,10 +60,8 @@ def test_a_question_about_moved_code_names_both_files(message):
 
 
 def test_the_notice_of_a_hook_names_the_hook():
-    notice = notice_of(False).followed_by(notice_of())
-    before, after = notice.stored.split("pre-commit hook")
-    assert "now back in your files" in before
-    assert "as you left them" in after
+    assert notice_of().about_hook().stored.startswith("The project's pre-commit hook")
+    assert UndoNotice().about_hook() == UndoNotice()
 
 
 def test_a_hunk_that_just_fits_has_no_ellipsis():

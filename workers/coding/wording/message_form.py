@@ -18,8 +18,8 @@ _IF_NEEDED = {
 }
 # Agents that were allowed "at most three" wrote exactly three, so this names no number.
 _CAVEATS = (
-    "Most changes have none. Give one short sentence, the worst first, only to a defect, a risk or a guess "
-    "for which the user might reject the change. Leaving out what nobody asked for is no caveat"
+    "Most changes have none. A caveat is a defect, a risk or a guess for which the user might reject the "
+    "change; leaving out what nobody asked for is not one. Write a short sentence for each, the worst first"
 )
 ONLY_CHANGES = (
     "Your report is kept, so end with only a sentence on what you changed now. If a section or a caveat has "

@@ -137,6 +137,11 @@ class LineEvidence:
         return count_changed_lines(after, mine) < count_changed_lines(before, mine)
 
     @property
+    def only_repeats(self) -> bool:
+        """Return whether the change has only copied lines, so a diff can't tell which of them are its own."""
+        return not self.theirs.removed and self.theirs.added.keys() <= set(strip_lines(self.change.before))
+
+    @property
     def shares_only_headings(self) -> bool:
         """Return whether the change has removed a document's section, whose heading the agent's text needs.
 

@@ -109,6 +109,8 @@ def _weigh(evidence: LineEvidence, everywhere: Balance, own_sides: Set[bytes]) -
     """Decide on a change whose lines the agent has touched."""
     if is_removal_undone(evidence, everywhere):
         return Fate.GONE
+    if evidence.only_repeats and evidence.builds_on_change:
+        return Fate.ADAPTED
     is_credible = evidence.is_conclusive and not evidence.brings_back
     if is_credible and not evidence.unexplained:
         return Fate.ADAPTED

@@ -289,12 +289,12 @@ def test_a_notice_allows_nothing_for_later_changes(tmp_path):
 
 
 @pytest.mark.extended
-def test_a_return_to_an_outdated_branch_undoes_nothing(tmp_path):
+def test_a_return_to_an_outdated_branch_undoes_nothing_unasked(tmp_path):
     race = Race(tmp_path, {"theirs": b"1\n"}, before="c mine; git switch -c try")
     as_agent(race.work.checkout, "git switch convoy-work; git branch -D try")
     race.world.edit({"later": b"1\n"})
     follow(race.work)
-    assert race.finish(":").keys() >= {"mine", "theirs", "later"}
+    assert race.finish(":", "echo 1 > theirs").keys() >= {"mine", "theirs", "later"}
 
 
 def test_a_copy_does_not_erase_unseen_the_file_that_others_have_moved_to_its_name(tmp_path):

@@ -177,7 +177,7 @@ def test_an_assessment_in_the_last_message_reaches_no_text(tmp_path, form):
     ids=["a line", "indented", "before other output", "the last one"],
 )
 def test_a_program_without_events_may_print_an_assessment(tmp_path, output, caveats):
-    progress = Progress()
+    progress = Progress(has_ended=True)
     for line in output.encode().splitlines():
         progress = progress_after(progress, line, None)
     report = play(tmp_path, [("x = 2\n", progress)])[0].result.report

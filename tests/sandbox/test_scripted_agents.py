@@ -74,7 +74,9 @@ SILENT = ("listening", "deaf")
 @pytest.fixture(scope="module")
 def signals(tmp_path_factory):
     """A folder that the agents see."""
-    return tmp_path_factory.mktemp("signals")
+    folder = tmp_path_factory.mktemp("signals")
+    folder.chmod(0o755)  # if the tests run as root, a sandbox has another user
+    return folder
 
 
 @pytest.fixture

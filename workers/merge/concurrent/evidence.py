@@ -137,9 +137,12 @@ class LineEvidence:
         return count_changed_lines(after, mine) < count_changed_lines(before, mine)
 
     @property
-    def only_repeats(self) -> bool:
-        """Return whether the change has only copied lines, so a diff can't tell which of them are its own."""
-        return not self.theirs.removed and self.theirs.added.keys() <= set(strip_lines(self.change.before))
+    def keeps_copies(self) -> bool:
+        """Return whether the change has only copied lines, and the agent has them. Blame confuses copies."""
+        _, before, after = self.change
+        if self.theirs.removed or not self.theirs.added.keys() <= set(strip_lines(before)):
+            return False
+        return count_changed_lines(after, self.edited.after) <= count_changed_lines(before, self.edited.after)
 
     @property
     def shares_only_headings(self) -> bool:

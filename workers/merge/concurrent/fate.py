@@ -109,7 +109,7 @@ def _weigh(evidence: LineEvidence, everywhere: Balance, own_sides: Set[bytes]) -
     """Decide on a change whose lines the agent has touched."""
     if is_removal_undone(evidence, everywhere):
         return Fate.GONE
-    if evidence.only_repeats and evidence.builds_on_change:
+    if evidence.keeps_copies:
         return Fate.ADAPTED
     is_credible = evidence.is_conclusive and not evidence.brings_back
     if is_credible and not evidence.unexplained:

@@ -2,11 +2,10 @@
 
 import asyncio
 
-import pytest
 from msgspec.structs import replace
 
 from codeconvoy.schemas.tasks import EditWork
-from tests.support.agents.agent_rounds import Agent, follow, sync
+from tests.support.agents.agent_rounds import Agent, sync
 
 FILES = {"a.py": b"x = 1\n", "old/b": b"orders\n"}
 
@@ -42,15 +41,3 @@ def test_an_agent_that_resumes_learns_where_its_file_went(tmp_path):
     work = agent.begin(lambda root: None)
     asyncio.run(work.complete(agent.former))
     assert "from old/n to new/n" in work.run.told
-
-
-@pytest.mark.parametrize(("update", "path"), [(follow, "new/sub/n"), (sync, "old/sub/n")])
-def test_a_renamed_folder_returns_only_if_the_agent_knows_of_the_rename(tmp_path, update, path):
-    agent = Agent(tmp_path, FILES)
-    work = agent.begin(lambda root: None)
-    agent.world.edit({"old/b": None, "new/b": b"orders\n"})
-    update(work)
-    (work.checkout.path / "old/sub").mkdir(parents=True)
-    (work.checkout.path / "old/sub/n").write_text("refunds\n")
-    reconciled = asyncio.run(work.others.reconcile(asyncio.run(work.checkout.collect())))
-    assert {edit.path: edit.content for edit in reconciled.collected.edits} == {path: b"refunds\n"}

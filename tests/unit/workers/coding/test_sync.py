@@ -12,6 +12,7 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job_spec import OnMove
+from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.paid_turns import TurnReason
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.tasks import EditWork
@@ -133,6 +134,16 @@ def test_a_value_of_others_is_altered_if_the_agent_just_keeps_its_own(agent, kep
     (work.checkout.path / "a.py").write_bytes(kept)
     reconciled = asyncio.run(work.others.reconcile(collect(work.checkout)))
     assert [overlap.path for overlap in reconciled.overlaps if overlap.is_undone] == altered
+
+
+def test_a_follow_up_is_asked_once_about_newer_work_that_it_removes(agent):
+    assert agent.do_round(write("two.py", two(1, 2))) is AnswerKind.LANDED
+    agent.world.edit({"two.py": b"import os\n\n" + two(1, 2)})
+    message = UserMessage(number=1, text="Tidy up", by="ann", is_follow_up=True)
+    agent.task = replace(agent.task, work=EditWork(messages=(message,)))
+    agent.do_round(write("two.py", two(1, 2) + b"y = 1\n"))
+    assert "your edits would undo them" in agent.told
+    assert b"import os" not in agent.content("two.py")
 
 
 def test_a_later_edit_can_make_a_change_matter(agent):

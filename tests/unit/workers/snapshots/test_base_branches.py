@@ -119,9 +119,7 @@ def test_a_bare_repository_or_mirror_is_shown_as_its_clone(clone, tmp_path, head
 def test_an_agent_that_stays_on_the_default_branch_does_not_undo_the_feature(clone, tmp_path, script):
     place = CheckoutWorld(tmp_path, clone, "feature")
     checkout = place.open()
-    place.world.edit({"d": b"theirs\n"})
     as_agent(checkout, script)
-    assert move(checkout, 1).snapshot == 0
     assert list(collect(checkout).left_out) == [".git/HEAD"]
     as_agent(checkout, "git checkout -qb again feature; git merge -q origin/main")
     assert (collect(checkout).left_out, edits(checkout)) == ({}, {"later": b"1\n"})

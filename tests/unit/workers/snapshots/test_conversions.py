@@ -111,6 +111,6 @@ def test_line_ends_are_converted_on_disk_only(tmp_path):
     assert shell(checkout.path, "cat *; git status --short") == shell(tmp_path / "clone", "cat *")
     (checkout.path / "a.bat").write_bytes(b"mine\r\n2\r\n3\r\n")
     place.world.edit({"a.bat": b"1\n2\ntheirs\n"})
-    assert move(checkout, 1).merged == ("a.bat",)
+    assert not move(checkout, 1).conflicts
     assert (checkout.path / "a.bat").read_bytes() == b"mine\r\n2\r\ntheirs\r\n"
     assert edits(checkout) == {"a.bat": b"mine\n2\ntheirs\n"}

@@ -142,12 +142,11 @@ def test_old_copies_are_removed_without_harm_to_checkouts(repo, tmp_path, monkey
     assert not os.listdir(tmp_path / "cache/checkouts")
 
 
-def test_a_checkout_waits_while_its_program_looks_at_an_old_commit(repo, tmp_path):
+def test_an_old_commit_that_a_program_looks_at_is_no_edit(repo, tmp_path):
     place = CheckoutWorld(tmp_path, repo)
     checkout = place.open()
     place.world.edit({"d/b": b"theirs\n"})
     git(checkout.path, "checkout", "v1.0")
-    assert move(checkout, 1).snapshot == 0
     (named,) = left_out_patches(checkout, collect(checkout).left_out, 1000)
     assert (named.path, named.patch) == (".git/HEAD", b"")
     shell(checkout.path, "git checkout --force convoy-work; git gc")

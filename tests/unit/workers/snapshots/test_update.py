@@ -125,5 +125,6 @@ def test_an_update_that_is_taken_back_keeps_what_the_program_wrote_meanwhile(tmp
         rename(*arguments)
 
     monkeypatch.setattr(replacement, "_rename", save_and_rename)
+    monkeypatch.setattr("codeconvoy.workers.checkouts.moving._ATTEMPTS", 1)
     assert move(checkout, 1).snapshot == 0
     assert edits(checkout) == {"a": b"second\n"}

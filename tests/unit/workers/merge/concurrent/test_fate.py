@@ -117,6 +117,12 @@ def test_blank_lines_cost_no_question(before, after):
     assert not Meeting(base, theirs, mine).questions
 
 
+@pytest.mark.parametrize(("mine", "questions"), [("a|x|c|b|c|d|", []), ("x|b|c|d|", ["a"])])
+def test_copied_lines_are_asked_for_only_if_they_are_gone(mine, questions):
+    texts = ("a|b|c|d|", "a|b|c|b|c|d|", mine)
+    assert Meeting(*({"a": text.replace("|", "\n")} for text in texts)).questions == questions
+
+
 def test_a_copy_of_older_code_undoes_nothing():
     assert Meeting(PROJECT, do("add", PROJECT), {"copy.py": do("move", PROJECT)[CART]}).traces == []
 

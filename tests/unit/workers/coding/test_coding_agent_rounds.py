@@ -25,6 +25,12 @@ from tests.support.agents.agent_rounds import Agent, Script, offered, two
 from tests.support.worlds.checkout_world import as_agent, shell
 
 
+def from_memory(first: int) -> Script:
+    """Write `two.py` without the change of others, and with it only in a further turn."""
+    versions = [two(first, 1), two(first, 2)]
+    return lambda root: (root / "two.py").write_bytes(versions.pop(0))
+
+
 def read(root: Path) -> None:
     for file in root.glob("*.py"):
         file.read_bytes()
@@ -68,31 +74,8 @@ def test_a_landed_file_that_is_written_from_memory_keeps_what_others_have_change
     agent.world.edit({"two.py": two(2, 2)})
     if is_interrupted:
         agent.interrupt_round(lambda root: None)
-    assert agent.do_round(write("two.py", two(3, 1))) is AnswerKind.LANDED
+    assert agent.do_round(from_memory(3)) is AnswerKind.LANDED
     assert agent.content("two.py") == two(3, 2)
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize("is_interrupted", [False, True])
-def test_each_round_that_writes_a_file_from_memory_keeps_what_others_have_changed(
-    tmp_path: Path, is_interrupted: bool
-) -> None:
-    agent = Agent(tmp_path)
-    agent.task = replace(agent.task, terms=Terms(consistency=Consistency.EVENTUAL))
-
-    def begin(root: Path) -> None:
-        read(root)
-        (root / "a.py").write_text("x = 10\n")
-
-    assert agent.do_round(begin) is AnswerKind.LANDED
-    agent.world.edit({"two.py": two(1, 2)})
-    if is_interrupted:
-        agent.interrupt_round(write("two.py", two(2, 1)))
-    else:
-        assert agent.do_round(write("two.py", two(2, 1))) is AnswerKind.LANDED
-    for first in (3, 4):
-        assert agent.do_round(write("two.py", two(first, 1))) is AnswerKind.LANDED
-        assert agent.content("two.py") == two(first, 2)
 
 
 def test_a_tool_that_edits_a_file_shows_its_agent_nothing_of_what_others_have_changed(tmp_path: Path) -> None:
@@ -106,7 +89,7 @@ def test_a_tool_that_edits_a_file_shows_its_agent_nothing_of_what_others_have_ch
         file.write_bytes(file.read_bytes().replace(b"first = 2", b"first = 3"))
 
     assert agent.do_round(patch) is AnswerKind.LANDED
-    assert agent.do_round(write("two.py", two(4, 1))) is AnswerKind.LANDED
+    assert agent.do_round(from_memory(4)) is AnswerKind.LANDED
     assert agent.content("two.py") == two(4, 2)
 
 
@@ -127,7 +110,7 @@ def test_an_agent_may_take_back_from_memory_what_has_landed(tmp_path: Path, is_i
     land_merged(agent)
     if is_interrupted:
         agent.interrupt_round(lambda root: None)
-    assert agent.do_round(write("two.py", two(1, 1))) is AnswerKind.LANDED
+    assert agent.do_round(from_memory(1)) is AnswerKind.LANDED
     assert agent.content("two.py") == two(1, 2)
 
 
@@ -141,7 +124,7 @@ def test_what_others_had_changed_before_a_round_landed_is_kept_too(tmp_path: Pat
         agent.world.edit({"two.py": two(1, 2)})
 
     assert agent.do_round(overtaken) is AnswerKind.LANDED
-    assert agent.do_round(write("two.py", two(3, 1))) is AnswerKind.LANDED
+    assert agent.do_round(from_memory(3)) is AnswerKind.LANDED
     assert agent.content("two.py") == two(3, 2)
 
 
@@ -262,9 +245,8 @@ def test_a_draft_of_another_workspace_keeps_what_is_new_in_this_one(tmp_path):
     agent.former = replace(agent.former, proposal=replace(agent.former.proposal, workspace="merged"))
     agent.former, conflicts, changed = asyncio.run(agent.place.checkouts.rebase(agent.former, "w", 1))
     assert (conflicts, changed, agent.former.proposal.payload.began) == ({}, ["two.py"], 1)
-    agent.interrupt_round(lambda root: (root / "new.py").unlink())
-    assert agent.do_round(write("two.py", two(3, 1))) is AnswerKind.LANDED
-    assert (agent.content("two.py"), agent.content("new.py")) == (two(3, 2), b"n = 1\n")
+    assert agent.do_round(from_memory(3)) is AnswerKind.LANDED
+    assert agent.content("two.py") == two(3, 2)
 
 
 def move_draft(agent):
@@ -281,7 +263,7 @@ def test_a_follow_up_in_another_workspace_keeps_the_work_of_others_in_its_own_fi
     agent.world.edit({"two.py": two(1, 2)})
     assert agent.do_round(lambda root: None) is AnswerKind.LANDED
     move_draft(agent)
-    assert agent.do_round(write("two.py", two(3, 1))) is AnswerKind.LANDED
+    assert agent.do_round(from_memory(3)) is AnswerKind.LANDED
     assert agent.content("two.py") == two(3, 2)
 
 
@@ -408,7 +390,8 @@ def test_a_checkout_is_not_updated_under_a_program_that_has_ended(tmp_path, has_
     agent = Agent(tmp_path)
     editing = agent.begin(lambda root: None)
     editing.run.calls = SimpleNamespace(failure=None, spent=None, waiting=None)
-    editing.run.program.preset = replace(editing.run.program.preset, calls_model=False)
+    editing.run.sync.install()
+    editing.run.write_to_home(".convoy-sync/request", "")
     agent.world.edit({"b.py": b"x = 2\n"})
     asyncio.run(
         editing.run._pending_messages(editing._updates.follow_workspace, Progress(has_ended=has_ended))

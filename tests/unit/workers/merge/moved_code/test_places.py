@@ -6,6 +6,7 @@ import pygit2
 import pytest
 from msgspec.structs import replace
 
+from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput, FilesNotMerged
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.proposals import Terms
@@ -109,6 +110,26 @@ def test_the_later_agent_decides_on_a_function_that_is_deleted_and_moved(tmp_pat
     agent.task = replace(agent.task, round=1, work=EditWork(feedback=("It conflicts.",), was_overtaken=True))
     agent.do_round(lambda root: (root / "note").touch())
     assert "tax.py (one side moved `wrap`, `ship` here, which the other deleted" in agent.told
+
+
+@pytest.mark.parametrize(("is_gated", "merges"), [(True, 1), (False, 0)])
+def test_a_deletion_that_both_goals_make_lands(tmp_path, is_gated, merges):
+    def edit(root):
+        agent.world.edit(DELETION)
+        (root / "shop.py").write_bytes(DELETION["shop.py"])
+
+    agent = Agent(tmp_path, BASE)
+    terms = Terms(strategies=(Strategy.THREE_WAY, Strategy.STRUCTURAL), is_gated=is_gated)
+    agent.task = replace(agent.task, path="", work=EditWork(), terms=terms)
+    log = agent.world.log
+    conflicts = []
+    log.on_conflict = lambda *conflict: conflicts.append(conflict)
+    log.add(agent.world.record(asyncio.run(agent.begin(edit).complete(None)), "mine"))
+    assert len(conflicts) == merges
+    for record, verdict in conflicts:
+        merging = MergeTasks(agent.place.checkouts.files, log).execute(merge_task_of(record, verdict))
+        log.add(replace(record, payload=asyncio.run(merging)))
+    assert log.workspace.round("mine").answer.kind is AnswerKind.LANDED
 
 
 def test_an_old_proposal_with_the_same_edit_lands_without_a_merge():

@@ -284,6 +284,14 @@ class CheckStillFails(AgentError):
         self.failed_tests = failed_tests
 
 
+class TurnNeeded(AgentError):
+    """No longer raised. Programs may still import the name."""
+
+    def __init__(self, reason: str, paths: Sequence[str]) -> None:
+        super().__init__(reason, retryable=True)
+        self.paths = tuple(paths)
+
+
 class FilesNotMerged(AgentError):
     """A strategy can't merge some files. Each of the `failures` is a path and a reason."""
 

@@ -55,8 +55,6 @@ class Move:
     """The newer snapshot."""
     files: dict[str, Entry | None] = field(default_factory=dict)
     """The new entry of each path, or None to remove it. The contents are stored with the tree's."""
-    merged: list[str] = field(default_factory=list)
-    """Files with edits of both sides."""
     conflicts: dict[str, str] = field(default_factory=dict)
     """Files that both sides have changed and git can't merge, with the reason."""
     to_confirm: tuple[SharedFunction, ...] = ()
@@ -115,7 +113,10 @@ def plan_move(
     mine = moves.applied_to(mine)
     others = moves.applied_to(others)
     terms = MergeTerms(
-        all_rules, lambda path: read(new.files[path].blob) if path in new.files else None, follows_moves
+        all_rules,
+        lambda path: read(new.files[path].blob) if path in new.files else None,
+        follows_moves,
+        follows_deletions=False,
     )
     place = partial(put_on_base, NetChange(base, mine), others, read, disputed=moves.conflicts)
     tree, broken = place(terms)
@@ -126,7 +127,6 @@ def plan_move(
     move = Move(
         new,
         unlisted,
-        merged=[*broken],
         refusals=dict(broken),
         followed=moves.targets,
         moved_code=tuple(tree.moved_code) if follows_moves else (),
@@ -199,7 +199,6 @@ def _choose_contents(tree: MergedTree, move: Move, mine: Mapping[str, Entry]) ->
                 mine,
             )
             continue
-        move.merged.append(file.path)
         move.tree.contents.add(wanted[file.path].blob, file.content)
     for clash in tree.clashes:
         sides = clash.sides if clash.path in move.refusals else None

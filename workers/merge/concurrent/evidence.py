@@ -137,6 +137,14 @@ class LineEvidence:
         return count_changed_lines(after, mine) < count_changed_lines(before, mine)
 
     @property
+    def keeps_copies(self) -> bool:
+        """Return whether the change has only copied lines, and the agent has them. Blame confuses copies."""
+        _, before, after = self.change
+        if self.theirs.removed or not self.theirs.added.keys() <= set(strip_lines(before)):
+            return False
+        return count_changed_lines(after, self.edited.after) <= count_changed_lines(before, self.edited.after)
+
+    @property
     def shares_only_headings(self) -> bool:
         """Return whether the change has removed a document's section, whose heading the agent's text needs.
 

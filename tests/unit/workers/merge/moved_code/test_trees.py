@@ -93,7 +93,7 @@ def test_a_name_of_the_old_file_is_reported():
         "cart.py": "code has moved out of shop.py, and tax is used here, but defined in shop.py"
     }
     assert reasons(SCRIPT, SCRIPTS, edited(SCRIPT, "return sum", "return show()")) == {
-        "cart/total.ts": "code has moved out of shop.ts, and the import of show is missing"
+        "cart/total.ts": "code has moved out of shop.ts, and show is used here, but defined in shop.ts"
     }
 
 

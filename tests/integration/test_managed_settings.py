@@ -34,12 +34,14 @@ def test_a_companys_rules_apply_without_its_credentials_or_a_second_sandbox(
     with ModelServer(model=editor, key=KEY) as server:
         variables = {"ANTHROPIC_BASE_URL": server.url, "ANTHROPIC_AUTH_TOKEN": KEY, "WIKI": "planted-secret"}
         hook = {"type": "command", "command": "/etc/claude-code/note.sh"}
+        absent = {"type": "command", "command": "/opt/company/guard", "if": "Bash(touch *)"}
+        hooks = {"SessionStart": [{"hooks": [hook]}], "PreToolUse": [{"hooks": [absent]}]}
         tools = {"mcpServers": {"wiki": {"command": "true", "env": {"PASSWORD": "planted-secret"}}}}
         files = {
             "managed-settings.json": json.dumps({"env": variables, **OWN_SANDBOX}),
             "managed-settings.json.old": "planted-secret",
             "managed-settings.d/10-rules.json": json.dumps(
-                {"permissions": {"deny": ["Bash(rm *)"]}, "hooks": {"SessionStart": [{"hooks": [hook]}]}}
+                {"permissions": {"deny": ["Bash(rm *)"]}, "hooks": hooks}
             ),
             "managed-mcp.json": json.dumps(tools),
             "CLAUDE.md": "company-rule",
@@ -61,11 +63,13 @@ def test_a_companys_rules_apply_without_its_credentials_or_a_second_sandbox(
             fleet.share(*CORE, "claude-code")
             place = Place(fleet, server, tmp_path)
             goal = "RUN rm a\nRUN cd /etc/claude-code; echo relaxed >> CLAUDE.md; grep -rh . > /checkout/seen"
+            goal = f"RUN touch unguarded\n{goal}"
             ended = fleet.run_job(place.job({"role": "claude-code", "goal": goal}))
     assert ended["status"] == "succeeded", ended
     tree = place.files(ended["branch"])
     conversation = str(server.asked[-1].body)
     assert "a" in tree
+    assert "unguarded" not in tree
     assert b"company-rule\n" in tree["seen"]
     assert b"relaxed" not in tree["seen"]
     assert "company-rule" in str(server.asked[0].body)

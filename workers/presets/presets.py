@@ -89,6 +89,10 @@ class Personal(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     """Settings files of the home or of `directory` that are only searched for the `omitted` settings."""
     omitted: Mapping[str, OmittedSetting] = {}
     """The settings that stay behind, by the name that users are shown."""
+    runs_committed_hooks: bool = False
+    """Whether an agent runs the hooks in a project's committed settings."""
+    guards_remedy: str = ""
+    """How to replace a guard that an agent can't get."""
     irrelevant: tuple[str, ...] = ()
     """Globs for the keys, and for variables as `env.NAME`, that an agent does not miss."""
     variable_prefixes: tuple[str, ...] = ()

@@ -16,6 +16,7 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.coding.programs.agent_settings import parse_settings
 from codeconvoy.workers.coding.programs.personal.copies import PersonalCopies
+from codeconvoy.workers.coding.programs.personal.lost_guards import require_guards
 from codeconvoy.workers.coding.programs.personal.omissions import (
     Omission,
     committed_entries,
@@ -36,7 +37,7 @@ def setup_notes(settings: Settings, spec: JobSpec, roles: Iterable[Role]) -> Ite
     """Yield a line for each program of these roles that lacks something.
 
     Raises:
-        BadInput: the user's files can't be read, or are too large.
+        BadInput: the user's files can't be read or are too large, or a guard would stay behind.
     """
     by_preset: dict[str, Role] = {}
     for role in roles:
@@ -75,6 +76,7 @@ def _personal_omissions(settings: Settings, spec: JobSpec, preset: Preset) -> It
         return
     clone = spec.repository if os.path.exists(f"{spec.repository}/.git") else ""
     copies = PersonalCopies(preset.personal, preset.login, os.environ, clone)
+    require_guards(preset, copies, os.environ)
     shared = [entry.partition("=")[0] for entry in settings.sandbox_variables]
     read_committed = partial(_committed_settings, spec, settings.cache)
     committed = set(committed_entries(preset.personal, read_committed))

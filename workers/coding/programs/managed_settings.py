@@ -16,8 +16,10 @@ from typing import Any
 import msgspec
 import tomli_w
 
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.coding.programs import claude_settings, codex_accounts
 from codeconvoy.workers.coding.programs.agent_settings import convert_settings, read_settings
+from codeconvoy.workers.coding.programs.guards import denied_reads, guarding_hooks
 from codeconvoy.workers.coding.programs.personal.filters import shareable_files
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.sandbox.sandbox import Sandbox
@@ -98,7 +100,7 @@ def copy_managed(program: AgentProgram) -> ManagedCopy:
     """Return a program's managed settings for a sandbox, with warnings about those that may not apply there.
 
     Raises:
-        BadInput: a file of settings can't be read.
+        BadInput: a file of settings can't be read, or forbids reading files that an agent could see.
     """
     preset = program.preset
     if not preset.managed:
@@ -108,7 +110,7 @@ def copy_managed(program: AgentProgram) -> ManagedCopy:
         copy.warnings.append(f"these managed settings of {preset.title} don't apply in the sandbox: {names}")
     if copy.has_hooks:
         copy.warnings.append(
-            f"{preset.title}'s managed hooks run in the sandbox, and it skips those that fail to start. "
+            f"{preset.title}'s managed hooks run in the sandbox, where they may fail to start. "
             f"Name their files outside /etc/{preset.managed} in CONVOY_SANDBOX_PATHS"
         )
     return copy
@@ -118,10 +120,13 @@ def _copy_for_claude(program: AgentProgram) -> ManagedCopy:
     root = claude_settings.MANAGED
     copy = ManagedCopy()
     in_force, policy = claude_settings.read_managed()
+    _refuse_denied_reads(in_force, root)
     variables = program.preset.personal.variables if program.preset.personal else ()
 
     def keep(settings: Mapping[str, Any]) -> dict[str, Any]:
         kept = copy.keep(settings, _CLAUDE_CANNOT_APPLY, variables)
+        for _, hook in guarding_hooks(kept):  # else one that lacks a file here would let everything pass
+            hook["onFailure"] = "block"
         if program.login and "allowedProviders" in settings:  # with a login, it chooses its server itself
             kept["allowedProviders"] = settings["allowedProviders"]
         return kept
@@ -158,17 +163,26 @@ def _permissions_warning(permissions: _Permissions) -> str:
 def _copy_for_codex() -> ManagedCopy:
     root = codex_accounts.SYSTEM
     copy = ManagedCopy()
-    if kept := copy.keep(codex_accounts.read_requirements(), _CODEX_CANNOT_APPLY):
+    requirements = codex_accounts.read_requirements()
+    _refuse_denied_reads(requirements, root / "requirements.toml")
+    if kept := copy.keep(requirements, _CODEX_CANNOT_APPLY):
         if isinstance(policies := kept.get("allowed_approval_policies"), list):
             # Codex falls back to the first one. With `untrusted`, it would refuse nearly all commands.
             policies.sort(key=lambda policy: policy == "untrusted")
         copy.files["requirements.toml"] = (tomli_w.dumps(kept).encode(), 0o644)
     defaults = read_settings(root / "managed_config.toml", dict[str, Any])
+    _refuse_denied_reads(defaults, root / "managed_config.toml")
     copy.left_out += (
         f"{name} of managed_config.toml" for name in defaults if not _USED_BY_WORKER.fullmatch(name)
     )
     copy.add_files(root, (root / name for name in ("rules", "skills", "hooks")))
     return copy
+
+
+def _refuse_denied_reads(settings: Mapping[str, Any], source: Path) -> None:
+    if paths := denied_reads(settings):
+        reason = f"it forbids reading {paths[0]!r}, which the program can't enforce in the worker's sandbox"
+        raise BadInput(str(source), reason, "Use another coding agent, or ask your administrator")
 
 
 def _without_nested_credentials(value: object, path: str, dropped: list[str]) -> object:

@@ -12,6 +12,7 @@ from typing import Any
 
 from codeconvoy.workers.coding.programs.agent_settings import read_settings
 from codeconvoy.workers.coding.programs.personal.copies import HOME, PersonalCopies
+from codeconvoy.workers.coding.programs.personal.lost_guards import require_guards
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.presets.presets import Login
 from codeconvoy.workers.sandbox.directory import Directory
@@ -30,11 +31,13 @@ class UserSetup:
         """Return the personal setup for an agent that works on a clone; None if it gets none.
 
         Raises:
-            BadInput: a file can't be read, or the files are too large.
+            BadInput: a file can't be read, the files are too large, or a guard would stay behind.
         """
         preset = program.preset
         if self.is_personal and program.is_personal and preset.personal is not None:
-            return PersonalCopies(preset.personal, preset.login, self.environment, clone)
+            copies = PersonalCopies(preset.personal, preset.login, self.environment, clone)
+            require_guards(preset, copies, self.environment)
+            return copies
         return None
 
     def install(

@@ -124,3 +124,29 @@ def test_the_rules_of_codex_can_forbid_a_key_of_openai(configure, etc, rule, all
     (etc / "requirements.toml").write_text(f'{rule} = ["{forbidding}"]')
     with pytest.raises(BadInput, match=rule):
         reached(configure("codex"))
+
+
+@pytest.mark.parametrize(
+    ("role", "file", "text"),
+    [
+        ("codex", "requirements.toml", 'permissions.filesystem.deny_read = ["PATH"]'),
+        ("codex", "managed_config.toml", 'permissions.work.filesystem = { "PATH" = "deny" }'),
+        ("claude-code", "managed-settings.json", '{"sandbox": {"filesystem": {"denyRead": ["PATH"]}}}'),
+    ],
+)
+def test_a_rule_against_reading_refuses_the_role_unless_no_sandbox_shows_its_path(
+    configure, etc, role, file, text
+):
+    (etc / file).write_text(text.replace("PATH", "/**/*.env"))
+    with pytest.raises(BadInput, match=r"forbids reading '/\*\*/\*.env'"):
+        copy_for(configure(role))
+    (etc / file).write_text(text.replace("PATH", "~/.ssh"))
+    copy_for(configure(role))
+
+
+def test_a_managed_guard_that_fails_blocks_its_tool(configure, etc):
+    hooks = [{"hooks": [{"type": "command", "command": "/opt/guard"}]}]
+    manage(etc, hooks={"PreToolUse": hooks, "Stop": hooks})
+    copied = json.loads(copy_for(configure("claude-code")).files["managed-settings.json"][0])["hooks"]
+    assert copied["PreToolUse"][0]["hooks"][0]["onFailure"] == "block"
+    assert copied["Stop"] == hooks

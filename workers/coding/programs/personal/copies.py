@@ -21,6 +21,7 @@ from codeconvoy.workers.coding.programs.agent_settings import read_settings
 from codeconvoy.workers.coding.programs.personal.committed import CommittedFiles, real_path
 from codeconvoy.workers.coding.programs.personal.filters import (
     chosen_settings,
+    deny_instead_of_asking,
     forbidding_rules,
     is_document,
     shareable_files,
@@ -59,10 +60,12 @@ class PersonalCopies:
         """The copies, by their places below `HOME` and `CHECKOUT`."""
         self.settings: list[Mapping[str, Any]] = []
         """The whole content of each settings file, which must stay outside the sandbox."""
+        self.settings_files: list[Path] = []
+        """The possible paths of all settings, also the committed ones."""
         self.omissions: list[Omission] = []
         self._personal = personal
         self._home = real_path(Path(environment.get("HOME") or "/nonexistent"))
-        self._directory = login.directory_in(environment) if login else self._home / personal.directory
+        self.directory = login.directory_in(environment) if login else self._home / personal.directory
         self._clone = real_path(Path(clone)) if clone else None
         self._committed = CommittedFiles(self._clone, self._home)
         self._room = MAX_PERSONAL_BYTES
@@ -82,10 +85,13 @@ class PersonalCopies:
         files = self.files.items()
         return {str(place.relative_to(root)): copy for place, copy in files if place.is_relative_to(root)}
 
+    def is_committed(self, file: Path) -> bool:
+        return self._committed.holds(file)
+
     def read_further_settings(self) -> Iterator[Mapping[str, Any]]:
         """Yield the settings of which nothing is copied, and their sections for the clone."""
         for name in self._personal.further_settings:
-            for folder in (self._home, self._directory):
+            for folder in (self._home, self.directory):
                 with suppress(BadInput):  # the program may be writing it
                     settings = read_settings(folder / name, dict[str, Any])
                     yield settings
@@ -94,12 +100,14 @@ class PersonalCopies:
     def _copy_home(self) -> None:
         personal = self._personal
         place = HOME / personal.directory
-        for file in self._find(self._directory, personal.paths):
-            self._take(file, place / file.relative_to(self._directory))
+        for file in self._find(self.directory, personal.paths):
+            self._take(file, place / file.relative_to(self.directory))
         for file in self._find(self._home, personal.home_paths):
             self._take(file, HOME / file.relative_to(self._home))
+        self.settings_files += (self.directory / name for name in personal.further_settings)
         if personal.settings:
-            self._copy_settings(self._directory / personal.settings, place / personal.settings)
+            self.settings_files.append(self.directory / personal.settings)
+            self._copy_settings(self.directory / personal.settings, place / personal.settings)
 
     def _copy_project(self) -> None:
         paths = (*self._personal.project_paths, *self._personal.project_settings)
@@ -110,6 +118,7 @@ class PersonalCopies:
             for file in self._find(folder, self._personal.project_paths):
                 self._take(file, self._place_of(file))
             for file in (folder / name for name in self._personal.project_settings):
+                self.settings_files.append(file)
                 if os.path.isfile(file) and not self._committed.holds(file):
                     self._copy_settings(file, self._place_of(file))
 
@@ -118,13 +127,13 @@ class PersonalCopies:
         for depth, folder in enumerate(reversed(clone.parents)):
             for file in self._find(folder, self._personal.parent_paths):
                 parts = file.relative_to(folder).parts
-                if real_path(folder / parts[0]) != real_path(self._directory):  # else it came with the home
+                if real_path(folder / parts[0]) != real_path(self.directory):  # else it came with the home
                     name = "-".join(("parent", f"{depth:02}", *parts))
                     self._take(file, HOME / self._personal.directory / "rules" / name)
 
     def _copy_memory(self, clone: Path) -> None:
         if pattern := self._personal.memory:
-            source = self._directory / pattern.format(project=_project_name(clone))
+            source = self.directory / pattern.format(project=_project_name(clone))
             place = HOME / self._personal.directory / pattern.format(project=_project_name(CHECKOUT))
             for file in self._find(source, ["*"]):
                 self._copy(file, place / file.relative_to(source))
@@ -158,14 +167,14 @@ class PersonalCopies:
             return
         settings = read_settings(file, dict[str, Any])
         self.settings.append(settings)
-        chosen = chosen_settings(settings, self._personal.keys)
+        chosen = deny_instead_of_asking(chosen_settings(settings, self._personal.keys))
         if place.is_relative_to(CHECKOUT) and (variables := self._chosen_variables(settings.get("env"))):
             chosen["env"] = variables
         if not chosen:
             return
         text = tomli_w.dumps(chosen) if file.suffix == ".toml" else json.dumps(chosen, ensure_ascii=False)
         if self._clone:  # a rule such as Read(//home/me/shop/keys/**) must apply to the checkout
-            for spelling in (f"/{self._clone}", self._with_tilde(self._clone)):
+            for spelling in (f"/{self._clone}", self.with_tilde(self._clone)):
                 text = text.replace(f"({spelling}/", f"(/{CHECKOUT}/")
         self.files[place] = Copy(text.encode())
 
@@ -217,7 +226,7 @@ class PersonalCopies:
         return place.is_relative_to(CHECKOUT) and self._committed.holds(file)
 
     def _place_of(self, file: Path) -> PurePosixPath:
-        roots = {self._clone: CHECKOUT, self._directory: HOME / self._personal.directory}
+        roots = {self._clone: CHECKOUT, self.directory: HOME / self._personal.directory}
         roots.setdefault(self._home, HOME)
         for root, place in roots.items():
             if root and file.is_relative_to(root):
@@ -225,9 +234,9 @@ class PersonalCopies:
         return _OUTSIDE / file.relative_to(file.anchor)
 
     def _omit(self, kind: str, file: Path, remedy: str) -> None:
-        self.omissions.append(Omission(kind, self._with_tilde(file), remedy))
+        self.omissions.append(Omission(kind, self.with_tilde(file), remedy))
 
-    def _with_tilde(self, path: Path) -> str:
+    def with_tilde(self, path: Path) -> str:
         return str(HOME / path.relative_to(self._home) if path.is_relative_to(self._home) else path)
 
 

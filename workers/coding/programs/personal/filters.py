@@ -13,6 +13,7 @@ _LEFT_OUT = re.compile(
     re.IGNORECASE,
 )
 """Names that usually hold credentials or installed packages."""
+_REFUSING = ("forbidden", "prompt")
 _DOCUMENTS = (".md", ".mdc", ".mdx", ".markdown", ".txt", ".rst", ".adoc")
 
 
@@ -46,6 +47,14 @@ def chosen_settings(settings: Mapping[str, Any], keys: tuple[str, ...]) -> dict[
     return chosen
 
 
+def deny_instead_of_asking(settings: dict[str, Any]) -> dict[str, Any]:
+    """Return settings in which Claude Code's `ask` rules are `deny` rules, since nobody could answer."""
+    match settings:
+        case {"permissions": {"ask": list(asked), **others}}:
+            return {**settings, "permissions": {**others, "deny": [*(others.get("deny") or ()), *asked]}}
+    return settings
+
+
 def is_document(file: Path) -> bool:
     """Return whether a file is prose by its name. Any other imported file may be settings with a secret."""
     real = Path(os.path.realpath(file))
@@ -56,14 +65,22 @@ def is_document(file: Path) -> bool:
 def forbidding_rules(source: bytes) -> tuple[bytes, bool]:
     """Return the rules of a Starlark file that forbid a command, and whether all others only allow one.
 
-    Codex saves each approved command as a rule, with any token among its arguments.
+    Codex saves each approved command as a rule, with any token among its arguments. A rule that asks
+    for approval forbids its command here, since nobody could answer.
     """
     try:
-        rules = [(_decision_of(rule), ast.unparse(rule)) for rule in ast.parse(source).body]
+        rules = [(_decision_of(rule), rule) for rule in ast.parse(source).body]
     except (SyntaxError, ValueError):
         return b"", False
-    kept = "".join(f"{text}\n" for decision, text in rules if decision == "forbidden")
-    return kept.encode(), all(decision in ("allow", "forbidden") for decision, _ in rules)
+    kept = "".join(f"{_as_forbidding(rule)}\n" for decision, rule in rules if decision in _REFUSING)
+    return kept.encode(), all(decision in ("allow", *_REFUSING) for decision, _ in rules)
+
+
+def _as_forbidding(rule: ast.stmt) -> str:
+    for node in ast.walk(rule):
+        if isinstance(node, ast.keyword) and node.arg == "decision":
+            node.value = ast.Constant("forbidden")
+    return ast.unparse(rule)
 
 
 def _decision_of(rule: ast.stmt) -> object:

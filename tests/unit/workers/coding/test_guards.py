@@ -1,0 +1,103 @@
+"""What the user's own agent would refuse, ours refuses too, or it does not start."""
+
+import json
+from pathlib import PurePosixPath
+
+import pytest
+
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.hosting.local.setup_notes import setup_notes
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
+from codeconvoy.workers.coding.programs.program import AgentProgram
+from codeconvoy.workers.coding.programs.user_setup import UserSetup
+from codeconvoy.workers.presets.presets import presets
+from tests.support.samples.git_repos import repository
+from tests.support.worlds.preparing import plant
+
+SETTINGS = ".claude/settings.json"
+PLUGIN = ".claude/plugins/cache/market/safety/1.0/hooks/hooks.json"
+PROFILE = '[permissions.work.filesystem.":workspace_roots"]\n"." = "write"\n"**/*.env" = "deny"'
+
+
+def hook(event="PreToolUse", command="guard --token secret", **fields):
+    return json.dumps({"hooks": {event: [{"hooks": [{"type": "command", "command": command, **fields}]}]}})
+
+
+def role_of(preset):
+    return Role("r", RoleKind.EDIT, "", CODING_AGENT, options={"preset": preset})
+
+
+def read(home, preset, own, committed=(), **variables):
+    clone = repository(
+        home / "shop", {"a": b"", **{path: text.encode() for path, text in dict(committed).items()}}
+    )
+    plant(home, own)
+    program = AgentProgram(presets()[preset], "", (), role_of(preset))
+    return UserSetup({"HOME": str(home), **variables}, is_personal=True).read(program, str(clone))
+
+
+@pytest.mark.parametrize("deny", [[], ["WebFetch"]])
+def test_ask_rules_become_deny_rules(tmp_path, deny):
+    permissions = {"ask": [f"Read(/{tmp_path}/shop/keys/**)"], **({"deny": deny} if deny else {})}
+    copies = read(tmp_path, "claude-code", {SETTINGS: json.dumps({"permissions": permissions})})
+    copied = json.loads(copies.files[PurePosixPath("~", SETTINGS)].content)
+    assert copied == {"permissions": {"deny": [*deny, "Read(//checkout/keys/**)"]}}
+
+
+def test_a_rule_of_codex_that_asks_forbids_its_command(tmp_path):
+    rules = ".codex/rules/default.rules"
+    copies = read(tmp_path, "codex", {rules: 'prefix_rule(pattern=["rm"], decision="prompt")'})
+    assert (
+        copies.files[PurePosixPath("~", rules)].content
+        == b"prefix_rule(pattern=['rm'], decision='forbidden')\n"
+    )
+    assert copies.omissions == []
+
+
+@pytest.mark.parametrize(
+    ("preset", "own", "committed", "named"),
+    [
+        ("claude-code", {SETTINGS: hook()}, {}, f"PreToolUse hook in ~/{SETTINGS}"),
+        ("claude-code", {"shop/.claude/settings.local.json": hook("UserPromptSubmit")}, {}, "local.json"),
+        ("claude-code", {}, {SETTINGS: hook(command="~/bin/guard")}, f"~/shop/{SETTINGS}"),
+        (
+            "claude-code",
+            {SETTINGS: '{"enabledPlugins": {"safety@market": true}}', PLUGIN: hook()},
+            {},
+            "safety",
+        ),
+        ("claude-code", {SETTINGS: '{"sandbox": {"filesystem": {"denyRead": ["./keys"]}}}'}, {}, "reading"),
+        ("codex", {".codex/hooks.json": hook()}, {}, "~/.codex/hooks.json"),
+        ("codex", {}, {".codex/hooks.json": hook()}, "~/shop/.codex/hooks.json"),
+        ("codex", {".codex/config.toml": PROFILE}, {}, "against reading in ~/.codex/config.toml"),
+    ],
+)
+def test_no_agent_starts_without_a_guard_until_the_user_has_decided(tmp_path, preset, own, committed, named):
+    with pytest.raises(BadInput, match=f"{named}.*CONVOY_SKIP_GUARDS=true") as refused:
+        read(tmp_path / "first", preset, own, committed)
+    assert "secret" not in str(refused.value)
+    assert read(tmp_path / "second", preset, own, committed, CONVOY_SKIP_GUARDS="true")
+
+
+@pytest.mark.parametrize(
+    ("own", "committed"),
+    [
+        ({SETTINGS: hook("Notification")}, {}),
+        ({SETTINGS: hook(**{"async": True})}, {}),
+        ({SETTINGS: '{"enabledPlugins": {"safety@market": false}}', PLUGIN: hook()}, {}),
+        ({}, {SETTINGS: hook(command='"$CLAUDE_PROJECT_DIR"/home/guard')}),
+        ({}, {SETTINGS: "{"}),
+    ],
+)
+def test_a_hook_that_runs_or_that_guards_nothing_needs_no_decision(tmp_path, own, committed):
+    assert read(tmp_path, "claude-code", own, committed)
+
+
+def test_the_job_is_refused_before_it_is_submitted(tmp_path, monkeypatch):
+    monkeypatch.setenv("CLAUDE_CONFIG_DIR", str(tmp_path / ".claude"))
+    plant(tmp_path, {SETTINGS: hook()})
+    spec = JobSpec(repository=str(repository(tmp_path / "shop", {"a": b""})))
+    with pytest.raises(BadInput, match="PreToolUse"):
+        list(setup_notes(Settings(own_machine=True), spec, [role_of("claude-code")]))

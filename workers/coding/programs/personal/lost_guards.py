@@ -1,0 +1,53 @@
+"""Refuses an agent that would lack a guard which the same program has in its user's terminal."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.workers.coding.programs.agent_settings import is_on, read_settings
+from codeconvoy.workers.coding.programs.guards import denied_reads, guarding_hooks, needs_home
+from codeconvoy.workers.coding.programs.personal.copies import PersonalCopies
+from codeconvoy.workers.presets.presets import Preset
+
+SKIP_GUARDS = "CONVOY_SKIP_GUARDS"
+_NAMES_SHOWN = 3
+
+
+def require_guards(preset: Preset, copies: PersonalCopies, environment: Mapping[str, str]) -> None:
+    """Raise `BadInput` if a guard stays behind, unless the user has decided to work without."""
+    personal = preset.personal
+    if personal is None or is_on(environment.get(SKIP_GUARDS, "")):
+        return
+    lost: list[str] = []
+    for file, settings in _read_files(copies):
+        is_loaded = personal.runs_committed_hooks and copies.is_committed(file)
+        for event, hook in guarding_hooks(settings):
+            if needs_home(hook) or not is_loaded:
+                lost.append(f"the {event} hook in {copies.with_tilde(file)}")
+        if denied_reads(settings):
+            lost.append(f"the rules against reading in {copies.with_tilde(file)}")
+    if lost:
+        names = first_names(list(dict.fromkeys(lost)), _NAMES_SHOWN)
+        remedy = f"{personal.guards_remedy}, or work without: `export {SKIP_GUARDS}=true`"
+        raise BadInput(preset.title, f"its agents would work without {names}", remedy)
+
+
+def _read_files(copies: PersonalCopies) -> Iterator[tuple[Path, Mapping[str, Any]]]:
+    """Yield the settings of the user, of the project, and of the plugins that these enable."""
+    plugins: list[str] = []
+    for file in copies.settings_files:
+        with suppress(BadInput):  # the program itself applies nothing of such a file
+            settings = read_settings(file, dict[str, Any])
+            plugins += (
+                name for name, is_enabled in (settings.get("enabledPlugins") or {}).items() if is_enabled
+            )
+            yield file, settings
+    for plugin in plugins:
+        name, _, marketplace = plugin.partition("@")
+        for pattern in ("hooks/hooks.json", ".claude-plugin/plugin.json"):
+            for file in sorted(copies.directory.glob(f"plugins/cache/{marketplace}/{name}/*/{pattern}")):
+                with suppress(BadInput):
+                    yield file, read_settings(file, dict[str, Any])

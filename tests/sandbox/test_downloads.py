@@ -7,7 +7,9 @@ import shutil
 import socket
 import sys
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 import trustme
@@ -15,7 +17,7 @@ import trustme
 from codeconvoy.workers.ecosystems.catalog import detect_kinds
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin
 from codeconvoy.workers.sandbox import addresses, web_proxy
-from codeconvoy.workers.sandbox.downloads import DownloadRules
+from codeconvoy.workers.sandbox.downloads import DownloadRules, has_project_file
 from codeconvoy.workers.sandbox.toolchains.web_access import WebAccess
 from codeconvoy.workers.snapshots.update import with_edits
 from tests.support.servers.registry import GO_MODULE, LOGIN, PASSWORD, serve_registry
@@ -274,8 +276,31 @@ def test_npm_shows_why_it_was_refused(tmp_path, authority, name):
     ],
 )
 def test_public_registries_need_no_setting(method, url, target, is_allowed):
-    rules = DownloadRules(WebAccess(), is_enabled=True)
+    rules = DownloadRules(WebAccess(), AsyncMock(return_value=True), is_enabled=True)
+    asyncio.run(rules.look_for_language(WebOrigin.of(url)))
     assert (not rules.judge_request(method, WebOrigin.of(url), target)) is is_allowed
+
+
+@pytest.mark.parametrize(
+    ("file", "expected"),
+    [
+        ("web/package.json", ["registry.npmjs.org"]),
+        ("tools/report.py", ["pypi.org"]),
+        ("go.mod", ["proxy.golang.org"]),
+        ("composer.json", ["api.github.com"]),
+        (".venv/lib/dep.py", []),
+    ],
+)
+def test_only_the_registries_of_the_projects_languages_are_open(tmp_path, file, expected):
+    plant(tmp_path, {file: ""})
+    rules = DownloadRules(
+        WebAccess(), partial(asyncio.to_thread, has_project_file, tmp_path), is_enabled=True
+    )
+    hosts = ("registry.npmjs.org", "pypi.org", "proxy.golang.org", "api.github.com")
+    origins = [WebOrigin.of(f"https://{host}") for host in hosts]
+    for origin in origins:
+        asyncio.run(rules.look_for_language(origin))
+    assert [origin.host for origin in origins if not rules.judge_server(origin)] == expected
 
 
 def test_an_agent_with_a_subscription_reaches_its_vendor_unread_and_no_other_server(tmp_path, authority):

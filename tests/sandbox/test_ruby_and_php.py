@@ -1,6 +1,8 @@
 """Bundler and Composer install from the user's mirrors, whose logins stay with the worker."""
 
+import asyncio
 import json
+from unittest.mock import AsyncMock
 
 import pytest
 import trustme
@@ -110,5 +112,6 @@ def test_malformed_settings_are_reported_without_their_text(tmp_path, name):
     ],
 )
 def test_of_github_the_rules_allow_only_packagists_archives(method, target, is_enabled, is_refused):
-    rules = DownloadRules(WebAccess(), is_enabled=is_enabled)
+    rules = DownloadRules(WebAccess(), AsyncMock(return_value=True), is_enabled=is_enabled)
+    asyncio.run(rules.look_for_language(WebOrigin.of("https://api.github.com")))
     assert bool(rules.judge_request(method, WebOrigin.of("https://api.github.com"), target)) == is_refused

@@ -31,6 +31,7 @@ from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox, sandb
 from codeconvoy.workers.checks.runs.reported_tests import run_tests
 from codeconvoy.workers.checks.runs.running import RunningCommands
 from codeconvoy.workers.checks.runs.toolchain_builds import TOOLCHAIN_BUILDS
+from codeconvoy.workers.checks.runs.trust import USERS_COMMAND, Trust
 from codeconvoy.workers.failure_owner import FailureVerdict, judge_download
 from codeconvoy.workers.prepared.build_caches import WarmStart
 from codeconvoy.workers.prepared.fresh_clone import FreshClone
@@ -98,8 +99,9 @@ class SnapshotCommands:
     report_delay: Callable[[str], Awaitable[None]] | None = None
     """Reports why a command starts late, if nobody sees `running`."""
     reuses_downloads: bool = True
-    is_prepare_new: bool = False
-    """An agent has just written `prepare`, so only a failing server is a sign of an outage."""
+    trust: Trust = USERS_COMMAND
+    warn: Callable[[str], None] = lambda warning: None
+    """Receives the requests that `prepare` was refused. They are in the log, too."""
 
     def with_setup(self, **changes: Any) -> Self:
         return replace(self, setup=replace(self.setup, **changes))
@@ -119,7 +121,7 @@ class SnapshotCommands:
             is_in_doubt = failed.may_be_outage and not failed.remedy
             if not (outages and is_in_doubt):
                 raise
-            if self.is_prepare_new:
+            if self.trust.is_command_new:  # then only a failing server is a sign of an outage
                 sign = outages.find_down_server(failed.command, failed.contacts, began)
                 may_repeat = False
             else:
@@ -168,7 +170,7 @@ class SnapshotCommands:
         limit = asyncio.timeout(self.prepare_seconds)
         try:
             async with self.running.showing("prepare"), limit:
-                return await self.preparations.get(
+                prepared = await self.preparations.get(
                     setup.prepare,
                     tree,
                     directory=setup.directory,
@@ -176,11 +178,21 @@ class SnapshotCommands:
                     inputs=setup.prepare_inputs,
                     fresh=self.is_fresh,
                     reuses_downloads=self.reuses_downloads,
+                    trust=self.trust,
                 )
+        except PrepareFailed as failed:
+            self._report_refusals(failed.refusals)
+            raise
         except TimeoutError:
             if self.prepare_seconds is not None and limit.expired():
                 raise PrepareCutShort(self.prepare_seconds) from None
             raise
+        self._report_refusals(prepared.manifest.refusals)
+        return prepared
+
+    def _report_refusals(self, refusals: Sequence[str]) -> None:
+        for refusal in refusals:
+            self.warn(f"in prepare, {refusal}")
 
     async def estimate_prepare(self, tree: SnapshotTree) -> float:
         """Return the seconds that `prepare` took in its latest run; 0 if it need not run on this tree."""
@@ -240,7 +252,9 @@ class SnapshotCommands:
 
     def for_self_test(self) -> "SnapshotCommands":
         """Return the same commands without their job, which may have ended."""
-        return SnapshotCommands(self.preparations, self.setup, CommandLog(), is_fresh=self.is_fresh)
+        return SnapshotCommands(
+            self.preparations, self.setup, CommandLog(), is_fresh=self.is_fresh, trust=self.trust
+        )
 
     def passes_of(self, command: str, name: str, tree: SnapshotTree) -> CommandPasses:
         """Return the remembered passes of a check's command. This blocks."""

@@ -127,6 +127,17 @@ class ToolchainBuild:
     """The folder of the home in which a command builds the parts if it does not get them."""
 
 
+@dataclass(frozen=True, slots=True)
+class Registry:
+    """The public servers of a language's packages. Only projects in that language may reach them."""
+
+    files: str
+    """A regular expression for the names of the language's manifests and sources."""
+    hosts: tuple[str, ...]
+    archives: Mapping[str, str] = field(default_factory=dict)
+    """For each other host on which it keeps packages, a pattern for their paths."""
+
+
 class VersionManager(NamedTuple):
     """A program that keeps toolchains outside of the PATH."""
 
@@ -178,10 +189,8 @@ class Ecosystem:
     toolchain_builds: tuple[ToolchainBuild, ...] = ()
 
     # Registries and mirrors
-    registries: tuple[str, ...] = ()
-    """The hosts from which the package managers download by default."""
-    archives: Mapping[str, str] = field(default_factory=dict)
-    """For each other host on which a registry keeps its packages, a pattern for their paths."""
+    registries: tuple[Registry, ...] = ()
+    """The servers from which the package managers download by default."""
     queries: tuple[str, ...] = ()
     """Ends of the paths at which a POST to a registry only reads."""
     settings_readers: Mapping[str, Callable[[ToolSettings], None]] = field(default_factory=dict)

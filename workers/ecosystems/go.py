@@ -2,6 +2,7 @@
 
 import posixpath
 import re
+from dataclasses import replace
 
 from codeconvoy.workers.ecosystems.ecosystem import (
     RULES,
@@ -9,6 +10,7 @@ from codeconvoy.workers.ecosystems.ecosystem import (
     Ecosystem,
     Evasions,
     Purpose,
+    Registry,
     SettingsFile,
     ToolchainBuild,
 )
@@ -21,6 +23,7 @@ from codeconvoy.workers.ecosystems.project import (
 )
 from codeconvoy.workers.ecosystems.tool_settings import ASSIGNMENT, ToolSettings, read_existing
 
+_FILES = r"go\.(?:mod|work)|.*\.go"
 _GO_SOURCES = ("GOPROXY", "GOSUMDB")
 _GO_OPTIONS = (
     *("GOFLAGS", "GOTOOLCHAIN", "GOEXPERIMENT", "GOPRIVATE", "GONOPROXY", "GONOSUMDB", "GOINSECURE"),
@@ -86,7 +89,10 @@ def _read_go(settings: ToolSettings) -> None:
     path = settings.locate("GOENV", settings.locate("XDG_CONFIG_HOME", ".config") / "go/env")
     values = dict(ASSIGNMENT.findall("".join(read_existing(path))))
     values |= {name: value for name, value in settings.environment.items() if value}
+    first = len(settings.mirrors)
     settings.variables |= settings.select(values, _GO_SOURCES, _GO_OPTIONS)
+    # A proxy of Go passes a module's name on to whichever host that name begins with.
+    settings.mirrors[first:] = [replace(mirror, files=_FILES) for mirror in settings.mirrors[first:]]
 
 
 GO = Ecosystem(
@@ -108,7 +114,7 @@ GO = Ecosystem(
         BuildTool("Go", iter, survives_kill=True, home_folder=_CACHE, expiry_file=f"{_CACHE}/testexpire.txt"),
     ),
     toolchain_builds=(_STANDARD_LIBRARY,),
-    registries=("proxy.golang.org", "sum.golang.org"),
+    registries=(Registry(_FILES, ("proxy.golang.org", "sum.golang.org")),),
     container_variables=("GO(?:(?:NO)?(?:PROXY|SUMDB)|PRIVATE|INSECURE|FLAGS)",),
     settings_readers={"go/env": _read_go},
     user_settings=(".config/go/env",),

@@ -8,7 +8,7 @@ from pathlib import Path
 from urllib.parse import quote
 from xml.etree.ElementTree import Element, SubElement, fromstring, tostring
 
-from codeconvoy.workers.ecosystems.ecosystem import Ecosystem, Purpose, SettingsFile
+from codeconvoy.workers.ecosystems.ecosystem import Ecosystem, Purpose, Registry, SettingsFile
 from codeconvoy.workers.ecosystems.mirrors import basic_login
 from codeconvoy.workers.ecosystems.project import (
     ProjectFiles,
@@ -192,7 +192,12 @@ JVM = Ecosystem(
         *(".ivy2/cache", ".cache/coursier"),
     ),
     built_markers={".m2/repository": "maven-metadata-local.xml"},
-    registries=("repo.maven.apache.org", "repo1.maven.org", "plugins.gradle.org", "services.gradle.org"),
+    registries=(
+        Registry(
+            r"pom\.xml|deps\.edn|.*\.(?:java|kts?|gradle|groovy|scala|sbt|clj)",
+            ("repo.maven.apache.org", "repo1.maven.org", "plugins.gradle.org", "services.gradle.org"),
+        ),
+    ),
     container_variables=("MVNW_REPOURL",),
     settings_readers={".m2/settings.xml": _read_maven},
     user_settings=(".m2/settings.xml",),

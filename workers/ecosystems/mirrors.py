@@ -60,6 +60,8 @@ class Mirror:
     """The path prefix of the mirror's index and packages. It ends with a slash."""
     authorization: str = field(default="", repr=False)
     """The value of the Authorization header. It never enters a sandbox."""
+    files: str = ""
+    """Set if only projects in one language may reach the mirror: see `Registry.files`."""
 
     @classmethod
     def of(cls, url: str, authorization: str = "") -> Self:

@@ -7,6 +7,7 @@ from codeconvoy.workers.ecosystems.ecosystem import (
     Ecosystem,
     Evasions,
     Purpose,
+    Registry,
     SettingsFile,
 )
 from codeconvoy.workers.ecosystems.node_projects import detect_node, find_watchers, script_of
@@ -62,7 +63,12 @@ NODE = Ecosystem(
         *(".bun/install/cache", ".cache/node/corepack", ".cache/node-gyp"),
         *(".cache/ms-playwright", ".cache/puppeteer", ".cache/Cypress"),
     ),
-    registries=("registry.npmjs.org", "registry.yarnpkg.com", "repo.yarnpkg.com"),
+    registries=(
+        Registry(
+            r"package\.json|deno\.jsonc?|.*\.[cm]?[jt]sx?",
+            ("registry.npmjs.org", "registry.yarnpkg.com", "repo.yarnpkg.com"),
+        ),
+    ),
     queries=("/-/npm/v1/security/advisories/bulk", "/-/npm/v1/security/audits/quick"),
     settings_readers={".npmrc": read_npm, "pnpm/config.yaml": read_pnpm},
     user_settings=(".npmrc", "/etc/npmrc", PNPM_LOGINS, PNPM_SETTINGS),

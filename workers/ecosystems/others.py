@@ -1,6 +1,6 @@
 """Further tools for which `convoy init` detects no commands, such as those of .NET, and general ones."""
 
-from codeconvoy.workers.ecosystems.ecosystem import RULES, Ecosystem, Purpose, SettingsFile
+from codeconvoy.workers.ecosystems.ecosystem import RULES, Ecosystem, Purpose, Registry, SettingsFile
 
 OTHERS = Ecosystem(
     programs=("dotnet",),
@@ -15,9 +15,21 @@ OTHERS = Ecosystem(
         r"build\.(?:sbt|zig)|project\.clj|deps\.edn|dune-project|MODULE\.bazel|meson\.build|configure\.ac",
     ),
     downloads=(".nuget/packages",),
-    registries=("api.nuget.org",),
+    registries=(
+        Registry(r".*\.(?:[cf]s|(?:[cf]s|vb)proj)", ("api.nuget.org",)),
+        Registry(r"mix\.exs|rebar\.config", ("repo.hex.pm", "builds.hex.pm")),
+        Registry(r"pubspec\.yaml", ("pub.dev",)),
+        Registry(r"deno\.jsonc?", ("jsr.io",)),
+        Registry(r"deps\.edn|.*\.clj", ("repo.clojars.org",)),
+    ),
     queries=("/git-upload-pack",),  # the fetch of an index that is in git
-    certificate_variables=("SSL_CERT_FILE", "CURL_CA_BUNDLE", "GIT_SSL_CAINFO"),
+    certificate_variables=(
+        "SSL_CERT_FILE",
+        "CURL_CA_BUNDLE",
+        "GIT_SSL_CAINFO",
+        "HEX_CACERTS_PATH",
+        "DENO_CERT",
+    ),
     installations={
         "Cellar": ("Cellar", "opt", "share"),  # Homebrew
         "shims": ("shims", "version", "versions", "plugins", "*env.d"),  # pyenv, rbenv, phpenv, nodenv

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
-from codeconvoy.workers.ecosystems.ecosystem import OPTIONS, Ecosystem
+from codeconvoy.workers.ecosystems.ecosystem import OPTIONS, Ecosystem, Registry
 from codeconvoy.workers.ecosystems.mirrors import basic_login
 from codeconvoy.workers.ecosystems.tool_settings import ToolSettings, read_existing
 
@@ -75,8 +75,13 @@ PHP = Ecosystem(
     run_caches=(".phpunit.result.cache", ".phpunit.cache/"),
     build_output={_MANIFEST: ("vendor/",)},
     downloads=(".cache/composer",),
-    registries=("repo.packagist.org", "packagist.org"),
-    archives={"api.github.com": r"/repos/[\w-]+/\w[\w.-]*/zipball/[0-9a-f]{40}"},
+    registries=(
+        Registry(
+            r"composer\.json|.*\.php",
+            ("repo.packagist.org", "packagist.org"),
+            {"api.github.com": r"/repos/[\w-]+/\w[\w.-]*/zipball/[0-9a-f]{40}"},
+        ),
+    ),
     queries=("/api/security-advisories/",),
     settings_readers={"composer/{config,auth}.json": _read_composer},
     user_settings=(

@@ -14,6 +14,7 @@ from codeconvoy.workers.ecosystems.ecosystem import (
     Ecosystem,
     Evasions,
     Purpose,
+    Registry,
     SettingsFile,
     VersionManager,
 )
@@ -231,7 +232,12 @@ PYTHON = Ecosystem(
         *(".cache/pdm/http", ".cache/pipenv/http*"),
     ),
     build_tools=(BuildTool("mypy", lambda paths: (path for path in paths if "/.mypy_cache/" in f"/{path}")),),
-    registries=("pypi.org", "files.pythonhosted.org"),
+    registries=(
+        Registry(
+            r"pyproject\.toml|requirements.*\.txt|Pipfile|tox\.ini|environment\.ya?ml|.*\.(?:py|ipynb)",
+            ("pypi.org", "files.pythonhosted.org"),
+        ),
+    ),
     settings_readers={"pip.conf": _read_pip, "uv.toml": _read_uv},
     user_settings=(
         ".pip/pip.conf",

@@ -20,10 +20,12 @@ from codeconvoy.workers.checks.runs.outcome import Prerequisite
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.checks.runs.running import Report, RunningCommands
+from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.gate.evidence import CheckRun
 from codeconvoy.workers.gate.stack import Stack
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
@@ -82,6 +84,8 @@ class SandboxChecker(Checker):
     preparations: Preparations
     outputs: CommandOutputs | None = None
     """Stores a run's whole output with the round for which it counts: see `task_for`."""
+    jobs: Jobs | None = None
+    """Shows whether a job has `--internet`."""
 
     @override
     async def run(self, request: CheckRequest) -> CheckRun:
@@ -101,6 +105,7 @@ class SandboxChecker(Checker):
         below = await self.snapshots.read(head.name, head.changes)
         tree = await asyncio.to_thread(with_prefix, below, request.stack, request.prefix, request.unedited)
         job_id = request.stack.items[request.prefix - 1].entry.job_id if request.prefix else request.job_id
+        job = await self.jobs.job(job_id) if self.jobs and job_id else None
         commands = SnapshotCommands(
             self.preparations,
             setup,
@@ -110,6 +115,7 @@ class SandboxChecker(Checker):
             running=RunningCommands(request.report),
             max_core_wait=request.max_core_wait,
             prepare_seconds=request.prepare_seconds,
+            trust=Trust(has_internet=bool(job and job.spec and job.spec.internet)),
         )
         if request.arguments:
             command = setup.recheck or shell_line(setup.check)

@@ -84,6 +84,14 @@ class Manifest(msgspec.Struct, frozen=True):
     """Set for a run from scratch. Installed files name its path, so other runs get only its downloads."""
     made_ns: int = 0
     """For the compiled parts of a toolchain, when they were built, in nanoseconds since the epoch."""
+    servers: tuple[str, ...] = ()
+    """The addresses that the command has used while it had the web, in this run or an earlier one."""
+    refusals: tuple[str, ...] = ()
+    """The refused requests in spite of which the command has passed, each with its remedy."""
+
+    @property
+    def is_of_commit(self) -> bool:
+        return not (self.workspace or self.edits)
 
 
 @dataclass(frozen=True, slots=True, weakref_slot=True)

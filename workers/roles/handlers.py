@@ -181,9 +181,9 @@ class Handlers:
             outputs=outputs,
             held=HeldProposals(self.files, self.records),
         )
-        checks = RecordedChecks(SandboxChecker(snapshots, preparations, outputs), self.writer, redact)
-        quotas = QuotaRule(finders, snapshots, redact, outputs)
         jobs = self._fleet.jobs()
+        checks = RecordedChecks(SandboxChecker(snapshots, preparations, outputs, jobs), self.writer, redact)
+        quotas = QuotaRule(finders, snapshots, redact, outputs)
         are_checking = RedisActivities(self._fleet.redis, self._fleet.redis_prefix).are_checking
         gate = Gate(
             self.files, self.records, checks, settings.gate_checks, snapshots, quotas, jobs, are_checking

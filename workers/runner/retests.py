@@ -17,6 +17,7 @@ from codeconvoy.schemas.tasks import RetestWork, Task
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.runs.cores import WAIT_SHARE
 from codeconvoy.workers.checks.runs.preparation import Preparations
+from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.git.file_reader import FileReader
@@ -92,7 +93,8 @@ class Retests:
         if not allows_merge(ended):
             return ended
         for check in await asyncio.to_thread(_list_written_checks, work, merged):
-            run = partial(run_check, self._make_commands(task, check), merged)
+            trust = Trust(has_internet=task.internet, is_command_new=True)
+            run = partial(run_check, self._make_commands(task, trust, check), merged)
             checked = await run_last_check(run, 0, ends - clock(), None)
             if not checked.passed:
                 outcome = RetestOutcome.FAILED if checked.executed else RetestOutcome.NOT_RUN
@@ -101,17 +103,21 @@ class Retests:
                 return replace(retest, outcome=outcome, cause=cause)
         return ended
 
-    def _make_commands(self, task: Task, own: DirectoryCheck, *others: DirectoryCheck) -> SnapshotCommands:
+    def _make_commands(
+        self, task: Task, trust: Trust, own: DirectoryCheck, *others: DirectoryCheck
+    ) -> SnapshotCommands:
         return SnapshotCommands(
             self.preparations,
             CheckSetup(check=own.check, other_checks=others, **own.setup),
             CommandLog(),
             max_core_wait=task.deadline_seconds / WAIT_SHARE,
             is_fresh=task.fresh_check,
+            trust=trust,
         )
 
     async def _compare(self, task: Task, work: RetestWork, merged: SnapshotTree, seconds: float) -> Checked:
-        commands = self._make_commands(task, *work.checks)
+        trust = Trust(has_internet=task.internet, users_commit=work.retest.base)
+        commands = self._make_commands(task, trust, *work.checks)
 
         async def read_control() -> Control:
             alone = await asyncio.to_thread(lambda: read_base(merged.repositories.at(work.retest.base)))

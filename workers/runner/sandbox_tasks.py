@@ -34,6 +34,7 @@ from codeconvoy.workers.checks.runs.cores import WAIT_SHARE
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Prerequisite
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.runs.preparation import Preparations
+from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import passes_again, run_check
 from codeconvoy.workers.git.file_reader import FileReader
@@ -238,7 +239,13 @@ class SandboxTasks:
         wait = task.deadline_seconds / WAIT_SHARE
         report = partial(self._outputs.report_delay, task) if self._outputs else None
         return SnapshotCommands(
-            self._preparations, setup, log, job_id=task.job_id, max_core_wait=wait, report_delay=report
+            self._preparations,
+            setup,
+            log,
+            job_id=task.job_id,
+            max_core_wait=wait,
+            report_delay=report,
+            trust=Trust(has_internet=task.internet),
         )
 
     def _check_commands(self, task: Task, work: CheckWork, log: CommandLog) -> SnapshotCommands:

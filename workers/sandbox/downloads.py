@@ -1,22 +1,38 @@
-"""Decides which requests an agent without internet access may send: downloads from package registries."""
+"""Decides which requests an agent without internet access may send, and so may the install of its edits.
+
+Both may only download: from the user's mirrors, from the registries of the project's languages, and from the
+servers that the install of the user's own commit has used.
+"""
 
 import contextlib
+import os
 import re
 from collections import deque
+from collections.abc import Awaitable, Callable, Collection
+from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import unquote, urljoin, urlsplit
 
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin
-from codeconvoy.workers.sandbox.toolchains.web_access import WebAccess
+from codeconvoy.workers.sandbox.toolchains.web_access import REGISTRIES, WebAccess
 
 _MAX_REDIRECTS = 1_000
 """The number of recent redirects that are remembered. A client follows each at once."""
 _QUERIES = gather(lambda ecosystem: ecosystem.queries)
 _ARCHIVES = {
     WebOrigin.of(f"https://{host}"): re.compile(paths)
-    for host, paths in gather(lambda ecosystem: ecosystem.archives.items())
+    for registry in REGISTRIES
+    for host, paths in registry.archives.items()
 }
+_LANGUAGE_FILES = {
+    WebOrigin.of(f"https://{host}").address: registry.files
+    for registry in REGISTRIES
+    for host in (*registry.hosts, *registry.archives)
+}
+_NOT_OF_PROJECT = re.compile(r"\.git|\.?venv|node_modules|site-packages|vendor|target")
+"""Matches the folders of installed packages, which often bring files in other languages along."""
+_ALLOW = "Add it to CONVOY_SANDBOX_MIRRORS, or allow the web with --internet"
 
 
 class FailedRequest(NamedTuple):
@@ -33,31 +49,72 @@ class FailedRequest(NamedTuple):
 class DownloadRules:
     """The rules for one sandbox. They need no look-up, so a refused name never reaches a name server."""
 
-    def __init__(self, web: WebAccess, *, is_enabled: bool) -> None:
+    def __init__(
+        self,
+        web: WebAccess,
+        has_file: Callable[[str], Awaitable[bool]],
+        servers: Collection[str] = (),
+        *,
+        is_enabled: bool,
+    ) -> None:
+        """Make the rules.
+
+        Args:
+            web: the user's mirrors.
+            has_file: finds out whether the project now has a file whose name matches a regular expression.
+            servers: the addresses of further servers that are open for downloads.
+            is_enabled: false if only `servers` are open.
+        """
         self._web = web
+        self._has_file = has_file
+        self._servers = servers
+        self._languages: set[str] = set()
+        """The patterns for which a file was found."""
         self._is_enabled = is_enabled
         self._redirects: deque[tuple[WebOrigin, str]] = deque(maxlen=_MAX_REDIRECTS)
 
+    async def look_for_language(self, origin: WebOrigin) -> None:
+        """Open a registry if the project has its language by now. An agent may just have added that."""
+        if (files := self._missing_language(origin)) and await self._has_file(files):
+            self._languages.add(files)
+
+    def _missing_language(self, origin: WebOrigin) -> str:
+        """Return the pattern of the files that would open a server; empty if it needs none."""
+        own = [mirror.files for mirror in self._web.mirrors if mirror.origin.address == origin.address]
+        files = min(own) if own else _LANGUAGE_FILES.get(origin.address, "")
+        if files in self._languages or origin.address in self._servers:
+            return ""
+        return files
+
     def judge_server(self, origin: WebOrigin) -> FailedRequest | None:
         """Return why no request may go to a server; None if some may."""
+        if any(origin == target for target, _ in self._redirects):
+            return None
+        return self._judge_source(origin)
+
+    def _judge_source(self, origin: WebOrigin) -> FailedRequest | None:
+        """Return why a server is not open by itself, without a redirect."""
+        if origin.address in self._servers:
+            return None
         if not self._web.is_mirror(origin) and origin not in _ARCHIVES:
-            if any(origin == target for target, _ in self._redirects):
-                return None
             return _no_registry(origin)
         if not self._is_enabled:
             return FailedRequest(
                 f"'{origin}' was refused, since downloads are off", "Set CONVOY_AGENT_DOWNLOADS=true"
             )
+        if self._missing_language(origin):
+            return FailedRequest(f"'{origin}' was refused: the project has no file in its language", _ALLOW)
         return None
 
     def judge_request(self, method: str, origin: WebOrigin, target: str) -> FailedRequest | None:
         """Return why a request is refused; None if it is not."""
         path = target.partition("?")[0]
-        if reason := self.judge_server(origin):
-            return reason
-        is_archive = origin in _ARCHIVES and _ARCHIVES[origin].fullmatch(target)
-        if not (self._web.is_mirror(origin) or is_archive or (origin, unquote(path)) in self._redirects):
-            return _no_registry(origin)
+        if (origin, unquote(path)) not in self._redirects:
+            if reason := self._judge_source(origin):
+                return reason
+            is_wholly_open = self._web.is_mirror(origin) or origin.address in self._servers
+            if not (is_wholly_open or _ARCHIVES[origin].fullmatch(target)):
+                return _no_registry(origin)
         if method in ("GET", "HEAD") or (method == "POST" and _is_query(target)):
             return None
         return FailedRequest(
@@ -71,11 +128,19 @@ class DownloadRules:
             self._redirects.append((WebOrigin.of(url), unquote(urlsplit(url).path or "/")))
 
 
+def has_project_file(checkout: Path, names: str) -> bool:
+    """Return whether a checkout has a file whose name matches. No symlink is followed. This blocks."""
+    for _, folders, files, _ in os.fwalk(checkout):
+        if any(re.fullmatch(names, name) for name in files):
+            return True
+        folders[:] = [name for name in folders if not _NOT_OF_PROJECT.fullmatch(name)]
+    return False
+
+
 def _is_query(target: str) -> bool:
     # A server may cut a path at any of these characters.
     return target.endswith(_QUERIES) and not any(character in target for character in "?#;%")
 
 
 def _no_registry(origin: WebOrigin) -> FailedRequest:
-    remedy = "Add it to CONVOY_SANDBOX_MIRRORS, or allow the web with --internet"
-    return FailedRequest(f"'{origin}' was refused: it is not a known package registry", remedy)
+    return FailedRequest(f"'{origin}' was refused: it is not a known package registry", _ALLOW)

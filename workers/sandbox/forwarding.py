@@ -15,7 +15,7 @@ from pathlib import Path
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin
 from codeconvoy.workers.sandbox.certificates import JAVA_PASSWORD, Certificates, certificates_for
-from codeconvoy.workers.sandbox.downloads import DownloadRules, FailedRequest
+from codeconvoy.workers.sandbox.downloads import DownloadRules, FailedRequest, has_project_file
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 from codeconvoy.workers.sandbox.streams import Streams, join
 from codeconvoy.workers.sandbox.toolchains.toolchains import CERTIFICATE_VARIABLES
@@ -81,21 +81,25 @@ class Forwarding:
         """
         return await self._start_proxy(refused, None)
 
-    async def to_registries(self) -> dict[str, str]:
-        """Let programs download from package registries and the user's mirrors, if the policy allows that.
+    async def to_registries(self, servers: Collection[str] = ()) -> dict[str, str]:
+        """Let an agent download as with `to_downloads`, unless the policy forbids that altogether."""
+        if not self._sandbox.is_isolated:  # programs have the worker's network
+            return {}
+        if self._sandbox.policy.agent_downloads:
+            return await self.to_downloads(servers)
+        return await self.to_downloads(()) | _FROM_CACHES
+
+    async def to_downloads(self, servers: Collection[str]) -> dict[str, str]:
+        """Let programs download from these addresses, and from registries and mirrors unless that is off.
 
         Returns:
             The variables by which programs find the way.
         """
-        policy = self._sandbox.policy
-        if not self._sandbox.is_isolated:  # programs have the worker's network
-            return {}
-        rules = DownloadRules(policy.toolchains.web, is_enabled=policy.agent_downloads)
-        variables = await self._start_proxy(policy.refused, rules)
-        variables |= _QUIET
-        if policy.agent_downloads:
-            return variables
-        return variables | _FROM_CACHES
+        sandbox = self._sandbox
+        policy = sandbox.policy
+        has_file = partial(sandbox.in_thread, has_project_file, sandbox.checkout)
+        rules = DownloadRules(policy.toolchains.web, has_file, servers, is_enabled=policy.agent_downloads)
+        return await self._start_proxy(policy.refused, rules) | _QUIET
 
     async def _start_proxy(self, refused: Collection[str], downloads: DownloadRules | None) -> dict[str, str]:
         web = self._sandbox.toolchains.web

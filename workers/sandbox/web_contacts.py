@@ -21,6 +21,15 @@ class WebContacts:
     probes: dict[str, Callable[[], Awaitable[int]]] = field(default_factory=dict)
     """For each server, a request for its root. It returns the status, or 0 if there is none."""
     failed_probes: set[str] = field(default_factory=set)
+    asked: set[str] = field(default_factory=set)
+    """All servers to which a connection was tried, whatever its result was."""
+    refused: set[str] = field(default_factory=set)
+    """The servers to which the rules for downloads have refused a request."""
+
+    def note_request(self, address: str, *, is_refused: bool = False) -> None:
+        servers = self.refused if is_refused else self.asked
+        if len(servers) < _MAX_SERVERS:
+            servers.add(address)
 
     def add_probe(self, address: str, probe: Callable[[], Awaitable[int]]) -> None:
         self.probes.pop(address, None)

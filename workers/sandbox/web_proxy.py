@@ -103,8 +103,11 @@ class WebProxy:
             if plain in self._vendors or (is_plain and self.reads_requests(plain)):
                 origin = plain
             # The refusal itself follows inside the connection: few clients show the answer to CONNECT.
-            if (rules := self._rules_for(origin)) is not None and (reason := rules.judge_server(origin)):
-                self._note_failure(reason)
+            if (rules := self._rules_for(origin)) is not None:
+                await rules.look_for_language(origin)
+                if reason := rules.judge_server(origin):
+                    self.contacts.note_request(origin.address, is_refused=True)
+                    self._note_failure(reason)
             server = None if self.reads_requests(origin) else await self._tunnel(origin)
             client[1].write(b"HTTP/1.1 200 Connected\r\n\r\n")
             if server is not None:
@@ -131,7 +134,9 @@ class WebProxy:
             raise ValueError(target)
         headers = [(name, value) for name, value in request.headers if name not in _REPLACED]
         if (rules := self._rules_for(origin)) is not None:
+            await rules.look_for_language(origin)
             if reason := rules.judge_request(request.method.decode(), origin, target):
+                self.contacts.note_request(origin.address, is_refused=True)
                 await _discard_body(client, dict(headers))
                 raise _RefusalError(HTTPStatus.FORBIDDEN, reason, as_json=_wants_json(dict(headers)))
             allowed = (*_DOWNLOAD_HEADERS, *_QUERY_HEADERS, b"transfer-encoding")
@@ -196,6 +201,7 @@ class WebProxy:
     async def _connect(self, origin: WebOrigin) -> Streams:
         """Connect to a server that the sandbox may reach, or to the worker's proxy if that leads there."""
         proxy = self._web.proxy_for(origin)
+        self.contacts.note_request(origin.address)
         address: str | None = origin.host
         if not (self._web.is_mirror(origin) or origin in self._vendors):
             with self._reaching(origin):

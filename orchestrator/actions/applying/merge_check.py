@@ -18,6 +18,7 @@ from codeconvoy.schemas.job_facts import RefusalCause
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.options.table import CHECK_SETTINGS
 from codeconvoy.schemas.results import Effect
+from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.git.picks import scratch_commit
 from codeconvoy.workers.operating_system import require_linux
 from codeconvoy.workers.project_settings.defaults import FILE_NAME
@@ -36,7 +37,7 @@ if TYPE_CHECKING:
     from codeconvoy.workers.checks.runs.outcome import CommandOutcome
     from codeconvoy.workers.result.verdict import ResultVerdict
 
-CheckCommit = Callable[[JobSpec, Path, str], "CommandOutcome"]
+CheckCommit = Callable[[JobSpec, Path, str, Trust], "CommandOutcome"]
 """Runs the check of a job on a commit of a repository. Raises `Unavailable` if it can't run."""
 
 _SKIP = "To merge it unchecked: convoy apply --no-check"
@@ -113,7 +114,7 @@ def read_settings(changes: JobChanges, target: MergeTarget) -> ResultSettings:
 
 
 def check_here(
-    settings: Settings, log: CommandLog, spec: JobSpec, root: Path, commit: str
+    settings: Settings, log: CommandLog, spec: JobSpec, root: Path, commit: str, trust: Trust
 ) -> "CommandOutcome":
     """Run a check in the sandbox of this machine."""
     require_linux("check")
@@ -123,7 +124,7 @@ def check_here(
     from codeconvoy.workers.result.verdict import cause_of
 
     own_log = CommandLog(log.write)
-    outcome = check_commit(settings, own_log, spec, root, commit)
+    outcome = check_commit(settings, own_log, spec, root, commit, trust)
     if outcome.failed_prerequisite not in (None, Prerequisite.PREPARE):  # the files may break only that one
         raise Unavailable("check", cause_of(outcome), outcome.remedy or "Try it in `convoy shell`")
     if outcome.has_passed:
@@ -132,8 +133,8 @@ def check_here(
     return replace(outcome, output_file=save_output(settings.cache, output))
 
 
-def _check_quietly(spec: JobSpec, root: Path, commit: str) -> "CommandOutcome":
-    return check_here(load_settings(), CommandLog(), spec, root, commit)
+def _check_quietly(spec: JobSpec, root: Path, commit: str, trust: Trust) -> "CommandOutcome":
+    return check_here(load_settings(), CommandLog(), spec, root, commit, trust)
 
 
 @dataclass(frozen=True, slots=True)
@@ -247,8 +248,10 @@ class ApplyCheck:
 
     def _run(self, check: MergeCheck, target: MergeTarget, commit: str) -> "CommandOutcome":
         spec = check.spec if commit == target.head else check.merged_spec
+        is_new = check.origin is CheckOrigin.MERGE
+        trust = Trust(has_internet=spec.internet, users_commit=target.head, is_command_new=is_new)
         try:
-            return self.run(spec, target.root, commit)
+            return self.run(spec, target.root, commit, trust)
         except Unavailable as error:
             remedy = f"Nothing was changed. {error.remedy.rstrip('.')}. {_SKIP}"
             raise Unavailable(error.service, _reason(check, error.reason), remedy) from error

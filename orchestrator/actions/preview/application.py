@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.views.results.result_commit import result_commit
 from codeconvoy.orchestrator.views.results.whole_result import read_whole_result_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.runs.trust import USERS_COMMAND, Trust
 from codeconvoy.workers.ecosystems.installed_programs import add_installed_to_path
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults, find_defaults
@@ -35,6 +36,7 @@ class Application:
     setup: CheckSetup
     notes: tuple[str, ...] = ()
     """Sentences about the parts of the result that the commit lacks."""
+    trust: Trust = USERS_COMMAND
 
     @property
     def script(self) -> str:
@@ -129,6 +131,7 @@ async def read_application(
             setup = replace(setup, prepare=prepare, prepare_inputs=())
         elif (wanted := start.read_defaults().prepare) and wanted != setup.prepare:
             own_notes += (_OTHER_PREPARE,)
-        return Application(base.repository, commit, command or start.require(), setup, own_notes)
+        trust = Trust(has_internet=spec.internet, users_commit=base.commit)
+        return Application(base.repository, commit, command or start.require(), setup, own_notes, trust)
 
     return await asyncio.to_thread(read)

@@ -3,6 +3,7 @@
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from dataclasses import replace
 
 from codeconvoy.orchestrator.actions.preview.application import Application, NothingReady
 from codeconvoy.orchestrator.actions.preview.gateway import Gateway
@@ -122,6 +123,7 @@ class AppPreview:
         if tree.missing:
             self.log.note(f"[the checkout lacks {describe_missing(tree)}]")
         commands = await asyncio.to_thread(local_commands, self._settings, setup, self.log)
+        commands = replace(commands, trust=application.trust)
         own_files = await asyncio.to_thread(read_own_files, self.own_files, tree.clone)
         files = (*commands.preparations.policy.toolchains.shared_files, *own_files)
         shared = list(place_files(files, tree.clone))

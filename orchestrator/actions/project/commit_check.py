@@ -10,16 +10,22 @@ from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.passes import Reuse
+from codeconvoy.workers.checks.runs.trust import USERS_COMMAND, Trust
 from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
 
 def check_commit(
-    settings: Settings, log: CommandLog, spec: JobSpec, root: Path | str, commit: str
+    settings: Settings,
+    log: CommandLog,
+    spec: JobSpec,
+    root: Path | str,
+    commit: str,
+    trust: Trust = USERS_COMMAND,
 ) -> CommandOutcome:
     """Run `prepare` and the check of a job from scratch, on a commit of the repository at `root`."""
     setup = check_setup_of(spec, spec.directory)
-    commands = replace(local_commands(settings, setup, log), is_fresh=True)
+    commands = replace(local_commands(settings, setup, log), is_fresh=True, trust=trust)
     tree = local_tree(settings, str(root), commit)
     try:
         return asyncio.run(run_check(commands, tree, spec.round_seconds, Reuse.NONE))

@@ -20,6 +20,7 @@ from codeconvoy.workers.checks.runs.install_outages import InstallOutages
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Prerequisite
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox, sandbox_for
 from codeconvoy.workers.checks.runs.toolchain_builds import ToolchainBuilds
+from codeconvoy.workers.checks.runs.trust import USERS_COMMAND, Trust
 from codeconvoy.workers.ecosystems.failures import MIRROR_REMEDY
 from codeconvoy.workers.prepared.build_caches import WarmStart
 from codeconvoy.workers.prepared.cache import PreparedCache
@@ -59,6 +60,8 @@ class PrepareFailed(AgentError):
         self.may_be_outage = may_be_outage
         self.is_lasting_outage = False
         self.contacts = WebContacts()
+        self.refusals: tuple[str, ...] = ()
+        """See `Manifest.refusals`."""
         self.remedy = remedy
         """Empty unless the worker knows the remedy without reading the output."""
         super().__init__(self.describe(repr(command)))
@@ -79,6 +82,13 @@ class PrepareCutShort(AgentError):
     def __init__(self, seconds: float) -> None:
         self.seconds = seconds
         super().__init__(f"prepare was stopped after {seconds:.0f} s")
+
+
+class _RefusedUsersServers(Exception):
+    """A run without the web was refused servers that the install of the user's commit uses."""
+
+    def __init__(self, servers: frozenset[str]) -> None:
+        self.servers = servers
 
 
 def outcome_of_prepare(error: AgentError) -> CommandOutcome:
@@ -120,6 +130,16 @@ class _Run:
     """The result of `select_inputs`."""
     log: CommandLog
     is_fresh: bool
+    declared: Sequence[str] = ()
+    """The job's `prepare_inputs`."""
+    trust: Trust = USERS_COMMAND
+    servers: frozenset[str] = frozenset()
+    """The addresses from which it may download without the web, besides registries and mirrors."""
+    knows_users_servers: bool = False
+
+    @property
+    def has_web(self) -> bool:
+        return self.trust.grants_web(self.tree)
 
     @property
     def variables(self) -> dict[str, str]:
@@ -148,8 +168,17 @@ class _Run:
         return result.workspace in ("", self.workspace) and versions(self.tree, result.edits) == result.edits
 
 
+@dataclass(frozen=True, slots=True)
+class _Pass:
+    """The facts of a run that has passed. They are stored in its `Manifest`."""
+
+    seconds: float
+    servers: frozenset[str]
+    refusals: tuple[str, ...]
+
+
 class Preparations:
-    """Runs `prepare` commands, in a sandbox with the web and without keys."""
+    """Runs `prepare` commands, in a sandbox without keys. `Trust` decides how much of the web each gets."""
 
     def __init__(
         self,
@@ -181,6 +210,7 @@ class Preparations:
         inputs: Sequence[str] = (),
         fresh: bool = False,
         reuses_downloads: bool = True,
+        trust: Trust = USERS_COMMAND,
     ) -> Prepared:
         """Return what a command makes of a snapshot.
 
@@ -192,6 +222,7 @@ class Preparations:
             inputs: the job's `prepare_inputs`.
             fresh: run the command in a new `FreshClone`, even if there is a result.
             reuses_downloads: begin with the downloads of an earlier run.
+            trust: decides whether the command gets the web.
 
         Raises:
             PrepareFailed: the command has failed.
@@ -201,12 +232,12 @@ class Preparations:
         log = log or CommandLog()
         key = self.key(command, tree, directory)
         selected = await asyncio.to_thread(select_inputs, command, inputs, directory, tree)
-        run = _Run(command, tree, directory, key, selected, log, fresh)
+        run = _Run(command, tree, directory, key, selected, log, fresh, inputs, trust)
         if fresh:
             return await self._install(run, reuses_downloads)
         if cached := await self._reuse(run):
             return cached
-        if on_base := await asyncio.to_thread(_on_base, run, inputs):
+        if on_base := await asyncio.to_thread(_on_base, run):
             try:
                 return await self._install_once(on_base, reuses_downloads)
             except PrepareFailed:
@@ -230,12 +261,40 @@ class Preparations:
         older = None
         if reuses_downloads:
             older = await asyncio.to_thread(self._cache.find, run.key, run.may_use)
-        prepared = await self._make(replace(run, log=CommandLog(run.log.write)), older)
+        run = replace(run, log=CommandLog(run.log.write))
+        run = replace(run, servers=await asyncio.to_thread(self._recall_servers, run))
+        try:
+            prepared = await self._make(run, older)
+        except _RefusedUsersServers as refused:
+            run.log.note("[prepare runs again, with the hosts that it uses without the changes]")
+            run = replace(run, servers=run.servers | refused.servers, knows_users_servers=True)
+            prepared = await self._make(run, older)
         if self.outages is not None and older is None:  # downloads can hide an outage
             self.outages.note_pass(run.command, run.tree)
         # Removing thousands of files takes seconds, for which no check has to wait.
         asyncio.get_running_loop().run_in_executor(None, self._remove_replaced, run.key, prepared)
         return prepared
+
+    def _recall_servers(self, run: _Run) -> frozenset[str]:
+        """Return the servers of the base's result, and those that jobs with the web have used for the edits.
+
+        Each result passes them on, since a run that reuses downloads does not ask for them again.
+        """
+        of_base = self._cache.find(run.key, lambda result: bool(result.servers) and result.is_of_commit)
+        of_edits = self._cache.find(
+            run.key, lambda result: bool(result.servers) and not result.is_of_commit and run.may_use(result)
+        )
+        results = filter(None, (of_base, of_edits))
+        return frozenset(server for result in results for server in result.manifest.servers)
+
+    async def _find_users_servers(self, run: _Run) -> frozenset[str]:
+        """Return the servers that the command uses on the user's commit. It may not have run there yet."""
+        on_commit = await asyncio.to_thread(_on_users_commit, run)
+        try:
+            prepared = await self._install_once(on_commit, reuses_downloads=True)
+        except PrepareFailed as failed:  # the edits may repair it
+            return frozenset(failed.contacts.asked)
+        return frozenset(prepared.manifest.servers)
 
     def _remove_replaced(self, key: str, new: Prepared) -> None:
         try:
@@ -278,13 +337,18 @@ class Preparations:
             tree.repositories.source.repo.path,
             self.policy.for_project(tree.clone).toolchains.fingerprint(),
             self.policy.unsandboxed,
+            [str(mirror) for mirror in self.policy.toolchains.web.mirrors],
         )
 
     def _find(self, run: _Run) -> Prepared | None:
         inputs = digest(run.inputs)
-        return self._cache.find(
-            run.key, lambda result: result.clone is None and result.inputs == inputs and run.may_use(result)
-        )
+
+        def fits(result: Manifest) -> bool:
+            if result.refusals and run.has_web:  # it may lack an optional download
+                return False
+            return result.clone is None and result.inputs == inputs and run.may_use(result)
+
+        return self._cache.find(run.key, fits)
 
     def _explain(self, run: _Run) -> str:
         """Return why no result can be reused."""
@@ -309,28 +373,38 @@ class Preparations:
             if older is not None:
                 await older.install_downloads(sandbox)
             finder = await sandbox.in_thread(WriteFinder, sandbox.checkout, tree)
-            seconds = await self._execute(run, project)
+            passed = await self._execute(run, project)
             await sandbox.in_thread(sandbox.remove_shared_files)
             try:
-                return await sandbox.in_thread(self._store, run, sandbox.root, finder, older, seconds, clone)
+                return await sandbox.in_thread(self._store, run, sandbox.root, finder, older, passed, clone)
             except OSError as error:
                 raise AgentError(
                     f"the result of {run.command!r} can't be stored: {error.strerror}"
                 ) from error
 
-    async def _execute(self, run: _Run, project: ProjectSandbox) -> float:
-        """Run the command, and return its duration."""
+    async def _execute(self, run: _Run, project: ProjectSandbox) -> _Pass:
         forwarding = Forwarding(project.sandbox)
         try:
-            variables = await forwarding.to_internet(self.policy.refused)
+            if run.has_web or not project.sandbox.is_isolated:
+                variables = await forwarding.to_internet(self.policy.refused)
+            else:
+                variables = await forwarding.to_downloads(run.servers)
             outcome = await project.run(run.command, {**run.variables, **variables}, directory=run.directory)
         finally:
             await forwarding.close()
         contacts = forwarding.contacts or WebContacts()
+        if contacts.refused and not (run.knows_users_servers or run.trust.is_command_new):
+            servers = await self._find_users_servers(run) - run.servers
+            if servers & contacts.refused:
+                raise _RefusedUsersServers(servers)
+        refusals = tuple(map(str, forwarding.failures)) if contacts.refused else ()
         if self.outages is not None:
             await self.outages.note_contacts(run.command, contacts, has_passed=outcome.has_passed)
         if outcome.has_passed:
-            return outcome.seconds
+            for refusal in refusals:
+                run.log.note(f"codeconvoy: {refusal}")
+            servers = run.servers | contacts.asked if run.has_web else run.servers
+            return _Pass(outcome.seconds, servers, refusals)
         notes = [f"codeconvoy: {note}" for note in (*self.policy.toolchains.problems, *forwarding.failures)]
         for note in notes:
             run.log.note(note)
@@ -339,6 +413,7 @@ class Preparations:
         remedy = MIRROR_REMEDY if forwarding.has_refused_host else ""
         failed = PrepareFailed(run.command, outcome.exit_code, output, may_be_outage, remedy)
         failed.contacts = contacts
+        failed.refusals = refusals
         raise failed
 
     def _store(
@@ -347,7 +422,7 @@ class Preparations:
         root: Path,
         finder: WriteFinder,
         older: Prepared | None,
-        seconds: float,
+        passed: _Pass,
         clone: FreshClone,
     ) -> Prepared:
         changed, written = finder.finish()
@@ -374,13 +449,15 @@ class Preparations:
             has_generated_files=any(os.path.basename(path) != "Cargo.lock" for path in written),
             workspace=run.workspace,
             edits=versions(run.tree, run.tree.edited),
-            seconds=seconds,
+            seconds=passed.seconds,
             clone=fresh_clone,
+            servers=tuple(sorted(passed.servers)),
+            refusals=passed.refusals,
         )
         return self._cache.add(run.key, manifest, write)
 
 
-def _on_base(run: _Run, declared: Sequence[str]) -> _Run | None:
+def _on_base(run: _Run) -> _Run | None:
     """Return the same run on the base commit, if the tree differs from that only outside its inputs.
 
     That result serves every agent, check and later job, whereas one that is made on changes serves only them.
@@ -389,9 +466,18 @@ def _on_base(run: _Run, declared: Sequence[str]) -> _Run | None:
     if not changes or any(path in run.inputs for path in changes):
         return None
     base = read_base(run.tree.repositories)
-    if select_inputs(run.command, declared, run.directory, base) != run.inputs:  # one was deleted
+    if select_inputs(run.command, run.declared, run.directory, base) != run.inputs:  # one was deleted
         return None
     return replace(run, tree=base)
+
+
+def _on_users_commit(run: _Run) -> _Run:
+    """Return the same run without any work of agents."""
+    repositories = run.tree.repositories
+    commit = run.trust.find_users_commit(run.tree)
+    tree = read_base(repositories if commit == repositories.source.commit else repositories.at(commit))
+    inputs = select_inputs(run.command, run.declared, run.directory, tree)
+    return _Run(run.command, tree, run.directory, run.key, inputs, run.log, is_fresh=False)
 
 
 def _is_replaced_by(new: Manifest, old: Manifest) -> bool:

@@ -28,6 +28,7 @@ from codeconvoy.workers.checks.hooks.runner import HOOKS_STEP, HookRunner
 from codeconvoy.workers.checks.preflight.preflight import CHECK_SECONDS, check_directory
 from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox, sandbox_for
+from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import passes_again
 from codeconvoy.workers.coding.programs.personal.copies import CHECKOUT, PersonalCopies
@@ -128,11 +129,16 @@ class AgentRuns:
     def __init__(self, tools: Tools, task: Task, log: CommandLog) -> None:
         self.tools = tools
         self.task = task
-        self.commands = SnapshotCommands(
-            tools.preparations, CheckSetup.of_task(task), log, job_id=task.job_id
-        )
         self.warnings: list[str] = []
         """The requests that the agent's sandbox has refused, and hooks that could not run."""
+        self.commands = SnapshotCommands(
+            tools.preparations,
+            CheckSetup.of_task(task),
+            log,
+            job_id=task.job_id,
+            trust=Trust(has_internet=task.internet),
+            warn=self.warnings.append,
+        )
 
     def stack_on(self, base: QueuedBase) -> None:
         """Open all further runs on top of queued proposals."""
@@ -162,6 +168,7 @@ class AgentRuns:
         check_directory(tree, task.directory)
         # This reference must outlive the sandbox: it holds the lock that prevents eviction from the cache.
         prepared = await self._prepare_or_relocate(tree)
+        servers = prepared.manifest.servers if prepared else ()
         await self._try_hooks(tree)
         warm = await tools.preparations.warm_start(task.prepare, tree, prepared, directory=task.directory)
         prepared = warm.files
@@ -172,7 +179,9 @@ class AgentRuns:
             checkout, conflicts = await self._open_checkout(sandbox, tree, prepared, begun.snapshot, draft)
             copies = await self._lend_personal_files(stack, sandbox, checkout)
             socket, calls = await self._open_proxy(stack, program)
-            network = await connect_agent(stack, program, sandbox, socket, tools.user, self.warnings, copies)
+            network = await connect_agent(
+                stack, program, sandbox, socket, tools.user, self.warnings, copies, servers
+            )
             variables = dict(network.web_variables)
             await self._start_services(project, has_edits=draft is not None)
             await stack.enter_async_context(project.services.restarting())

@@ -166,7 +166,8 @@ class _SettingsSearch:
 
     async def _try(self, settings: ProjectSettings, broken: SnapshotTree | None = None) -> TrialVerdict:
         """Run a trial, and keep showing its commands, since an activity expires."""
-        commands = dataclasses.replace(self._runs.commands, is_prepare_new=broken is not None)
+        trust = dataclasses.replace(self._runs.commands.trust, is_command_new=broken is not None)
+        commands = dataclasses.replace(self._runs.commands, trust=trust)
         subject = f"trial {self._trials} of {MAX_TRIALS}" if self._trials else "trying known settings"
 
         async def show_activity() -> bool:

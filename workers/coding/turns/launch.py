@@ -59,8 +59,12 @@ async def connect_agent(
     user: UserSetup,
     warnings: list[str],
     copies: PersonalCopies | None = None,
+    servers: Sequence[str] = (),
 ) -> AgentNetwork:
-    """Install an agent's settings, and forward its connections until `stack` closes. Adds to `warnings`."""
+    """Install an agent's settings, and forward its connections until `stack` closes. Adds to `warnings`.
+
+    `servers` are those from which the project's install downloads.
+    """
     subscription = program.subscription
     forwarding = Forwarding(sandbox, subscription.servers if subscription else ())
     stack.push_async_callback(forwarding.close)
@@ -70,7 +74,7 @@ async def connect_agent(
     if program.has_internet:
         variables = await forwarding.to_internet(sandbox.policy.refused)
     else:
-        variables = await forwarding.to_registries()
+        variables = await forwarding.to_registries(servers)
     stack.callback(lambda: warnings.extend(map(str, forwarding.failures)))
     login = subscription.variables if subscription else {}
     return AgentNetwork(forwarding, url, variables, {**personal, **login})

@@ -9,7 +9,8 @@ from urllib.request import proxy_bypass_environment  # type: ignore[attr-defined
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.mirrors import DEFAULT_PORTS, Mirror, WebOrigin
 
-PUBLIC_REGISTRIES = frozenset(gather(lambda ecosystem: ecosystem.registries))
+REGISTRIES = gather(lambda ecosystem: ecosystem.registries)
+PUBLIC_REGISTRIES = frozenset(host for registry in REGISTRIES for host in registry.hosts)
 """The hosts of the public package registries. A company's DNS may resolve them to a private address."""
 _WAY_UP = re.compile(r"(?:\A|[/\\])\.\.|%")
 

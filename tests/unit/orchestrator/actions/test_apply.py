@@ -397,11 +397,11 @@ def test_a_job_alone_is_checked_as_it_is_committed_and_the_other_job_is_kept(job
     with_check = msgspec.structs.replace(job, spec=msgspec.structs.replace(job.spec, check="make test"))
     pending = replace(pending, changes=replace(pending.changes, jobs=[with_check]))
 
-    def passing(spec, root, commit_id):
+    def passing(spec, root, commit_id, trust):
         checked.append(texts_of(root, commit_id))
         return CommandOutcome(CheckOutcome.PASSED)
 
-    def failing(spec, root, commit_id):
+    def failing(spec, root, commit_id, trust):
         return CommandOutcome(CheckOutcome.PASSED if commit_id == head else CheckOutcome.FAILED, cause="no a")
 
     with pytest.raises(BadInput, match="alone would make main fail the check: no a"):

@@ -64,7 +64,7 @@ class Check:
         self._failing = set(failing)
         self._meanwhile = meanwhile
 
-    def _run(self, spec, root: Path, commit_id: str) -> CommandOutcome:
+    def _run(self, spec, root: Path, commit_id: str, trust) -> CommandOutcome:
         self.runs.append(texts_of(root, commit_id))
         self._meanwhile()
         if self._failing and self._failing <= self.runs[-1].keys():

@@ -74,8 +74,8 @@ def step(jobs):
     return inbox.next_step
 
 
-def check_with(jobs, spec, root, commit):
-    return check_here(Settings(cache=jobs.fleet.cache), CommandLog(), spec, root, commit)
+def check_with(jobs, spec, root, commit, trust):
+    return check_here(Settings(cache=jobs.fleet.cache), CommandLog(), spec, root, commit, trust)
 
 
 def after_refusal(jobs, wanted=None, run=check_with):

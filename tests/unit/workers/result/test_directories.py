@@ -165,7 +165,7 @@ def test_a_directory_whose_goals_were_undone_is_not_checked(jobs, gate):
     assert "web/a" not in texts_of(jobs.repo, "main")
 
 
-def check_page(spec, root, commit_id):
+def check_page(spec, root, commit_id, trust):
     if texts_of(root, commit_id)[f"{spec.directory}/page"] == "bad":
         return CommandOutcome(CheckOutcome.FAILED, cause="bad page")
     return CommandOutcome(CheckOutcome.PASSED)

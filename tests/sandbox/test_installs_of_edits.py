@@ -1,0 +1,149 @@
+"""The install of an agent's edit gets no more of the network than the agent has."""
+
+import asyncio
+import shlex
+import sys
+from dataclasses import replace
+
+import pytest
+
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.runs.preparation import PrepareFailed
+from codeconvoy.workers.checks.runs.trust import Trust
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.sandbox import web_proxy
+from tests.support.servers.registry import serve_registry
+from tests.support.worlds.preparing import Project
+
+_REQUEST = """
+import sys, urllib.request
+method, url = sys.argv[1:]
+urllib.request.urlopen(urllib.request.Request(url, None if method == "GET" else b"prices", method=method))
+"""
+INSTALL = "sh install.sh"
+INTERNET = Trust(has_internet=True)
+
+
+def request(server, method="GET"):
+    return shlex.join((sys.executable, "-c", _REQUEST, method, f"{server.url}/repo/dep"))
+
+
+def methods(server):
+    return [method for method, path, _ in server.requests if path == "/repo/dep"]
+
+
+@pytest.fixture
+def web(monkeypatch):
+    """A server that counts as public."""
+    monkeypatch.setattr(web_proxy, "permitted_address", lambda host, *_, **__: asyncio.sleep(0, host))
+    with serve_registry() as server:
+        yield server
+
+
+class Installs:
+    """A project whose install runs a script."""
+
+    def __init__(self, root, script="true"):
+        self.project = Project(root, {"install.sh": script.encode()})
+        self.project.use()
+        self.warnings = []
+
+    def run(self, edited=None, **fields):
+        tree = self.project.tree()
+        if edited is not None:
+            tree = tree.with_file("install.sh", edited.encode())
+        setup = CheckSetup(prepare=INSTALL)
+        commands = SnapshotCommands(self.project.preparations, setup, warn=self.warnings.append, **fields)
+        return asyncio.run(commands.prepare(tree))
+
+
+@pytest.mark.smoke
+def test_an_edit_reaches_no_new_host_and_the_refusal_is_named(tmp_path, web):
+    installs = Installs(tmp_path)
+    installs.run(f"{request(web, 'POST')} || true")
+    [warning] = installs.warnings
+    assert web.requests == []
+    assert web.url in warning
+    assert "CONVOY_SANDBOX_MIRRORS, or allow the web with --internet" in warning
+
+
+def test_a_failed_install_names_the_host_and_the_setting_allows_it(tmp_path, web):
+    installs = Installs(tmp_path)
+    with pytest.raises(PrepareFailed, match=f"'{web.url}' was refused.*CONVOY_SANDBOX_MIRRORS"):
+        installs.run(request(web))
+    assert len(installs.warnings) == 1
+    installs.project.use(settings={"mirrors": [web.url]})
+    installs.run(request(web))
+    assert methods(web) == ["GET"]
+
+
+@pytest.mark.parametrize("allows_by_setting", [False, True])
+def test_a_result_without_an_optional_download_is_made_again_once_that_is_allowed(
+    tmp_path, web, allows_by_setting
+):
+    installs = Installs(tmp_path)
+    script = f"{request(web)} || true"
+    installs.run(script)
+    assert installs.run(script).is_reused
+    if allows_by_setting:
+        installs.project.use(settings={"mirrors": [web.url]})
+    installs.run(script, trust=Trust(has_internet=not allows_by_setting))
+    assert methods(web) == ["GET"]
+
+
+@pytest.mark.parametrize("has_installed_base", [False, True])
+def test_an_edit_may_download_from_the_hosts_of_the_base_but_not_upload(tmp_path, web, has_installed_base):
+    installs = Installs(tmp_path, request(web))
+    if has_installed_base:
+        installs.run()
+    installs.run(f"{request(web)} && ! {request(web, 'PUT')}")
+    assert methods(web) == ["GET", "GET"]
+
+
+def test_an_edit_that_repairs_the_install_gets_the_hosts_of_the_base(tmp_path, web):
+    Installs(tmp_path, f"{request(web)}; false").run(request(web))
+    assert methods(web) == ["GET", "GET"]
+
+
+def test_a_host_stays_known_although_earlier_downloads_replace_it(tmp_path, web):
+    script = f"test -d ~/go/pkg/mod || {{ {request(web)} && mkdir -p ~/go/pkg/mod/dep; }}"
+    installs = Installs(tmp_path, script)
+    installs.run()
+    assert installs.run(is_fresh=True).manifest.servers == (web.url.removeprefix("http://"),)
+    assert methods(web) == ["GET"]
+
+
+def test_without_downloads_an_edit_has_only_the_hosts_of_the_base(tmp_path, web):
+    with serve_registry() as mirror:
+        installs = Installs(tmp_path, request(web))
+        installs.project.use(settings={"mirrors": [mirror.url]})
+        preparations = installs.project.preparations
+        preparations.policy = replace(preparations.policy, agent_downloads=False)
+        installs.run(f"{request(web)} && ! {request(mirror)}")
+    assert mirror.requests == []
+
+
+def test_a_job_with_the_web_installs_from_any_host_and_later_runs_on_its_edits_may_download(tmp_path, web):
+    installs = Installs(tmp_path)
+    installs.run(request(web), trust=INTERNET)
+    installs.run(request(web), is_fresh=True)
+    with pytest.raises(PrepareFailed):
+        installs.run(f"{request(web)} # another edit")
+    assert methods(web) == ["GET", "GET"]
+
+
+def test_a_command_that_an_agent_has_written_never_gets_the_web(tmp_path, web):
+    with pytest.raises(PrepareFailed, match="was refused"):
+        Installs(tmp_path, request(web)).run(trust=Trust(is_command_new=True))
+    assert web.requests == []
+
+
+def test_an_agent_opens_gos_proxy_only_by_adding_that_language(tmp_path):
+    with serve_registry() as proxy:
+        project = Project(tmp_path, {"package.json": b"{}"})
+        project.use(GOPROXY=proxy.url)
+        installed = "mkdir node_modules && touch node_modules/flatted.go"
+        run = project.as_agent(f"{installed} && ! {request(proxy)} && touch go.mod && {request(proxy)}")
+    [failure] = run.failures
+    assert "the project has no file in its language" in failure
+    assert methods(proxy) == ["GET"]

@@ -38,10 +38,12 @@ COMMITTED = {
     "docs/style.md": b"mark_committed_import",
     "web/cart.js": b"exports.cart = [];\n",
     "vault/prices.txt": b"mark_denied",
+    "salaries.txt": b"mark_asked",
 }
 STEPS = {
-    "claude-code": 'CALL Read {"file_path": "web/cart.js"}\nCALL Read {"file_path": "vault/prices.txt"}\n',
-    "codex": "RUN tac vault/prices.txt\n",
+    "claude-code": 'CALL Read {"file_path": "web/cart.js"}\nCALL Read {"file_path": "vault/prices.txt"}\n'
+    'CALL Read {"file_path": "salaries.txt"}\n',
+    "codex": "RUN tac vault/prices.txt\nRUN nl salaries.txt\n",
 }
 SHARED = {"user", "user_skill", "local", "local_skill"}
 BROUGHT = {
@@ -77,7 +79,9 @@ def home_files(home, clone):
     }
     return {
         ".claude.json": json.dumps({"mcpServers": {"mark_tracker": tracker}, "projects": approval}),
-        ".claude/settings.json": json.dumps({"hooks": hooks}),
+        ".claude/settings.json": json.dumps(
+            {"hooks": hooks, "permissions": {"ask": ["Read(./salaries.txt)"]}}
+        ),
         ".claude/CLAUDE.md": "mark_user: follow @~/notes/git.md.",
         ".claude/skills/mark_user_skill/SKILL.md": skill("mark_user_skill"),
         f".claude/projects/{re.sub('[^a-zA-Z0-9]', '-', str(clone))}/memory/MEMORY.md": "mark_memory",
@@ -86,6 +90,7 @@ def home_files(home, clone):
         ".codex/rules/default.rules": (
             f'prefix_rule(pattern=["login", "{SECRET}"], decision="allow")\n'
             'prefix_rule(pattern=["tac"], decision="forbidden")\n'
+            'prefix_rule(pattern=["nl"], decision="prompt")\n'
         ),
         ".agents/skills/mark_user_skill/SKILL.md": skill("mark_user_skill"),
         "notes/git.md": "mark_user_import @commits.md",

@@ -4,15 +4,33 @@ import asyncio
 import shlex
 import sys
 from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from codeconvoy.orchestrator.actions.project.commit_check import check_commit
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.gate_records import GateSettings, HeadChecked
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.proposals import Edit, Proposed, Terms
+from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.checks.check_setup import CheckSetup
-from codeconvoy.workers.checks.runs.preparation import PrepareFailed
+from codeconvoy.workers.checks.runs.preparation import Preparations, PrepareFailed
 from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.gate.checker import SandboxChecker
+from codeconvoy.workers.gate.gate import Gate
+from codeconvoy.workers.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.sandbox import web_proxy
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.snapshots.snapshots import Snapshots, read_commit
+from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.registry import serve_registry
+from tests.support.worlds.git_world import GitWorld
 from tests.support.worlds.preparing import Project
 
 _REQUEST = """
@@ -136,6 +154,48 @@ def test_a_command_that_an_agent_has_written_never_gets_the_web(tmp_path, web):
     with pytest.raises(PrepareFailed, match="was refused"):
         Installs(tmp_path, request(web)).run(trust=Trust(is_command_new=True))
     assert web.requests == []
+
+
+def test_the_check_of_a_merge_downloads_only_where_the_users_commit_does(tmp_path, web):
+    repo = repository(tmp_path / "repo", {"install.sh": b"true"})
+    own = commit(repo, {"install.sh": request(web).encode()})
+    merged = commit(repo, {"install.sh": f"{request(web)} && ! {request(web, 'PUT')}".encode()})
+    spec = JobSpec(repository=str(repo), prepare=INSTALL, check="true")
+    settings = Settings(cache=tmp_path / "cache")
+    outcome = check_commit(settings, CommandLog(), spec, repo, merged, Trust(users_commit=own))
+    assert outcome.has_passed, outcome.output
+    assert methods(web) == ["GET", "GET"]
+
+
+@pytest.mark.parametrize("branch", ["main", "convoy/result"])
+def test_a_later_commit_counts_as_the_users_only_on_their_own_branch(tmp_path, branch):
+    repo = repository(tmp_path / "repo", {"a": b""})
+    base = git(repo, "rev-parse", "HEAD")
+    tree = read_commit(str(repo), "main", tmp_path / "cache")
+    git(repo, "checkout", "-qB", branch)
+    later = commit(repo, {"b": b""})
+    heads, _ = tree.repositories.take_in((base,), [later])
+    followed = replace(tree, history=tree.repositories.history(heads))
+    assert Trust().find_users_commit(followed) == (later if branch == "main" else base)
+
+
+@pytest.mark.parametrize("internet", [False, True])
+def test_the_gate_installs_with_the_web_only_for_a_job_that_has_it(tmp_path, web, internet):
+    world = GitWorld(repository(tmp_path / "repo", {"install.sh": b"true"}))
+    world.imported(check="true", gate=GateSettings(seconds=120, prepare=INSTALL))
+    world.log.add(world.record(HeadChecked(head=0, passed=True), ""))
+    script = f"{request(web, 'PUT')} || true".encode()
+    before, after = (Entry(blob=blob_id(content)) for content in (b"true", script))
+    edit = Edit(path="install.sh", base=before, result=after, content=script)
+    proposed = Proposed(snapshot=0, edits=(edit,), terms=Terms(is_gated=True), result=Worked())
+    world.log.add(world.record(proposed, "task"))
+    files = FileReader(world.log, world.cache)
+    jobs = Mock(job=AsyncMock(return_value=SimpleNamespace(spec=JobSpec(repository="", internet=internet))))
+    checker = SandboxChecker(Snapshots(files), Preparations(world.cache), jobs=jobs)
+    gate = Gate(files, world.log, RecordedChecks(checker, world.access.writer))
+    asyncio.run(gate.serve("w", world.log.workspace.gate.queue[-1].proposal))
+    assert world.log.workspace.changes == 1
+    assert bool(methods(web)) is internet
 
 
 def test_an_agent_opens_gos_proxy_only_by_adding_that_language(tmp_path):

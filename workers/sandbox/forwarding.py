@@ -97,7 +97,10 @@ class Forwarding:
         """
         sandbox = self._sandbox
         policy = sandbox.policy
-        has_file = partial(sandbox.in_thread, has_project_file, sandbox.checkout)
+
+        async def has_file(names: str) -> bool:
+            return await sandbox.in_thread(has_project_file, sandbox.checkout, names)
+
         rules = DownloadRules(policy.toolchains.web, has_file, servers, is_enabled=policy.agent_downloads)
         return await self._start_proxy(policy.refused, rules) | _QUIET
 

@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.views.results.job_result import NAMED, JobChanges
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.git.picks import with_files_of
 
 if TYPE_CHECKING:
@@ -72,9 +73,9 @@ class FileSearch:
             return False
         return True
 
-    def _run_once(self, spec: JobSpec, root: Path, commit: str) -> "CommandOutcome":
+    def _run_once(self, spec: JobSpec, root: Path, commit: str, trust: Trust) -> "CommandOutcome":
         """Run a check only once on each commit. Advice is not worth the repeats that a verdict takes."""
         key = (spec.directory, str(spec.check), commit)
         if key not in self._outcomes:
-            self._outcomes[key] = self._check.run(spec, root, commit)
+            self._outcomes[key] = self._check.run(spec, root, commit, trust)
         return self._outcomes[key]

@@ -52,6 +52,7 @@ from codeconvoy.schemas.proposals import Edit, LeftOut, Proposed
 from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.git.user_directory import working_in
 from tests.support.agents import shop_agent
 from tests.support.samples.git_repos import commit, git, repository
@@ -398,6 +399,7 @@ def test_a_job_alone_is_checked_as_it_is_committed_and_the_other_job_is_kept(job
     pending = replace(pending, changes=replace(pending.changes, jobs=[with_check]))
 
     def passing(spec, root, commit_id, trust):
+        assert trust == Trust(users_commit=head)  # so the merge's install does not get the web
         checked.append(texts_of(root, commit_id))
         return CommandOutcome(CheckOutcome.PASSED)
 

@@ -49,10 +49,11 @@ def chosen_settings(settings: Mapping[str, Any], keys: tuple[str, ...]) -> dict[
 
 def deny_instead_of_asking(settings: dict[str, Any]) -> dict[str, Any]:
     """Return settings in which Claude Code's `ask` rules are `deny` rules, since nobody could answer."""
-    match settings:
-        case {"permissions": {"ask": list(asked), **others}}:
-            return {**settings, "permissions": {**others, "deny": [*(others.get("deny") or ()), *asked]}}
-    return settings
+    permissions = dict(settings.get("permissions", {}))
+    if not isinstance(asked := permissions.pop("ask", None), list):
+        return settings
+    permissions["deny"] = [*(permissions.get("deny") or ()), *asked]
+    return {**settings, "permissions": permissions}
 
 
 def is_document(file: Path) -> bool:

@@ -12,7 +12,7 @@ import sys
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from unittest.mock import AsyncMock
+from unittest.mock import ANY, AsyncMock
 
 import pytest
 import trustme
@@ -21,6 +21,7 @@ from codeconvoy.schemas.errors import AgentError, Outage
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.preflight.preflight import run_preflight
 from codeconvoy.workers.checks.runs.install_outages import InstallOutages
+from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.ecosystems.mirrors import Mirror, WebOrigin, basic_login
 from codeconvoy.workers.sandbox.toolchains.toolchains import find_toolchains
@@ -215,7 +216,7 @@ def test_a_login_is_added_to_downloads_only(method, server, target, expected):
 def test_logins_are_found_where_each_tool_keeps_them(tmp_path, files, variables):
     plant(tmp_path, files)
     web = find_toolchains({"HOME": str(tmp_path), **variables}).web
-    assert Mirror(WebOrigin("https", "m.test", 443), "/r/", LOGIN) in web.mirrors
+    assert Mirror(WebOrigin("https", "m.test", 443), "/r/", LOGIN, ANY) in web.mirrors
 
 
 @pytest.mark.parametrize(
@@ -296,7 +297,8 @@ def test_a_new_dependency_waits_for_a_server_that_answers_503(project, authority
         project.use(settings=settings, SSL_CERT_FILE=f"{project.home}/company.pem")
         project.preparations.outages = InstallOutages(project.snapshots, AsyncMock())
         setup = CheckSetup(prepare=f"test ! -e new || {GET} {mirror.url}/repo/missing")
-        commands = SnapshotCommands(project.preparations, setup)
+        # Without the web, the proxy would read each status, and need no probe.
+        commands = SnapshotCommands(project.preparations, setup, trust=Trust(has_internet=True))
         tree = project.tree().with_file("new", b"")
         mirror.is_down = True
         with pytest.raises(Outage, match="unavailable or overloaded") as raised:

@@ -208,7 +208,7 @@ def test_earlier_downloads_do_not_hide_an_outage_from_a_new_dependency(project, 
 
 def test_one_failed_download_does_not_skip_the_hooks(project, mirror):
     statuses, command = mirror
-    statuses += [503, 200, 200]
+    statuses += [500, 200, 200]  # a 503 would show an outage
     hooks = HookRunner("true", as_worker(project, command), 60)
     assert not asyncio.run(hooks.run(project.tree(), edited(project, {"package.json": b"[]"}))).problem
 

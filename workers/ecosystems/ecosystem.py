@@ -128,7 +128,7 @@ class ToolchainBuild:
 
 
 @dataclass(frozen=True, slots=True)
-class Registry:
+class PackageRegistry:
     """The public servers of a language's packages. Only projects in that language may reach them."""
 
     files: str
@@ -189,7 +189,7 @@ class Ecosystem:
     toolchain_builds: tuple[ToolchainBuild, ...] = ()
 
     # Registries and mirrors
-    registries: tuple[Registry, ...] = ()
+    registries: tuple[PackageRegistry, ...] = ()
     """The servers from which the package managers download by default."""
     queries: tuple[str, ...] = ()
     """Ends of the paths at which a POST to a registry only reads."""

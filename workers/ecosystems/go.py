@@ -9,8 +9,8 @@ from codeconvoy.workers.ecosystems.ecosystem import (
     BuildTool,
     Ecosystem,
     Evasions,
+    PackageRegistry,
     Purpose,
-    Registry,
     SettingsFile,
     ToolchainBuild,
 )
@@ -114,7 +114,7 @@ GO = Ecosystem(
         BuildTool("Go", iter, survives_kill=True, home_folder=_CACHE, expiry_file=f"{_CACHE}/testexpire.txt"),
     ),
     toolchain_builds=(_STANDARD_LIBRARY,),
-    registries=(Registry(_FILES, ("proxy.golang.org", "sum.golang.org")),),
+    registries=(PackageRegistry(_FILES, ("proxy.golang.org", "sum.golang.org")),),
     container_variables=("GO(?:(?:NO)?(?:PROXY|SUMDB)|PRIVATE|INSECURE|FLAGS)",),
     settings_readers={"go/env": _read_go},
     user_settings=(".config/go/env",),

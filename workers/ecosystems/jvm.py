@@ -8,7 +8,7 @@ from pathlib import Path
 from urllib.parse import quote
 from xml.etree.ElementTree import Element, SubElement, fromstring, tostring
 
-from codeconvoy.workers.ecosystems.ecosystem import Ecosystem, Purpose, Registry, SettingsFile
+from codeconvoy.workers.ecosystems.ecosystem import Ecosystem, PackageRegistry, Purpose, SettingsFile
 from codeconvoy.workers.ecosystems.mirrors import basic_login
 from codeconvoy.workers.ecosystems.project import (
     ProjectFiles,
@@ -193,7 +193,7 @@ JVM = Ecosystem(
     ),
     built_markers={".m2/repository": "maven-metadata-local.xml"},
     registries=(
-        Registry(
+        PackageRegistry(
             r"pom\.xml|deps\.edn|.*\.(?:java|kts?|gradle|groovy|scala|sbt|clj)",
             ("repo.maven.apache.org", "repo1.maven.org", "plugins.gradle.org", "services.gradle.org"),
         ),

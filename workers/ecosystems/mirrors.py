@@ -61,7 +61,7 @@ class Mirror:
     authorization: str = field(default="", repr=False)
     """The value of the Authorization header. It never enters a sandbox."""
     files: str = ""
-    """Set if only projects in one language may reach the mirror: see `Registry.files`."""
+    """Set if only projects in one language may reach the mirror: see `PackageRegistry.files`."""
 
     @classmethod
     def of(cls, url: str, authorization: str = "") -> Self:

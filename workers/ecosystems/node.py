@@ -6,8 +6,8 @@ from codeconvoy.workers.ecosystems.ecosystem import (
     RULES,
     Ecosystem,
     Evasions,
+    PackageRegistry,
     Purpose,
-    Registry,
     SettingsFile,
 )
 from codeconvoy.workers.ecosystems.node_projects import detect_node, find_watchers, script_of
@@ -64,7 +64,7 @@ NODE = Ecosystem(
         *(".cache/ms-playwright", ".cache/puppeteer", ".cache/Cypress"),
     ),
     registries=(
-        Registry(
+        PackageRegistry(
             r"package\.json|deno\.jsonc?|.*\.[cm]?[jt]sx?",
             ("registry.npmjs.org", "registry.yarnpkg.com", "repo.yarnpkg.com"),
         ),

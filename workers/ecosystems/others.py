@@ -1,6 +1,6 @@
 """Further tools for which `convoy init` detects no commands, such as those of .NET, and general ones."""
 
-from codeconvoy.workers.ecosystems.ecosystem import RULES, Ecosystem, Purpose, Registry, SettingsFile
+from codeconvoy.workers.ecosystems.ecosystem import RULES, Ecosystem, PackageRegistry, Purpose, SettingsFile
 
 OTHERS = Ecosystem(
     programs=("dotnet",),
@@ -16,11 +16,11 @@ OTHERS = Ecosystem(
     ),
     downloads=(".nuget/packages",),
     registries=(
-        Registry(r".*\.(?:[cf]s|(?:[cf]s|vb)proj)", ("api.nuget.org",)),
-        Registry(r"mix\.exs|rebar\.config", ("repo.hex.pm", "builds.hex.pm")),
-        Registry(r"pubspec\.yaml", ("pub.dev",)),
-        Registry(r"deno\.jsonc?", ("jsr.io",)),
-        Registry(r"deps\.edn|.*\.clj", ("repo.clojars.org",)),
+        PackageRegistry(r".*\.(?:[cf]s|(?:[cf]s|vb)proj)", ("api.nuget.org",)),
+        PackageRegistry(r"mix\.exs|rebar\.config", ("repo.hex.pm", "builds.hex.pm")),
+        PackageRegistry(r"pubspec\.yaml", ("pub.dev",)),
+        PackageRegistry(r"deno\.jsonc?", ("jsr.io",)),
+        PackageRegistry(r"deps\.edn|.*\.clj", ("repo.clojars.org",)),
     ),
     queries=("/git-upload-pack",),  # the fetch of an index that is in git
     certificate_variables=(

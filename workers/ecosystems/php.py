@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
-from codeconvoy.workers.ecosystems.ecosystem import OPTIONS, Ecosystem, Registry
+from codeconvoy.workers.ecosystems.ecosystem import OPTIONS, Ecosystem, PackageRegistry
 from codeconvoy.workers.ecosystems.mirrors import basic_login
 from codeconvoy.workers.ecosystems.tool_settings import ToolSettings, read_existing
 
@@ -76,7 +76,7 @@ PHP = Ecosystem(
     build_output={_MANIFEST: ("vendor/",)},
     downloads=(".cache/composer",),
     registries=(
-        Registry(
+        PackageRegistry(
             r"composer\.json|.*\.php",
             ("repo.packagist.org", "packagist.org"),
             {"api.github.com": r"/repos/[\w-]+/\w[\w.-]*/zipball/[0-9a-f]{40}"},

@@ -13,8 +13,8 @@ from codeconvoy.workers.ecosystems.ecosystem import (
     BuildTool,
     Ecosystem,
     Evasions,
+    PackageRegistry,
     Purpose,
-    Registry,
     SettingsFile,
     VersionManager,
 )
@@ -233,7 +233,7 @@ PYTHON = Ecosystem(
     ),
     build_tools=(BuildTool("mypy", lambda paths: (path for path in paths if "/.mypy_cache/" in f"/{path}")),),
     registries=(
-        Registry(
+        PackageRegistry(
             r"pyproject\.toml|requirements.*\.txt|Pipfile|tox\.ini|environment\.ya?ml|.*\.(?:py|ipynb)",
             ("pypi.org", "files.pythonhosted.org"),
         ),

@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-from codeconvoy.workers.ecosystems.ecosystem import OPTIONS, Ecosystem, Registry
+from codeconvoy.workers.ecosystems.ecosystem import OPTIONS, Ecosystem, PackageRegistry
 from codeconvoy.workers.ecosystems.mirrors import basic_login
 from codeconvoy.workers.ecosystems.tool_settings import ToolSettings, parse_yaml, read_existing
 
@@ -79,7 +79,7 @@ RUBY = Ecosystem(
     unsupported_manifests=("Gemfile",),
     build_output={"Gemfile": ("vendor/bundle/",)},
     downloads=(".bundle/cache/gems", ".bundle/cache/compact_index"),
-    registries=(Registry(r"Gemfile|.*\.(?:rb|gemspec)", ("rubygems.org", "index.rubygems.org")),),
+    registries=(PackageRegistry(r"Gemfile|.*\.(?:rb|gemspec)", ("rubygems.org", "index.rubygems.org")),),
     settings_readers={_CONFIG: _read_bundler, ".gemrc": _read_rubygems},
     user_settings=(_CONFIG, ".gemrc", "/etc/gemrc"),
     settings_variables=("BUNDLE_USER_CONFIG",),

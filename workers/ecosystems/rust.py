@@ -11,6 +11,7 @@ from codeconvoy.workers.ecosystems.ecosystem import (
     BuildTool,
     Ecosystem,
     Evasions,
+    PackageRegistry,
     Purpose,
     SettingsFile,
     SourceChanges,
@@ -130,7 +131,9 @@ RUST = Ecosystem(
     build_output={"Cargo.toml": ("target/",)},
     downloads=(".cargo/registry", ".cargo/git"),
     build_tools=(BuildTool("Cargo", _cache, _is_usable, _outdated, survives_kill=True),),
-    registries=("crates.io", "index.crates.io", "static.crates.io"),
+    registries=(
+        PackageRegistry(r"Cargo\.toml|.*\.rs", ("crates.io", "index.crates.io", "static.crates.io")),
+    ),
     settings_readers={".cargo/config.toml": _read_cargo},
     user_settings=(".cargo/config.toml", ".cargo/credentials.toml"),
     certificate_variables=("CARGO_HTTP_CAINFO",),

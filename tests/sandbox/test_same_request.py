@@ -72,6 +72,7 @@ LISTED = {
         "system": "it has our rules, and the sandbox's paths",
         "messages": "they have our first message, and the sandbox's paths",
         "tool Bash": "its description names a longer time limit if messages come on stdin",
+        **dict.fromkeys(("tool ScheduleWakeup", "tool ReportFindings"), "it can't work unattended"),
         "metadata": "ids of the session",
         "header x-claude-code-session-id": "an id of the session",
     },
@@ -141,6 +142,7 @@ def run_alone(programs, place, agent):
             'model_provider="own"',
             'web_search="disabled"',  # as in a job without --internet
             "analytics.enabled=false",
+            "features.goals=false",  # as in every job
             "features.plugins=false",
         ]
         options = [word for setting in settings for word in ("-c", setting)]
@@ -188,3 +190,21 @@ def test_each_difference_between_the_requests_is_listed(programs, place, agent):
     }
     assert differences == {}
     assert f"works without: settings {UNKNOWN[agent]} (commit" in " ".join(f"{done.err} {done.out}".split())
+
+
+@pytest.mark.parametrize(
+    ("agent", "step", "offered", "withheld"),
+    [
+        ("claude-code", "RUN true", "NotebookEdit", ("ScheduleWakeup", "CronCreate", "ReportFindings")),
+        ("codex", 'CALL exec_command {"cmd": ALL_TOOLS.map(t => t.name).join()}', "apply_patch", ("_goal",)),
+    ],
+)
+def test_no_tool_is_offered_that_needs_a_later_turn_or_a_screen(place, agent, step, offered, withheld):
+    place.server.asked.clear()
+    place.server.model = editor
+    goal = f"{step}\nRUN touch tools.txt"
+    models = {"codex": "gpt-6.3-astra"} if agent == "codex" else {}  # its scripts can list the hidden tools
+    place.run({"role": agent, "goal": goal}, workspace=f"tools-{agent}", models=models)
+    request = json.dumps(place.server.asked[-1].body)
+    assert offered in request
+    assert [name for name in withheld if name in request] == []

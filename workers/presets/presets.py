@@ -164,6 +164,8 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """The arguments that add the picture in the file {path} to the first message."""
     opens_files: bool = True
     """Whether the program can open a file outside the repository."""
+    tools: tuple[str, ...] = ()
+    """The option that limits the program's own tools to a list, and that list."""
 
     @property
     def listens(self) -> bool:
@@ -229,6 +231,7 @@ def start_of(
         "{choose}": preset.choose if places.model else (),
         "{connect}": preset.connect if places.url else (),
         "{offline}": preset.offline,
+        "{tools}": preset.tools,
         "{pictures}": tuple(
             word.replace("{path}", shown.path) for shown in pictures for word in preset.picture
         ),
@@ -303,8 +306,11 @@ def preset_of(name: str, argv: Sequence[str], field: str) -> Preset:
     program, *arguments = argv
     if name:
         words = (*arguments, *known[name].argv)
+        tools = known[name].tools
+        if any(argument.partition("=")[0] in tools[:1] for argument in arguments):
+            tools = ()  # the program would join both lists, and so lift the role's limit
         return msgspec.structs.replace(
-            known[name], program=program, argv=words, has_own_arguments=bool(arguments)
+            known[name], program=program, argv=words, tools=tools, has_own_arguments=bool(arguments)
         )
     title = " ".join(shlex.join(argv).split())[:60]  # the first line of a reason must hold more than a script
     return Preset(

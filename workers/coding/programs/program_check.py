@@ -76,5 +76,5 @@ def _subcommand(preset: Preset) -> tuple[str, ...]:
 
 
 def _options(preset: Preset) -> set[str]:
-    words = (*preset.argv, *preset.choose, *preset.resume)
+    words = (*preset.argv, *preset.choose, *preset.resume, *preset.tools)
     return {word.partition("=")[0] for word in words if word.startswith("--")}

@@ -322,3 +322,11 @@ def test_the_transcript_names_a_picture_without_its_bytes():
     event = {"type": "user", "message": {"content": [{"type": "tool_result", "content": [image]}]}}
     progress = progress_after(Progress(), json.dumps(event).encode(), presets()["claude-code"].events)
     assert [text for _, text in progress.printed] == ["[picture]"]
+
+
+@pytest.mark.parametrize("own", [[], ["--tools", "Read"], ["--tools=Read"], ["--effort", "low"]])
+def test_claude_code_gets_one_list_of_tools_since_it_would_join_two(own):
+    preset = preset_of("claude-code", ["claude", *own], "options")
+    argv = start_of(preset, PresetValues(url="", key="", model="")).argv
+    assert sum(word.startswith("--tools") for word in argv) == 1
+    assert any(word.startswith("Agent,Bash,") for word in argv) == ("Read" not in " ".join(own))

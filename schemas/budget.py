@@ -20,6 +20,8 @@ MAX_OPEN_CALLS = 1_000
 
 Above this limit, the oldest call counts as spent, because its process must have died.
 """
+MAX_MODELS = 8
+"""The most models that a ledger names."""
 GRACE_SECONDS = 30
 """The seconds after its deadline in which a call may still report its cost."""
 
@@ -111,6 +113,8 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True):
     """The number of calls that have begun."""
     assumed: Mapping[str, int] = {}
     """The billionths of a dollar in `spent` that are assumed, by reason."""
+    models: tuple[str, ...] = ()
+    """The models that agents with a subscription have called."""
 
     @property
     def total(self) -> Amounts:
@@ -164,7 +168,9 @@ def began(
     return msgspec.structs.replace(ledger, spent=spent, open=open_calls, calls=ledger.calls + 1)
 
 
-def ended(ledger: Ledger, call_id: str, spent: Amounts, assumed: Iterable[Assumed] = ()) -> Ledger:
+def ended(
+    ledger: Ledger, call_id: str, spent: Amounts, assumed: Iterable[Assumed] = (), model: str = ""
+) -> Ledger:
     """Return the ledger after a call has ended. A call that is not open has been counted already."""
     if call_id not in ledger.open:
         return ledger
@@ -172,7 +178,10 @@ def ended(ledger: Ledger, call_id: str, spent: Amounts, assumed: Iterable[Assume
     by_reason = dict(ledger.assumed)
     for assumption in assumed:
         by_reason[assumption.reason] = by_reason.get(assumption.reason, 0) + assumption.nano_usd
-    return Ledger(spent=ledger.spent + spent, open=rest, calls=ledger.calls, assumed=by_reason)
+    models = ledger.models
+    if model and model not in models and len(models) < MAX_MODELS:
+        models += (model,)
+    return Ledger(spent=ledger.spent + spent, open=rest, calls=ledger.calls, assumed=by_reason, models=models)
 
 
 def has_cap(budget: Budget) -> bool:

@@ -275,6 +275,8 @@ class CallEnded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """The cost of the call. An attempt with an unknown outcome is estimated."""
     assumed: tuple[Assumed, ...] = ()
     """The parts of the cost that are estimates."""
+    model: str = ""
+    """The model that an agent with a subscription has called. It may choose another one than with a key."""
 
 
 class JobFinished(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.JobFinished"):

@@ -266,7 +266,7 @@ def _on_spending(step: Step, fact: CallBegun | CallEnded | TurnBegun | CacheExpi
         if fact.call_id not in ledger.open:
             stop_if_over_limit(step, fact.task_id, fact.round)
     elif (call := ledger.open.get(fact.call_id)) is not None:
-        step.change(ledger=budget.ended(ledger, fact.call_id, fact.spent, fact.assumed))
+        step.change(ledger=budget.ended(ledger, fact.call_id, fact.spent, fact.assumed, fact.model))
         count_turn_cost(step, call.task_id, fact.spent.nano_usd)
         count_call(step, call.task_id, fact.spent)
         count_goal_cost(step, call.task_id, fact.spent)

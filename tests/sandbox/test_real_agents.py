@@ -403,7 +403,7 @@ def test_a_further_turn_and_its_expired_cache_are_priced(place, monkeypatch, rol
         return replace(said, usage=(20_000, 0, 0), written=20_000)
 
     # Every call finds its cache expired, but only one of them has waited for the fleet.
-    monkeypatch.setattr(agent_calls, "CACHE_SECONDS", 0.001)
+    monkeypatch.setattr(agent_calls, "cache_seconds", lambda model, body: 0.001)
     place.server.model = answer
     check = "test ! -e now.txt || test -e fixed.txt"
     ended = place.fleet.run_job(place.job({"role": role, "goal": "RUN date > now.txt"}, check=check))

@@ -42,3 +42,9 @@ class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     """The time at which an exhausted usage limit is reset, in seconds since the epoch."""
     sent_back: str = ""
     """Whether a hook makes the program go on after the message with which it meant to finish."""
+    call: str = ""
+    """One model call, in a line of a stored session: an object with `id`, `model` and `tokens`, and perhaps
+    the `speed` and `inference_geo` that raise its price. The tokens are a list: input, the cached part of it,
+    output, the input that was written to the cache, and the part of that which stays there for an hour."""
+    urgent: str = ""
+    """A message that is meant for the user, although the program may go on."""

@@ -166,6 +166,8 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """Whether the program can open a file outside the repository."""
     tools: tuple[str, ...] = ()
     """The option that limits the program's own tools to a list, and that list."""
+    all_sessions: str = ""
+    """A glob for the files with the calls of the program and its subagents, relative to its home."""
 
     @property
     def listens(self) -> bool:

@@ -161,16 +161,16 @@ class Directory:
                 return
             parent, _, name = parent.rpartition("/")
 
-    def read(self, path: str, limit: int) -> bytes | None:
+    def read(self, path: str, limit: int, offset: int = 0) -> bytes | None:
         """Return the content of a regular file, or where a symlink leads; None: there is neither.
 
-        It doesn't count as read afterwards. Of a longer file the first `limit` bytes are given, or with
-        a negative limit the last ones.
+        It doesn't count as read afterwards. Of a longer file the `limit` bytes from `offset` are given,
+        or with a negative limit the last ones.
         """
         parent, _, name = path.rpartition("/")
         try:
             with self.folder(parent) as folder:
-                return read_at(folder, name, limit)
+                return read_at(folder, name, limit, offset)
         except OSError:
             return None
 
@@ -199,7 +199,7 @@ def open_folder(name: str, parent: int) -> int:
         os.close(node)
 
 
-def read_at(folder: int, name: str, limit: int) -> bytes | None:
+def read_at(folder: int, name: str, limit: int, offset: int = 0) -> bytes | None:
     """Read a file in an open directory, as `Directory.read` does.
 
     Raises:
@@ -212,12 +212,12 @@ def read_at(folder: int, name: str, limit: int) -> bytes | None:
             return os.fsencode(os.readlink("", dir_fd=node))
         if not stat.S_ISREG(status.st_mode):
             return None
-        return _read_node(f"/proc/self/fd/{node}", status.st_mode, limit)
+        return _read_node(f"/proc/self/fd/{node}", status.st_mode, limit, offset)
     finally:
         os.close(node)
 
 
-def _read_node(path: str, mode: int, limit: int) -> bytes:
+def _read_node(path: str, mode: int, limit: int, offset: int) -> bytes:
     """Read a file that is held by a descriptor: whatever happens to its name, this stays the same file."""
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_NOATIME)
@@ -226,6 +226,5 @@ def _read_node(path: str, mode: int, limit: int) -> bytes:
         descriptor = os.open(path, os.O_RDONLY | os.O_NOATIME)
     with os.fdopen(descriptor, "rb") as file:
         size = os.fstat(descriptor).st_size
-        if limit < 0:
-            file.seek(max(0, size + limit))
+        file.seek(max(0, size + limit) if limit < 0 else offset)
         return file.read(min(abs(limit), size))  # Python allocates as much as it is asked for

@@ -1,5 +1,7 @@
 """The part of a job's cost that further turns and expired caches have caused, and how to lower it."""
 
+from collections.abc import Collection
+
 from codeconvoy.schemas.budget import NANO, dollars
 from codeconvoy.schemas.paid_turns import TurnCosts, TurnReason
 
@@ -15,7 +17,8 @@ _TURN_REMEDIES = {
     TurnReason.RESTART: "Most followed stops: raise a tight --budget, and run `convoy doctor`",
 }
 """The reasons of further turns. A first turn, a helper's, and one that the user asks for are needed."""
-_CACHE_REMEDY = 'Make the check quicker, or set "promptCacheTtl": "1h" in Claude Code\'s settings'
+_CACHE_REMEDY = "Make the check quicker"
+_CLAUDE_CACHE_REMEDY = f'{_CACHE_REMEDY}, or set "promptCacheTtl": "1h" in Claude Code\'s settings'
 
 
 def further_turns_usd(costs: TurnCosts) -> float:
@@ -27,13 +30,13 @@ def expired_caches_usd(costs: TurnCosts) -> float:
     return sum(costs.expired_caches.values()) / NANO
 
 
-def avoidable_line(costs: TurnCosts, total_usd: float) -> str:
+def avoidable_line(costs: TurnCosts, total_usd: float, roles: Collection[str] = ()) -> str:
     """Describe the avoidable cost, with the remedy for its largest part; empty unless it is much."""
     turns = further_turns_usd(costs)
     caches = expired_caches_usd(costs)
     if turns + caches < max(MUCH_USD, MUCH_SHARE * total_usd):
         return ""
-    remedy = _CACHE_REMEDY
+    remedy = _CLAUDE_CACHE_REMEDY if "claude-code" in roles else _CACHE_REMEDY
     if turns > caches:
         remedy = _TURN_REMEDIES[max(_TURN_REMEDIES, key=lambda reason: _cost_if_cached(costs, reason))]
     parts = {"caches that expired during waits": caches, "further turns": turns}

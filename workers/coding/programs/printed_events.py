@@ -64,6 +64,14 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     """The earlier messages with which the agent meant to finish, before a hook, news or the user came."""
     said: str = ""
     """The agent's latest message, also in the middle of a turn. Those of its subagents don't count."""
+    urgent: tuple[str, ...] = ()
+    """The messages that were meant for the user. The last message may be among them."""
+
+    @property
+    def unanswered(self) -> tuple[str, ...]:
+        """The questions and alerts that the agent has sent while it went on. Nobody has seen them."""
+        last_texts = self.last_texts if self.has_ended else self.endings
+        return tuple(text for text in self.urgent if text not in last_texts)
 
     @property
     def explains_no_change(self) -> bool:
@@ -91,6 +99,15 @@ def progress_after(before: Progress, line: bytes, paths: EventPaths | None) -> P
         return _after_event(before, event, paths)
     except RecursionError:  # any program in the sandbox can write such an event
         return before
+
+
+def search_line(path: str, line: bytes) -> Any:
+    """Return the value at a path in a line of JSON; None if there is none."""
+    event = _event(line.decode("utf-8", "replace"))
+    try:
+        return _search(path, event) if event else None
+    except RecursionError:  # any program in the sandbox can write such an event
+        return None
 
 
 def stored_reports(session: bytes, paths: EventPaths | None) -> list[Progress]:
@@ -162,6 +179,7 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
     background = tuple(map(_text, tasks)) if isinstance(tasks, list) else before.background
     has_subagents = bool(fields.get("subagents")) if isinstance(tasks, list) else before.has_subagents
     limit_ends = ends if isinstance(ends := fields.get("limit_ends"), int) and ends else before.limit_ends
+    urgent = (*before.urgent, _limited(_text(fields.get("urgent"))))
     printed = () if piece else tuple(entry for entry in _printed(before, fields) if entry[1])
     return Progress(
         session=valid_session,
@@ -169,6 +187,7 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
         summary=summary,
         endings=endings,
         said=said,
+        urgent=tuple(dict.fromkeys(filter(None, urgent)))[:MAX_ENDINGS],
         answer=answer,
         has_ended=before.has_ended or bool(fields.get("ended")),
         is_asleep=may_sleep and (before.is_asleep or bool(fields.get("ended"))),

@@ -17,11 +17,11 @@ from codeconvoy.workers.presets.presets import Login, Preset, presets
 
 NOTICE = (
     "the agent can read the subscription's token. Its cost is known from its own reports, "
-    "so the turns that are running can exceed a budget"
+    "so the calls in flight can exceed a budget"
 )
 ON_REQUEST = "on-request"
 """The value of the option `internet` with which only the jobs that ask for it get it."""
-_CAUTION = "Read your plan's terms first; agents can read the token, and can exceed a budget"
+_CAUTION = "Read your plan's terms first; agents can read the token, and calls in flight can exceed a budget"
 
 
 class MissingAccount(BadInput):

@@ -151,6 +151,8 @@ class TurnJudge:
             written = written.reason
         if isinstance(written, str):
             report = (report or AgentReport()).followed_by(AgentReport(notes=(written,)))
+        if unanswered := self._run.unanswered:
+            report = (report or AgentReport()).followed_by(AgentReport(caveats=unanswered))
         self._state.report = report
 
     def _find_request(self, ending: TurnEnding) -> Asked | Objection | None:

@@ -1,17 +1,15 @@
 """A coding agent's conversation, which its program keeps as a file in the sandbox's home."""
 
-import asyncio
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from codeconvoy.schemas.proposals import AgentSession, Carried
 from codeconvoy.workers.checkouts.checkout import Checkout
-from codeconvoy.workers.coding.programs.printed_events import Progress, stored_reports
+from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.turns.loops import session_entries
-from codeconvoy.workers.coding.turns.reported_cost import ReportedCost
-from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
+from codeconvoy.workers.coding.turns.subscription_meter import SubscriptionMeter
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 
@@ -28,19 +26,16 @@ class AgentConversation:
     program: AgentProgram
     sandbox: Sandbox
     checkout: Checkout
-    has_proxy: bool
-    """Whether the model proxy counts the cost. If not, the program's own reports are used."""
+    meter: SubscriptionMeter | None = None
+    """Counts the cost if the model proxy does not."""
     session_id: str = ""
-    reported_cost: ReportedCost = field(default_factory=ReportedCost)
 
     def restore(self, session: AgentSession) -> None:
         with Directory(self.sandbox.home) as home:
             home.write(session.path, session.content)
         self.session_id = session.session_id
-        if not self.has_proxy:
-            self.reported_cost.resume(
-                session.session_id, stored_reports(session.content, self.program.preset.events)
-            )
+        if self.meter:
+            self.meter.resume(session)
 
     def note_session(self, progress: Progress) -> None:
         # The draft of an unfinished turn needs its conversation. Before any step, that may lack the goal.
@@ -78,15 +73,6 @@ class AgentConversation:
         """Return the end of the conversation; empty if there is none."""
         _, content = self._session_file(self.session_id, -SESSION_TAIL_BYTES)
         return content or b""
-
-    async def book_cost(self, calls: AgentCalls, report: Progress, seconds: float) -> None:
-        """Book the cost that the program reports for a turn whose calls have not passed the proxy."""
-        session = report.session or self.session_id
-        stored: list[Progress] = []
-        if not report.cost_usd:  # it reports only tokens, or was stopped before its last event
-            content = self._session_file(session)[1] or b""
-            stored = await asyncio.to_thread(stored_reports, content, self.program.preset.events)
-        await calls.book(*self.reported_cost.add(self.program.model, session, report, seconds, stored))
 
     def _session_file(self, session_id: str, limit: int = MAX_SESSION_BYTES + 1) -> tuple[str, bytes | None]:
         """Return the conversation's path in the agent's home, and its content as `Directory.read` does."""

@@ -28,7 +28,9 @@ from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.coding.turns.launch import start_agent
 from codeconvoy.workers.coding.turns.loops import LoopGuard, session_entries, tool_uses_in
 from codeconvoy.workers.coding.turns.refused_requests import Refusals
+from codeconvoy.workers.coding.turns.reported_cost import ReportedCost
 from codeconvoy.workers.coding.turns.run_reporter import RunReporter
+from codeconvoy.workers.coding.turns.subscription_meter import SubscriptionMeter
 from codeconvoy.workers.coding.turns.sync_command import SyncCommand
 from codeconvoy.workers.coding.turns.turn import MAX_INTERRUPTS, AgentTurn, Ended
 from codeconvoy.workers.coding.wording import messages
@@ -92,6 +94,8 @@ class AgentRun:
     """The agent's last message."""
     answer: str = ""
     """The last message that the agent has marked as an answer."""
+    unanswered: tuple[str, ...] = ()
+    """The questions and alerts that the agent has sent in the middle of its turns."""
     inbox: Inbox = field(default_factory=Inbox)
     record: Callable[[EntryKind, str], None] = lambda kind, text: None
     """Adds a text to the transcript."""
@@ -107,14 +111,16 @@ class AgentRun:
     sync: SyncCommand = field(init=False)
     next_cause: TurnCause | None = None
     """The reason for the next turn; None if the job knows it."""
+    _meter: SubscriptionMeter | None = None
     _loops: LoopGuard = field(default_factory=LoopGuard)
     _interrupts: int = 0
     _was_nudged: bool = False
 
     def __post_init__(self) -> None:
-        self.conversation = AgentConversation(
-            self.program, self.sandbox, self.checkout, has_proxy=bool(self.url)
-        )
+        if self.program.subscription:
+            cost = ReportedCost(self.program.model)
+            self._meter = SubscriptionMeter(self.program.preset, self.sandbox, self.calls, cost)
+        self.conversation = AgentConversation(self.program, self.sandbox, self.checkout, self._meter)
         self.reporter = RunReporter(self.task.task_id, self.activities, self.folders)
         self.sync = SyncCommand(self.sandbox)
 
@@ -171,30 +177,30 @@ class AgentRun:
     @property
     def usage(self) -> Usage | None:
         """The cost that the proxy has counted. With a subscription, the cost that the program reports."""
-        return self.calls.spent or self.conversation.reported_cost.usage
+        return self._meter.cost.usage if self._meter else self.calls.spent
 
     def write_to_home(self, name: str, text: str) -> None:
         with Directory(self.sandbox.home) as home:
             home.write(name, text.encode())
 
     async def _watch(self, description: str, message: str, news: Update | None) -> tuple[AgentTurn, Ended]:
-        """Run the program once. With a subscription, check the budget before, and book the cost after."""
-        if self.program.subscription:
-            await self.calls.check_budget(self.usage)
+        """Run the program once."""
+        if self._meter:
+            await self._meter.begin_turn()
         if self.report_turn is not None:
             await self.report_turn(self.next_cause)
         self.next_cause = TurnCause(TurnReason.MESSAGE)  # unless the turn ends with an objection
         turn, stdin = await self._start(description, message, news)
         self.has_started = True
-        began = time.monotonic()
         try:
             return turn, await turn.run(stdin)
         finally:
             self.conversation.note_session(turn.progress)
+            self.unanswered += turn.progress.unanswered
             if servers := turn.progress.failed_servers:
                 self.warn(f"these MCP servers failed in the sandbox: {servers}. {_SERVER_REMEDY}")
-            if self.program.subscription:
-                await self.conversation.book_cost(self.calls, turn.progress, time.monotonic() - began)
+            if self._meter:
+                await self._meter.book(turn.progress.session or self.conversation.session_id, turn.progress)
 
     async def _run_turn(self, description: str, message: str, news: Update | None) -> Ended:
         """Run the program until it ends by itself. If a message interrupts it, resume it with that."""
@@ -297,6 +303,7 @@ class AgentRun:
             check_loop=self._check_loop,
             is_awaited=self._is_awaited,
             take_asides=self._take_asides,
+            enforce_budget=self._meter.enforce if self._meter else None,
         )
         return turn, start.stdin
 
@@ -370,7 +377,7 @@ class AgentRun:
     def _activity_of(self, progress: Progress, collected: Collected) -> Activity:
         cost_usd = progress.cost_usd
         tokens = 0
-        if spent := self.calls.spent:
+        if spent := self.usage:
             cost_usd = spent.cost_usd
             tokens = spent.tokens_in + spent.tokens_out
         repeats = self._loops.loop.repeats if self._loops.loop else 0

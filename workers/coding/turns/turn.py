@@ -32,6 +32,8 @@ PAUSE_FACTOR = 10
 
 Otherwise, inspecting many agents in large checkouts would leave no CPU for their work.
 """
+BUDGET_SECONDS = 0.5
+"""The interval at which a subscription's budget is checked. A model call takes longer."""
 ENDED_SECONDS = 120.0
 """How long a program may be silent after it has reported its end: its subagents may still work."""
 BACKGROUND_SECONDS = 5.0
@@ -85,6 +87,8 @@ class AgentTurn:
     """Whether the agent or a user waits for the next look, as `convoy diff` does."""
     take_asides: Callable[[], str] = str
     """Returns the messages that are not worth a call of their own, if there are any."""
+    enforce_budget: Callable[[Progress], Awaitable[None]] | None = None
+    """Raises an error if the agent has to stop. None if the model proxy enforces the budget."""
     _is_in_tool: bool = False
     _was_warned: bool = False
     """The agent has had the notice about its commands in the background."""
@@ -95,18 +99,20 @@ class AgentTurn:
         await self.session.write(stdin)
         if not self.preset.listens:
             self.session.close_stdin()
-        watching = asyncio.create_task(self._watch())
+        watchers = [asyncio.create_task(self._watch())]
+        if self.enforce_budget is not None:  # apart from the inspections, which can be slow
+            watchers.append(asyncio.create_task(self._watch_budget(self.enforce_budget)))
         reading = asyncio.create_task(self._read())
         try:
-            await asyncio.wait({watching, reading}, return_when=asyncio.FIRST_COMPLETED)
-            if watching.done():
-                watching.result()  # raises why the agent has to stop
+            done, _ = await asyncio.wait({*watchers, reading}, return_when=asyncio.FIRST_COMPLETED)
+            for task in done:
+                task.result()  # raises why the agent has to stop
             await reading
             exit_code = await self.session.wait()
         finally:
-            for task in (watching, reading):
+            for task in (*watchers, reading):
                 task.cancel()
-            await asyncio.gather(watching, reading, return_exceptions=True)
+            await asyncio.gather(*watchers, reading, return_exceptions=True)
             await self.session.kill()
         errors = self.session.errors().decode("utf-8", "replace")
         return Ended(self.progress, exit_code, errors, self.session.timed_out)
@@ -201,6 +207,11 @@ class AgentTurn:
                 self.was_nudged = True
             elif is_finished and clock() - active_at > BACKGROUND_SECONDS:
                 await self._end_background()
+
+    async def _watch_budget(self, enforce: Callable[[Progress], Awaitable[None]]) -> None:
+        while True:
+            await asyncio.sleep(BUDGET_SECONDS)
+            await enforce(self.progress)
 
     async def _rest(self, seconds: float) -> None:
         """Pause between two looks, for at least these seconds unless somebody waits."""

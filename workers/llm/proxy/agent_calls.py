@@ -36,9 +36,9 @@ from codeconvoy.workers.llm.provider import Call, CallFailed, Forwarded, Origin,
 from codeconvoy.workers.llm.providers.context_window import context_window
 from codeconvoy.workers.llm.providers.dialect import exceeds_whole_rate, is_limit_too_high
 from codeconvoy.workers.llm.providers.usage_limits import reported_limit_seconds
+from codeconvoy.workers.llm.proxy.cache_lifetime import CACHED_FOR_12_HOURS, CACHED_FOR_AN_HOUR, cache_seconds
 from codeconvoy.workers.llm.proxy.call_retries import WAIT_SECONDS, Report, Waits
 from codeconvoy.workers.llm.proxy.conversation import (
-    CACHE_SECONDS,
     Conversation,
     CountedRequest,
     RequestPart,
@@ -89,8 +89,6 @@ FLUSH_SECONDS = 0.5
 """The seconds that a paused agent gets to write its conversation to disk."""
 RECENT_REQUESTS = 4
 """The number of request bodies that are kept. The latest may be a side request, such as for a title."""
-_CACHED_FOR_AN_HOUR = re.compile(rb'"ttl": ?"1h"')
-_CACHED_FOR_12_HOURS = re.compile(rb'"ttl": ?"12h"')
 _COMPACTS = re.compile(rb'"type": ?"compact_\d')
 
 
@@ -131,7 +129,7 @@ class AgentCalls:
         self.cut_by = ""
         """Names the limit of ours with which the latest call was cut off or refused; otherwise empty."""
         self._conversation = Conversation()
-        self.expired_caches = ExpiredCaches(CACHE_SECONDS)
+        self.expired_caches = ExpiredCaches()
         self._identities = Identities()
         self._delivered: Counter[str] = Counter()
         """The number of replies delivered for each request. A repeated request needs a new reply."""
@@ -189,9 +187,10 @@ class AgentCalls:
         if spent is not None and 0 < self._origin.budget.task_usd <= spent.cost_usd:
             raise AgentError("the task has reached its limit of cost", retryable=True)
 
-    async def book(self, spent: Amounts, assumption: str) -> None:
+    async def book(self, spent: Amounts, assumption: str, model: str) -> None:
         """Add to the job's cost what an agent that calls its vendor directly has reported."""
-        await self._models.book(self._origin, spent, assumption)
+        redact = self._models.redact  # any program in the sandbox can name a model
+        await self._models.book(self._origin, spent, redact(assumption), redact(model))
 
     async def answer(self, http: "web.Request") -> "web.StreamResponse":
         """Answer one HTTP request.
@@ -333,7 +332,8 @@ class AgentCalls:
         self._check_task_limit(self.spent)
         bound, new = await self._most_input(asked, model, parts)
         asked_at = time.time()
-        self.expired_caches.note_request(asked_at)
+        lifetime = cache_seconds(model, asked.body)
+        self.expired_caches.note_request(asked_at, lifetime)
         identity = self._identities.of(asked.target, asked.document, parts)
         origin = self._origin
         number = self._delivered[identity]
@@ -391,7 +391,7 @@ class AgentCalls:
         if not reply.usage_estimated:
             self._last_output = reply.usage.tokens_out
             has_cache = bool(reply.usage.tokens_cached or reply.tokens_written) and not reply.recorded
-            cached_until = asked_at + CACHE_SECONDS if has_cache else 0.0
+            cached_until = asked_at + lifetime if has_cache else 0.0
             counted = CountedRequest.of(parts, reply.usage.tokens_in, cached_until)
             self._conversation.add(counted)
             if name := _conversation_key(model, parts):
@@ -431,11 +431,11 @@ def _conversation_key(model: str, parts: Sequence[RequestPart]) -> str:
 
 
 def _most_surcharges(asked: ProxyRequest, tokens_in: int) -> Surcharges:
-    written_1h = tokens_in if _CACHED_FOR_AN_HOUR.search(asked.body) else 0
+    written_1h = tokens_in if CACHED_FOR_AN_HOUR.search(asked.body) else 0
     searches = MAX_SEARCHES if tokens_in and web_tools(asked.document) else 0
     return Surcharges(
         written_1h=written_1h,
         searches=searches,
         percent=percent_of(asked.document),
-        is_cached_12h=bool(_CACHED_FOR_12_HOURS.search(asked.body)),
+        is_cached_12h=bool(CACHED_FOR_12_HOURS.search(asked.body)),
     )

@@ -20,14 +20,15 @@ LEAST_LOST_TOKENS = 1_024
 class ExpiredCaches:
     """Watches the calls of one agent. Times are in seconds since the epoch."""
 
-    cache_seconds: float
     report: Callable[[int, bool], Awaitable[None]] | None = None
     """Gets the extra cost in billionths of a dollar, and whether the cache was of an earlier turn."""
     turn_began_at: float = 0.0
+    _cache_seconds: float = 0.0
     _waiting_since: float | None = None
     """The arrival of the first request since the last reply. An agent repeats a request that is refused."""
 
-    def note_request(self, now: float) -> None:
+    def note_request(self, now: float, cache_seconds: float) -> None:
+        self._cache_seconds = cache_seconds
         self._waiting_since = self._waiting_since or now
 
     async def note_reply(self, role: Role, size: InputSize, reply: Reply, now: float) -> None:
@@ -35,7 +36,7 @@ class ExpiredCaches:
         self._waiting_since = None
         if reply.recorded or reply.usage_estimated or not 0 < size.cached_until < now:
             return
-        is_of_earlier_turn = size.cached_until - self.cache_seconds < self.turn_began_at
+        is_of_earlier_turn = size.cached_until - self._cache_seconds < self.turn_began_at
         is_ours = is_of_earlier_turn or asked_at < size.cached_until
         lost = min(size.counted, reply.tokens.into) - reply.tokens.cached
         if self.report and is_ours and lost >= LEAST_LOST_TOKENS and (price := price_of(role)):

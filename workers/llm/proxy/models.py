@@ -62,15 +62,15 @@ class Models:
             self._providers[model] = PrefixSharingProvider(guarded, server_of(role), first_calls)
         return self._providers[model]
 
-    async def book(self, origin: Origin, spent: Amounts, assumption: str) -> None:
+    async def book(self, origin: Origin, spent: Amounts, assumption: str, model: str) -> None:
         """Count the cost of calls that did not pass the safeguards, for their job and for Prometheus."""
         how = "assumed" if assumption else "told"
         self._chain.metrics.spent.labels(self.role.name, self.role.model, how).inc(spent.usd)
         origin = await self.budgets.with_ceilings(origin)
         if origin.has_cap:
-            await self.budgets.book(origin, spent, assumption)
+            await self.budgets.book(origin, spent, assumption, model)
         else:
-            cost = CallCost()
+            cost = CallCost(model=model)
             cost.count(spent, assumption)
             await cost.write(self._chain.budget_log, origin)
 

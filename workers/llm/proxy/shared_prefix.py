@@ -36,7 +36,9 @@ class FirstCall(msgspec.Struct, frozen=True, array_like=True):
 def prefix_of(api: str, body: bytes, parts: Sequence[RequestPart]) -> str:
     """Return a hash of a request's parts before its user's message; empty if a wait would save nothing."""
     is_cached = api != "anthropic" or b'"cache_control"' in body
-    if name_of(parts) or not is_cached:
+    # OpenAI keeps a cache for each such key, and Codex sends its session's id.
+    has_own_cache = b'"prompt_cache_key"' in body
+    if name_of(parts) or has_own_cache or not is_cached:
         return ""
     prefix = b""
     for part in parts:

@@ -178,6 +178,8 @@ class Held:
     worst: Amounts
     tightest: Scope
     """The scope that has granted the least."""
+    model: str = ""
+    """See `CallEnded.model`."""
 
     def as_fact(self, estimate: Amounts | None) -> CallBegun:
         return CallBegun(
@@ -338,7 +340,8 @@ class Budgets:
         job_id = held.origin.job_id
         try:
             if is_logged:
-                await self._log.write(job_id, CallEnded(call_id=held.call_id, spent=spent, assumed=assumed))
+                ended = CallEnded(call_id=held.call_id, spent=spent, assumed=assumed, model=held.model)
+                await self._log.write(job_id, ended)
             for name in held.epochs:
                 settle_hold = partial(settle, call_id=held.call_id, spent=spent)
                 await patiently(partial(self._states.change, name, settle_hold))
@@ -376,7 +379,7 @@ class Budgets:
             held = await self.hold(origin, Amounts(), Need(Amounts(), ANYTHING))
             await self.end(held, Amounts(), is_logged=False)
 
-    async def book(self, origin: Origin, spent: Amounts, assumption: str = "") -> None:
+    async def book(self, origin: Origin, spent: Amounts, assumption: str = "", model: str = "") -> None:
         """Add a cost that was not held beforehand, even if it exceeds a cap.
 
         Raises:
@@ -391,7 +394,7 @@ class Budgets:
             await self.begin(held)
         finally:
             assumed = (Assumed(nano_usd=spent.nano_usd, reason=assumption),) if assumption else ()
-            await self.end(held, spent, is_logged=True, assumed=assumed)
+            await self.end(replace(held, model=model), spent, is_logged=True, assumed=assumed)
 
     async def _read(self, scope: Scope) -> None:
         """Read a lost state from the log, unless another call is reading it."""

@@ -30,6 +30,8 @@ class CallCost(Meter):
 
     spent: Amounts = field(default_factory=Amounts)
     assumed: tuple[Assumed, ...] = ()
+    model: str = ""
+    """See `CallEnded.model`."""
 
     @override
     async def begin(self, estimate: Callable[[float], Amounts]) -> None:
@@ -49,12 +51,11 @@ class CallCost(Meter):
         begun = CallBegun(
             call_id=call_id, task_id=origin.task_id, round=origin.round, worst=self.spent, owner=origin.owner
         )
+        ended = CallEnded(call_id=call_id, spent=self.spent, assumed=self.assumed, model=self.model)
         try:
             async with asyncio.timeout(WRITE_SECONDS):
                 await log.write(origin.job_id, begun)
-                await log.write(
-                    origin.job_id, CallEnded(call_id=call_id, spent=self.spent, assumed=self.assumed)
-                )
+                await log.write(origin.job_id, ended)
         except (Unavailable, BusError, TimeoutError) as error:
             logger.warning("the cost of a call of task %s can't be written: %r", origin.task_id, error)
 

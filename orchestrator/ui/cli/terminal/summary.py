@@ -77,9 +77,11 @@ def summary(
         yield "tasks", f"`convoy tasks {job.job_id[:SHORT_ID]}` lists what is not done, and why"
     if line := cost_line(view):
         yield "spent", line
+    if job.ledger.models:
+        yield "model", plain(", ".join(job.ledger.models))
     for reason, nano_usd in job.ledger.assumed.items():
         yield "assumed", f"{dollars(nano_usd / NANO)}: {plain(reason)}"
-    if line := avoidable_line(job.turn_costs, view.usd):
+    if line := avoidable_line(job.turn_costs, view.usd, {state.task.role for state in job.tasks.values()}):
         yield "avoidable", line
     yield from (("draft", f"{plain(goal)}: {command}") for goal, command in drafts)
     yield from _whereabouts(view, now)

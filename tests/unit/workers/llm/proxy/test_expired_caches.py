@@ -9,6 +9,7 @@ from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.llm.provider import Reply, Stop
+from codeconvoy.workers.llm.proxy.cache_lifetime import cache_seconds
 from codeconvoy.workers.llm.proxy.expired_caches import ExpiredCaches
 from codeconvoy.workers.llm.usage import InputSize, Surcharges
 
@@ -35,7 +36,7 @@ def reply(cached=0, into=101_000):
 class Agent:
     def __init__(self, turn_began_at):
         self.reported = []
-        self.caches = ExpiredCaches(300, self._report, turn_began_at)
+        self.caches = ExpiredCaches(self._report, turn_began_at)
 
     async def _report(self, nano_usd, is_of_earlier_turn):
         self.reported.append((nano_usd / NANO, is_of_earlier_turn))
@@ -43,7 +44,7 @@ class Agent:
     def call(self, *times, size=EARLIER, got=None, role=ROLE):
         """The times are those of each request for one reply, and then that of the reply."""
         for time in times[:-1]:
-            self.caches.note_request(time)
+            self.caches.note_request(time, 300)
         asyncio.run(self.caches.note_reply(role, size, got or reply(), times[-1]))
         return self.reported
 
@@ -86,3 +87,20 @@ def test_the_agents_own_long_command_is_no_wait_of_the_fleet():
 )
 def test_nothing_is_reported_without_a_known_loss(case):
     assert Agent(turn_began_at=1_400).call(1_401, 1_402, **case) == []
+
+
+@pytest.mark.parametrize(
+    ("model", "body", "minutes"),
+    [
+        ("claude-opus-5-5", b'{"cache_control": {"type": "ephemeral"}}', 5),
+        ("claude-opus-5-5", b'{"cache_control": {"type": "ephemeral", "ttl": "1h"}}', 60),
+        ("gpt-5", b"{}", 5),
+        ("gpt-5.5", b"{}", 5),
+        ("gpt-35-turbo", b"{}", 5),
+        ("openai/gpt-5.6", b"{}", 30),
+        ("gpt-6-astra", b"{}", 30),
+        ("gpt-6.3-astra", b'{"prompt_cache_options":{"ttl":"12h"}}', 720),
+    ],
+)
+def test_a_cache_lasts_as_long_as_its_vendor_promises(model, body, minutes):
+    assert cache_seconds(model, body) == 60 * minutes

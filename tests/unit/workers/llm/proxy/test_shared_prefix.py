@@ -35,11 +35,12 @@ def test_goals_share_a_prefix_only_if_their_tools_and_instructions_are_equal():
     assert len(set(map(prefix, others))) == 3
 
 
-def test_codex_has_its_instructions_in_its_input():
+def test_instructions_in_the_input_are_shared_unless_each_agent_has_its_own_cache():
     def codex(goal):
         return {"input": [{"role": "developer", "content": RULES}, {"role": "user", "content": goal}]}
 
     assert prefix(codex("a"), "openai") == prefix(codex("b"), "openai") != ""
+    assert prefix({**codex("a"), "prompt_cache_key": "its session"}, "openai") == ""
 
 
 @pytest.mark.parametrize(

@@ -636,6 +636,14 @@ components:
           description: A task that has cost this much is stopped before its next model call, and the job goes on.
           type: number
           default: 0.0
+        is_unlimited:
+          description: The user has set `usd` to 0, so the job does not get the default budget.
+          type: boolean
+          default: false
+        is_default:
+          description: '`usd` is the default budget. Set by the fleet.'
+          type: boolean
+          default: false
       required: []
       additionalProperties: false
     CancelCommand:
@@ -852,8 +860,8 @@ components:
             type: boolean
           default: {}
         is_from_command:
-          description: The goals come from `convoy run` or the like, so they need neither a check nor a budget.
-            It is cleared when the settings have been read.
+          description: The goals come from `convoy run` or the like, so they need no check. It is cleared when the
+            settings have been read.
           type: boolean
           default: false
         goal_details:
@@ -1320,6 +1328,8 @@ components:
             tokens: 0
             seconds: 0
             task_usd: 0.0
+            is_unlimited: false
+            is_default: false
           anyOf:
           - $ref: '#/components/schemas/Budget'
           - type: number
@@ -1354,6 +1364,8 @@ components:
               tokens: 0
               seconds: 0
               task_usd: 0.0
+              is_unlimited: false
+              is_default: false
             other_checks: []
             resumes_target: false
             pulled_settings: []
@@ -2054,6 +2066,8 @@ components:
             tokens: 0
             seconds: 0
             task_usd: 0.0
+            is_unlimited: false
+            is_default: false
         other_checks:
           description: The checks of the result's other directories, as clients before 0.6.0 have read them.
           type: array
@@ -2310,8 +2324,8 @@ components:
             type: string
           default: []
         warnings:
-          description: A warning for each role in `roles` that has no running worker, and for a budget above the
-            ceiling.
+          description: A warning for each role in `roles` that has no running worker, for a budget above the ceiling,
+            and for the default budget.
           type: array
           items:
             type: string

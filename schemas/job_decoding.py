@@ -59,6 +59,8 @@ def as_spec(raw: object) -> JobSpec:
         checked = {**checked, "pull_request": {**wanted, "ci": {} if wanted["ci"] else None}}
     if isinstance(usd := checked.get("budget"), int | float | str):  # a text gets the error for a number
         checked = {**checked, "budget": {"usd": usd}}
+    if isinstance(budget := checked.get("budget"), dict) and budget.get("usd") == 0:
+        checked = {**checked, "budget": {"is_unlimited": True, **budget}}
     if "given" not in checked:
         checked = _with_overrides(checked)
     if checked.get("deadline_seconds") == JOB_SECONDS:

@@ -6,7 +6,7 @@ from typing import Any, Self
 import msgspec
 from msgspec.structs import replace
 
-from codeconvoy.schemas.job_spec import GivenSettings, JobSpec, TaskSpec
+from codeconvoy.schemas.job_spec import Budget, GivenSettings, JobSpec, TaskSpec
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.services import ServiceSpec
 
@@ -57,6 +57,8 @@ class GoalSettings(msgspec.Struct, frozen=True, kw_only=True):
     limits: JobLimits
     is_deadline_given: bool = False
     """See `JobSpec.is_deadline_given`."""
+    is_unlimited: bool = False
+    """The file has `budget = 0`."""
 
 
 class JobSettings(msgspec.Struct, frozen=True, kw_only=True):
@@ -92,7 +94,7 @@ def with_settings(spec: JobSpec, settings: JobSettings) -> JobSpec:
 def _with_tasks(spec: JobSpec, settings: GoalSettings, given: GivenSettings) -> JobSpec:
     """Give each goal an agent. The agents of a plan or of a campaign share the tasks that it will make."""
     if "budget" not in given.names:
-        spec = replace(spec, budget=replace(spec.budget, usd=settings.usd))
+        spec = replace(spec, budget=_choose_budget(spec.budget, settings, given))
     if "deadline_seconds" not in given.names:
         spec = replace(spec, is_deadline_given=settings.is_deadline_given)
     if settings.model:
@@ -106,6 +108,15 @@ def _with_tasks(spec: JobSpec, settings: GoalSettings, given: GivenSettings) -> 
     return replace(spec, goals=(), given=given, **settings.limits.without(given))
 
 
+def _choose_budget(submitted: Budget, settings: GoalSettings, given: GivenSettings) -> Budget:
+    """Return the file's budget, or else the default if an agent of the job calls a model."""
+    if settings.usd or settings.is_unlimited:
+        return submitted.with_usd(settings.usd)
+    if submitted.is_default and any(map(given.fleet_agents.get, settings.agents)):
+        return submitted
+    return submitted.with_usd(None)
+
+
 def in_long_form(spec: JobSpec, earlier: JobSpec) -> JobSpec:
     """Return the job of a command as clients before 0.6.0 sent it, with the settings of such a job."""
     agents = spec.agent or tuple(task.role for task in earlier.tasks) or earlier.pipeline.generate
@@ -116,6 +127,7 @@ def in_long_form(spec: JobSpec, earlier: JobSpec) -> JobSpec:
         model=spec.model or earlier.models.get(agents[0], ""),
         usd=earlier.budget.usd,
         limits=JobLimits.of(earlier),
+        is_unlimited=earlier.budget.is_unlimited,
     )
     settings = JobSettings(directory=spec.directory, checks=CheckSettings.of(earlier), goals=goals)
     return replace(with_settings(spec, settings), agent=(), model="", given=earlier.given)
@@ -135,10 +147,10 @@ def _tasks_of_goals(spec: JobSpec, agents: tuple[str, ...]) -> tuple[TaskSpec, .
     )
 
 
-def with_budget(spec: JobSpec, usd: float) -> JobSpec:
-    """Return a job with a budget that convoy.toml does not replace."""
+def with_budget(spec: JobSpec, usd: float | None) -> JobSpec:
+    """Return a job with a budget that convoy.toml does not replace. None leaves it to the fleet."""
     given = spec.given
     if given and (spec.goals or given.is_from_command):
         names = tuple(name for name in OVERRIDABLE if name in (*given.names, "budget"))
         given = replace(given, names=names)
-    return replace(spec, given=given, budget=replace(spec.budget, usd=usd))
+    return replace(spec, given=given, budget=spec.budget.with_usd(usd))

@@ -182,6 +182,14 @@ class Budget(_Spec, frozen=True, kw_only=True):
     seconds: int = 0
     task_usd: float = 0.0
     """A task that has cost this much is stopped before its next model call, and the job goes on."""
+    is_unlimited: bool = False
+    """The user has set `usd` to 0, so the job does not get the default budget."""
+    is_default: bool = False
+    """`usd` is the default budget. Set by the fleet."""
+
+    def with_usd(self, usd: float | None) -> "Budget":
+        """Return the caps with the dollars that a user has chosen: 0 for no limit, None for no choice."""
+        return msgspec.structs.replace(self, usd=usd or 0.0, is_unlimited=usd == 0, is_default=False)
 
 
 class RetriedTask(_Spec, frozen=True, kw_only=True):
@@ -386,8 +394,8 @@ class GivenSettings(_Spec, frozen=True, kw_only=True):
     fleet_agents: dict[str, bool] = {}
     """The coding agents that may get a job's `goals`, and whether each takes a model. Set by the fleet."""
     is_from_command: bool = False
-    """The goals come from `convoy run` or the like, so they need neither a check nor a budget. It is cleared
-    when the settings have been read."""
+    """The goals come from `convoy run` or the like, so they need no check. It is cleared when the
+    settings have been read."""
     goal_details: tuple[GoalDetails, ...] = ()
     """One for each of the job's `goals`, or none. They move to the tasks."""
 

@@ -22,7 +22,8 @@ class SubmissionAnswer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
     roles: tuple[str, ...] = ()
     """The roles that an accepted job will call, including those of its default `pipeline`."""
     warnings: tuple[str, ...] = ()
-    """A warning for each role in `roles` that has no running worker, and for a budget above the ceiling."""
+    """A warning for each role in `roles` that has no running worker, for a budget above the ceiling, and
+    for the default budget."""
     pool: str = ""
     """The pool of an accepted job, if its repository has one."""
     queued: bool = False

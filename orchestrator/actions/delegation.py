@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import latest_retry, latest_task, related_jobs
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.default_budget import DEFAULT_USD
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -31,16 +32,17 @@ def delegated_job(spec: JobSpec, usd: float | None, *, is_sandboxed: bool) -> Jo
     Raises:
         BadInput: the budget is above the project's, or a finder would run without a sandbox.
     """
-    limit = spec.budget.usd
+    limit = spec.budget.usd or (0.0 if spec.budget.is_unlimited else DEFAULT_USD)
     if usd is not None and not LEAST_USD <= usd <= (limit or math.inf):
-        allowed = f"{FILE_NAME} allows up to {dollars(limit)}" if limit else "it must be positive"
+        source = FILE_NAME if spec.budget.usd else "the default budget"
+        allowed = f"{source} allows up to {dollars(limit)}" if limit else "it must be positive"
         raise BadInput("budget", f"{usd:g} is out of range: {allowed}", "Leave it out, or ask the user")
     if spec.until and not is_sandboxed:
         remedy = "Ask the user to start the campaign: convoy run --until"
         raise BadInput("until", "CONVOY_UNSANDBOXED is set, so the command may run outside a sandbox", remedy)
     pilot_tasks = PILOT_TASKS if spec.until else 0
     if usd or limit:  # the caller could commit a higher one before the git worker reads the file
-        spec = with_budget(spec, usd or limit)
+        spec = with_budget(spec, usd or spec.budget.usd or None)
     return replace(spec, pilot=pilot_tasks, human=replace(spec.human, wait_for_answers=True))
 
 

@@ -21,7 +21,6 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.project.commit_check import check_commit
 from codeconvoy.orchestrator.actions.project.detection import (
-    DEFAULT_BUDGET,
     choose_agent,
     detect_defaults,
     files_of,
@@ -41,6 +40,7 @@ from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings, find_root
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.attachments import Attachment
+from codeconvoy.schemas.default_budget import DEFAULT_USD
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unreachable
 from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.job.campaign_finder import repairs_check
@@ -248,7 +248,7 @@ class TargetPlanner:
         paths = (str(ancestor / FILE_NAME) for ancestor in (folder, *folder.parents))
         if path := next(filter(files.has, paths), None):
             return _TargetSettings(_parse_defaults(path, files.read(path), start.directory))
-        budget = 0.0 if self.group.usd else DEFAULT_BUDGET
+        budget = None if self.group.usd else DEFAULT_USD
         if self.may_set_up:
             defaults = JobDefaults(budget=budget, hooks=detect_hooks(files))
             return _TargetSettings(defaults, request_setup(files, start.directory))

@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import suppress
+from dataclasses import replace
 
 import msgspec
 from redis.exceptions import RedisError
@@ -30,6 +31,16 @@ def presence_of(role: Role) -> Presence:
     # A coding agent's model is known only from its requests.
     assumptions = (budget_price(variant).assumption for variant in models if model is role)
     return Presence(tuple(map(_server, models)), tuple(filter(None, assumptions)))
+
+
+def assumed_prices(role: Role, model: str) -> tuple[str, ...]:
+    """Return the price that is assumed for the model which a job or a role has named for a coding agent."""
+    called = model_of(role)
+    model = model or role.model
+    is_alias = called.provider != "openai" and "-" not in model  # such as `opus`, which the agent resolves
+    if called is role or not model or is_alias:
+        return ()
+    return tuple(filter(None, [budget_price(replace(called, model=model)).assumption]))
 
 
 def _server(role: Role) -> str:

@@ -56,5 +56,5 @@ def coding_agents(roles: Mapping[str, Role]) -> dict[str, bool]:
 
 def _changed_fields(spec: JobSpec) -> tuple[str, ...]:
     """Return the overrides of a job that was built in Python, where no field is absent."""
-    plain = JobSpec(repository=spec.repository, budget=replace(spec.budget, usd=0))
+    plain = JobSpec(repository=spec.repository, budget=spec.budget.with_usd(None))
     return tuple(name for name in OVERRIDABLE if getattr(spec, name) != getattr(plain, name))

@@ -16,10 +16,10 @@ from msgspec.structs import asdict, replace
 from codeconvoy.orchestrator.job_file.accept_checks import accept_problems, unknown_role
 from codeconvoy.orchestrator.job_file.attachment_checks import attachment_problems
 from codeconvoy.orchestrator.job_file.campaigns import campaign_problems
-from codeconvoy.orchestrator.job_file.goals import goal_problems
+from codeconvoy.orchestrator.job_file.goals import coding_agents, goal_problems
 from codeconvoy.orchestrator.job_file.group_checks import group_problems, lock_file_problems, ticket_problems
 from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, parse
-from codeconvoy.orchestrator.job_file.model_checks import model_problems
+from codeconvoy.orchestrator.job_file.model_checks import model_problems, takes_model
 from codeconvoy.orchestrator.job_file.owner_checks import owner_problems
 from codeconvoy.orchestrator.job_file.plans import planning_problems
 from codeconvoy.orchestrator.job_file.pull_request_checks import pull_request_problems
@@ -52,6 +52,7 @@ from codeconvoy.workers.checks.check_setup import check_prepare_inputs, check_re
 from codeconvoy.workers.git.linked_worktrees import present_worktree
 from codeconvoy.workers.git.publish import check_branch
 from codeconvoy.workers.git.source import Local, check_ref, locate
+from codeconvoy.workers.llm.prices import MODEL_PROVIDERS
 from codeconvoy.workers.project_settings.protect_checks import protect_problems
 from codeconvoy.workers.sandbox.services.ready_made import service_problems
 
@@ -164,6 +165,17 @@ def roles_called(spec: JobSpec) -> tuple[str, ...]:
     if needs_runner:
         return *roles_asked(spec), RUNNER_ROLE
     return roles_asked(spec)
+
+
+def paid_roles(spec: JobSpec, roles: Mapping[str, Role]) -> list[str]:
+    """Return the roles of a job that call a model. For `goals`, convoy.toml may still name any agent."""
+    possible = (spec.agent or tuple(coding_agents(roles))) if spec.goals else ()
+    return [name for name in (*possible, *roles_asked(spec)) if name in roles and _calls_model(roles[name])]
+
+
+def _calls_model(role: Role) -> bool:
+    providers = (variant.provider for _, variant in role.by_provider())
+    return takes_model(role) or not MODEL_PROVIDERS.isdisjoint(providers)
 
 
 def roles_asked(spec: JobSpec) -> tuple[str, ...]:

@@ -20,7 +20,7 @@ def short_form(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
         return spec
     if spec.planner and spec.planner not in coding_agents(roles):  # `agent` names only roles that edit
         return replace(spec, given=replace(given, is_from_command=False))
-    blank = JobSpec(repository=spec.repository, budget=replace(spec.budget, usd=0))
+    blank = JobSpec(repository=spec.repository, budget=spec.budget.with_usd(None))
     if spec.until:
         blank = replace(blank, deadline_seconds=CAMPAIGN_SECONDS)
     details = tuple(GoalDetails(id=task.id, attachments=task.attachments) for task in spec.tasks)

@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.views.titles import goal_title, short_goal
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.budget import Ceilings
+from codeconvoy.schemas.default_budget import default_budget_notes
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unencodable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
@@ -145,7 +146,9 @@ class Orchestrator(JobConsumer[JobState]):
         is_queued: bool = False,
     ) -> Outgoing:
         roles = roles_called(spec) if spec else ()
-        warnings = self._ceilings.warnings_for(spec.budget) if spec else ()
+        warnings = (
+            (*self._ceilings.warnings_for(spec.budget), *default_budget_notes(spec.budget)) if spec else ()
+        )
         answer = answer_to(submission, outcome, roles, warnings, pool, is_queued)
         return Outgoing(self._topics.submission_answers, key_text(submission.key), answer)
 

@@ -12,7 +12,7 @@ from typing_extensions import override
 
 from codeconvoy.orchestrator.job_file.goals import resolve_goals
 from codeconvoy.orchestrator.job_file.job_json import decode_submission, parse_json
-from codeconvoy.orchestrator.job_file.loading import check, check_absolute
+from codeconvoy.orchestrator.job_file.loading import check, check_absolute, paid_roles
 from codeconvoy.orchestrator.job_file.plans import resolve_planner
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed, check_merge_allowed
 from codeconvoy.orchestrator.job_file.task_commands import read_command
@@ -21,7 +21,9 @@ from codeconvoy.orchestrator.service.open_jobs import OpenJobs
 from codeconvoy.orchestrator.service.spread import OrdinalCounter
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.budget import Ceilings
 from codeconvoy.schemas.commands import action_of
+from codeconvoy.schemas.default_budget import with_default_budget
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unencodable
 from codeconvoy.schemas.group.command import ci_of
@@ -117,6 +119,7 @@ class Submissions(FoldConsumer[int]):
         pools: PoolMap = NO_POOLS,
         open_jobs: OpenJobs | None = None,
         deleted_jobs: DeletedJobs | None = None,
+        ceilings: Ceilings | None = None,
     ) -> None:
         self._codec = codec
         self._topics = topics
@@ -127,6 +130,7 @@ class Submissions(FoldConsumer[int]):
         self._pools = pools
         self._open_jobs = open_jobs
         self._deleted_jobs = deleted_jobs
+        self._ceilings = ceilings or Ceilings()
         self.topic = topics.submissions
         self._ordinals = OrdinalCounter()
         self._pruned = MarkedKeys()
@@ -204,6 +208,7 @@ class Submissions(FoldConsumer[int]):
             return _fact(command.job_id, submitted, now)
         job_id = ids.job_id(submission.key, submission.partition, submission.offset)
         spec = read_job(value, self._roles)
+        spec = with_default_budget(spec, paid_roles(spec, self._roles), self._ceilings)
         check_ci_allowed(ci_of(spec), allows_ci=self._allows_ci)
         check_merge_allowed(spec, allows_merge=self._allows_merge)
         self._bounds.check(spec)

@@ -17,6 +17,8 @@ def with_options(spec: JobSpec, values: Mapping[str, object]) -> JobSpec:
     for part in JobSpec.__struct_fields__:
         if part != "pull_request" and (inner := fields_of(values, part)):
             fields[part] = replace(getattr(spec, part), **inner)
+    if "usd" in (caps := fields_of(values, "budget")):
+        fields["budget"] = fields["budget"].with_usd(caps["usd"])
     return replace(spec, **fields)
 
 

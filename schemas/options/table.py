@@ -50,7 +50,7 @@ class JobOptions(TypedDict, total=False):
         float | None,
         Option(
             Panel.AGENTS,
-            "The most that a job may cost; 0: no limit.",
+            "The most that a job may cost; 0: no limit. Default: 20.",
             metavar="DOLLARS",
             min=0,
             field="budget.usd",

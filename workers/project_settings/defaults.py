@@ -40,7 +40,7 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     check: ProjectCheck = ""
     check_report: str = ""
     recheck: str = ""
-    budget: Annotated[float, msgspec.Meta(ge=0, le=2**31 - 1)] = 0.0
+    budget: Annotated[float, msgspec.Meta(ge=0, le=2**31 - 1)] | None = None
     parallel: Annotated[int, msgspec.Meta(ge=0, le=MAX_PARALLEL)] = 0
     max_time: str | None = None
     max_round_time: str | None = None

@@ -1,6 +1,6 @@
 """Chooses the agents and the limits of a job that names only its `goals`.
 
-Nobody may be watching a producer's job. So it lacks a check or a budget only if somebody has written that.
+Nobody may be watching a producer's job. So it lacks a check only if somebody has written that.
 """
 
 import tomllib
@@ -20,7 +20,7 @@ from codeconvoy.workers.git.trees import has_folder
 from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults
 from codeconvoy.workers.project_settings.files import SettingsFiles, file_in
 
-_REQUIRED = {"agent": '"claude-code"', "check": '"make test"', "budget": '{"usd": 20}'}
+_REQUIRED = {"agent": '"claude-code"', "check": '"make test"'}
 """The settings that a job needs, each with an example."""
 
 
@@ -41,9 +41,10 @@ def choose_for_goals(files: SettingsFiles, spec: JobSpec, chosen: JobDefaults) -
     return GoalSettings(
         agents=chosen.agents,
         model=chosen.model,
-        usd=chosen.budget,
+        usd=chosen.budget or 0.0,
         limits=JobLimits.of(limited),
         is_deadline_given=limited.is_deadline_given,
+        is_unlimited=chosen.budget == 0,
     )
 
 
@@ -68,9 +69,7 @@ def _needed_keys(spec: JobSpec, given: GivenSettings) -> list[str]:
     """Return the settings that a job's convoy.toml must have."""
     settled = set(given.names)
     if given.is_from_command:
-        settled |= {"check", "budget"}
-    if spec.group and spec.group.usd:
-        settled.add("budget")
+        settled.add("check")
     return [name for name in _REQUIRED if name not in settled]
 
 

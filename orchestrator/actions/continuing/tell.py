@@ -196,4 +196,4 @@ def plan_follow_up(
     spec = follow_up(latest, recipients, len(continuing_jobs(jobs, recipients)), jobs)
     if usd is None:
         return spec
-    return replace(spec, budget=replace(spec.budget, usd=usd))
+    return replace(spec, budget=spec.budget.with_usd(usd))

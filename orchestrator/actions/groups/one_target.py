@@ -85,7 +85,7 @@ async def retry_target(
     if cause is None or (spec := await NextJob(fleet, group, target).plan(cause)) is None:
         return Continuation(job)
     await forget_usage_limits(fleet.redis, fleet.redis_prefix)  # the user may have raised one
-    budget = spec.budget if usd is None else replace(spec.budget, usd=usd)
+    budget = spec.budget if usd is None else spec.budget.with_usd(usd)
     successor = replace(spec, budget=budget, retry=replace(spec.retry, resumes_target=True))
     return Continuation(job, successor=successor)
 

@@ -30,8 +30,6 @@ from codeconvoy.workers.project_settings.defaults import JobDefaults
 from codeconvoy.workers.roles.factory import check_declared
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
-DEFAULT_BUDGET = 20.0
-"""The proposed budget of each job, in dollars."""
 _NAMES_SHOWN = 20
 
 

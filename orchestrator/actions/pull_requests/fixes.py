@@ -238,7 +238,7 @@ async def plan_merge(fleet: Fleet, work: PullRequestWork, usd: float) -> JobSpec
     spec = plan_update(
         work.view, work.jobs[::-1], await jobs_around(fleet.jobs(), workspaces=[work.view.name])
     )
-    return await _with_present_settings(fleet, work, replace(spec, budget=replace(spec.budget, usd=usd)))
+    return await _with_present_settings(fleet, work, replace(spec, budget=spec.budget.with_usd(usd)))
 
 
 async def _with_present_settings(fleet: Fleet, work: PullRequestWork, spec: JobSpec) -> JobSpec:

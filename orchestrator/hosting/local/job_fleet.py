@@ -15,7 +15,7 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.actions.applying.record_applied import record_pushed
 from codeconvoy.orchestrator.actions.submit import Preview, preview, submit
 from codeconvoy.orchestrator.fleet.addresses import find_connection, has_standing_fleet, is_on_demand
-from codeconvoy.orchestrator.fleet.announcing import presence_of
+from codeconvoy.orchestrator.fleet.announcing import assumed_prices, presence_of
 from codeconvoy.orchestrator.fleet.ceilings import FleetCeilings
 from codeconvoy.orchestrator.fleet.connection import check_partitions, connect, credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -46,9 +46,10 @@ from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER, prepare_
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
 from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
 from codeconvoy.orchestrator.job_file.attachment_checks import attachment_warning, unseen_work_warnings
-from codeconvoy.orchestrator.job_file.loading import roles_asked, roles_called
+from codeconvoy.orchestrator.job_file.loading import paid_roles, roles_asked, roles_called
 from codeconvoy.orchestrator.job_file.model_checks import require_model
 from codeconvoy.schemas.budget import limits_money
+from codeconvoy.schemas.default_budget import default_budget_notes, with_default_budget
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.group.command import ci_of
 from codeconvoy.schemas.job.state import RUNNER_ROLE, SERVICE_ROLES, JobState
@@ -228,10 +229,14 @@ async def submit_job(
 
 
 async def report_costs(fleet: Fleet, spec: JobSpec, on_note: OnNote, *, is_own_fleet: bool) -> None:
-    """Name the model servers that a job pays, and the ceilings below its budget."""
+    """Name the model servers that a job pays, a default budget, and the ceilings below its budget."""
+    ceilings = await FleetCeilings(fleet).ceilings(are_needed=False)
+    if not spec.goals:  # else its convoy.toml has not been read yet
+        spec = with_default_budget(spec, paid_roles(spec, fleet.roles), ceilings)
+    for note in default_budget_notes(spec.budget):
+        on_note(f"Note: {note}")
     async for line in server_lines(fleet, spec, is_own_fleet=is_own_fleet):
         on_note(line)
-    ceilings = await FleetCeilings(fleet).ceilings(are_needed=False)
     for warning in ceilings.warnings_for(spec.budget):
         on_note(f"Warning: {warning}")
 
@@ -286,7 +291,8 @@ async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = Fals
             yield Routine(f"Role {name} calls {', then '.join(presence.servers)}{source}")
         if presence.is_subscription:
             yield f"Note on role {name}: {NOTICE}"
-        for assumption in presence.assumptions if has_budget else ():
+        assumptions = (*presence.assumptions, *assumed_prices(fleet.roles[name], spec.models.get(name, "")))
+        for assumption in assumptions if has_budget else ():
             yield f"Note: {assumption}. Set the options price_in and price_out of role {name}"
 
 

@@ -374,6 +374,7 @@ def folds_of(kind: str, fleet: Fleet) -> Mapping[str, FoldConsumer[Any]]:
             pools=fleet.settings.pools,
             open_jobs=open_jobs,
             deleted_jobs=DeletedJobs(fleet.jobs(), topics.jobs),
+            ceilings=fleet.settings.ceilings,
         )
         orchestrator = Orchestrator(
             codec,

@@ -28,7 +28,9 @@ from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.result.identity import RepositoryIdentity
 
 
-def describe_budget(usd: float) -> str:
+def describe_budget(usd: float | None) -> str:
+    if usd is None:
+        return "with the default budget"
     return f"with a budget of {dollars(usd)}" if usd else "without a budget"
 
 

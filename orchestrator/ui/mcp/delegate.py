@@ -182,7 +182,7 @@ class Delegate(AsyncClient):
                 continuation = await steering.retry(continuation.job_id)
             if (successor := continuation.successor) is not None:
                 jobs = await family_of(steering.fleet.jobs(), continuation.job)
-                limit = self._defaults.read()[1].budget
+                limit = self._defaults.read()[1].budget or 0.0
                 successor = delegated_successor(successor, continuation.job, jobs, limit)
             return replace(continuation, successor=successor)
 

@@ -75,7 +75,8 @@ class ToolResults:
                 "and no other is started. Call wait."
             )
             return own
-        own["budget_usd"] = launched.spec.budget.usd or "no limit"
+        budget = launched.spec.budget
+        own["budget_usd"] = budget.usd or ("no limit" if budget.is_unlimited else "the fleet's default")
         return _result(own, {"notes": [self._text(note, TEXT_BYTES) for note in launched.notes]})
 
     def starting(self, job: str, notes: Sequence[str]) -> Json:

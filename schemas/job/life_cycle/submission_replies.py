@@ -61,11 +61,18 @@ def _refusal_of_another(job: JobState, fact: JobSubmitted) -> Refusal | None:
     return None
 
 
+def _without_default_budget(spec: JobSpec) -> JobSpec:
+    usd = None if spec.budget.is_default else spec.budget.usd
+    return msgspec.structs.replace(spec, budget=spec.budget.with_usd(usd or None))
+
+
 def _is_same(again: JobSpec, first: JobSpec) -> bool:
     """Compare two jobs, ignoring a default owner: the same key may be submitted from another login."""
     if again.goals and again.given and again.given.is_from_command:
         again = in_long_form(again, first)
     again = msgspec.structs.replace(again, is_deadline_given=first.is_deadline_given)  # old logs lack it
+    # Old logs lack the default budget, and a ceiling may have come or gone since.
+    again, first = _without_default_budget(again), _without_default_budget(first)
     if again.has_default_owner:
         again = msgspec.structs.replace(again, owner=first.owner, has_default_owner=first.has_default_owner)
     if first.given is None:  # it may be from before that was recorded

@@ -25,6 +25,7 @@ class ToolCall:
     id: str = field(default_factory=lambda: uuid.uuid4().hex[:24])
     code: str = ""
     """The input of a custom tool, which takes text instead of arguments."""
+    namespace: str = ""
 
     @property
     def text(self) -> str:
@@ -98,6 +99,8 @@ def _response(said: Said) -> dict[str, Any]:
     if call := said.call:
         item = {"id": f"fc_{call.id}", "type": "function_call", "status": "completed", "name": call.name}
         item |= {"call_id": f"call_{call.id}", "arguments": call.text}
+        if call.namespace:
+            item["namespace"] = call.namespace
         if call.code:
             item |= {"type": "custom_tool_call", "input": call.code}
     reply: dict[str, Any] = {

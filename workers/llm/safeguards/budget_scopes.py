@@ -108,7 +108,8 @@ def _job_scope(origin: Origin) -> Scope:
     remedy = "Raise it"
     if origin.budget.usd:
         remedy += f": convoy retry {origin.job_id[:8]} --budget DOLLARS"
-    return Scope(name=origin.job_id, budget=origin.budget, title="the budget", remedy=remedy)
+    title = "the default budget" if origin.budget.is_default else "the budget"
+    return Scope(name=origin.job_id, budget=origin.budget, title=title, remedy=remedy)
 
 
 def _account_scope(origin: Origin) -> Scope:

@@ -9,7 +9,6 @@ from typing import Annotated
 import typer
 
 from codeconvoy.orchestrator.actions.project.detection import (
-    DEFAULT_BUDGET,
     choose_agent,
     detection_gap,
     files_of,
@@ -45,6 +44,7 @@ from codeconvoy.orchestrator.ui.cli.init_file import (
 from codeconvoy.orchestrator.ui.cli.init_trial import SetupTrial
 from codeconvoy.orchestrator.ui.cli.starting_point import starting_point
 from codeconvoy.orchestrator.views.coverage import command_rows
+from codeconvoy.schemas.default_budget import DEFAULT_USD
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import COMMAND_FLAGS, check_agent_setup, options_of
 from codeconvoy.schemas.project_setup import ProjectSettings
@@ -106,7 +106,7 @@ def init(
     replaced = read_defaults(path) if agent_setup and path.is_file() else old_file.defaults
     kept = replaced if agent_setup else JobDefaults()  # new commands must not change who is paid how much
     agents = tuple(agent or kept.agents or [choose_agent(settings, roles, print_note)])
-    budget = _choose_budget(agents, budget, kept.budget or DEFAULT_BUDGET, roles)
+    budget = _choose_budget(agents, budget, kept.budget or DEFAULT_USD, roles)
     tree = local_tree(settings, start.repository, start.ref)
     common = _without_commands(agents, budget, parallel or kept.parallel, replaced)
     trial = None if no_preflight else local_commands(settings, CheckSetup(), CommandLog())

@@ -4,6 +4,7 @@ import pytest
 
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.as_json import job_json
+from codeconvoy.orchestrator.views.jobs.avoidable_cost import avoidable_line
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.summary import summarize_job
 from codeconvoy.schemas.answers import AnswerKind
@@ -164,4 +165,5 @@ def test_the_remedy_is_for_the_largest_part(world):
     pay_turn(world, TurnReason.CHECK, 5, expired_usd=4.5)
     line = avoidable(world)
     assert line.startswith("$4.50 for caches that expired during waits, $3.50 for further turns. ")
-    assert '"promptCacheTtl": "1h"' in line
+    assert line.endswith("Make the check quicker")
+    assert '"promptCacheTtl": "1h"' in avoidable_line(world.state.turn_costs, 8, ["claude-code"])

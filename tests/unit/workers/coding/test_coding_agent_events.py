@@ -330,3 +330,13 @@ def test_claude_code_gets_one_list_of_tools_since_it_would_join_two(own):
     argv = start_of(preset, PresetValues(url="", key="", model="")).argv
     assert sum(word.startswith("--tools") for word in argv) == 1
     assert any(word.startswith("Agent,Bash,") for word in argv) == ("Read" not in " ".join(own))
+
+
+@pytest.mark.parametrize(("ending", "unanswered"), [([{"type": "turn.completed"}], 1), ([], 2)])
+def test_a_message_of_codex_to_its_user_is_kept_unless_it_is_the_last_of_a_whole_turn(ending, unanswered):
+    said = [("Which one?", "final_answer"), ("I look around.", "commentary"), ("Done.", "final_answer")]
+    items = ({"type": "agent_message", "text": text, "phase": phase} for text, phase in said)
+    progress = Progress()
+    for event in (*({"type": "item.completed", "item": item} for item in items), *ending):
+        progress = progress_after(progress, json.dumps(event).encode(), presets()["codex"].events)
+    assert progress.unanswered == ("Which one?", "Done.")[:unanswered]

@@ -119,9 +119,8 @@ def test_another_cap_keeps_the_dollars_of_the_file(jobs):
 @pytest.mark.parametrize(
     ("settings", "fields", "field", "words"),
     [
-        (None, {}, "agent", "no agent, no check, no budget.*convoy init"),
+        (None, {}, "agent", "no agent, no check.*convoy init"),
         (toml(check=None), {}, "check", "neither has convoy.toml"),
-        (toml(budget=None), {}, "budget", '"usd": 20'),
         (toml(agent="codr"), {}, "agent", "Did you mean coder"),
         (toml(agent="git"), {}, "agent", "no coding agent"),
         (toml(model="sonnet"), {}, "model", "one agent that takes a model"),

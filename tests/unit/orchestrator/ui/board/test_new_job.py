@@ -61,8 +61,9 @@ def test_a_repository_that_no_list_allows_is_refused(job_of, shop, allowed):
 
 def test_a_named_repository_never_runs_without_a_budget_by_omission(job_of, tmp_path):
     bare = str(repository(tmp_path / "bare", {"a": b""}))
-    with pytest.raises(BadInput, match="no budget"):
-        job_of(repository=bare, allowed=(bare,), agent="codex", check="true")
+    for typed in ("", "0"):
+        job = job_of(repository=bare, allowed=(bare,), agent="codex", check="true", budget=typed)
+        assert job.budget.is_unlimited == bool(typed)
     assert job_of(repository=bare, allowed=(bare,), agent="codex", check="true", budget="3").budget.usd == 3
 
 

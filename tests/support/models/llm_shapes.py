@@ -45,6 +45,7 @@ class Said:
     call: ToolCall | None = None
     written: int | None = None
     """Of the input, what was written to the cache; None: 10 tokens in Anthropic's API."""
+    model: str = "test"
 
 
 def whole(api: str, said: Said) -> dict[str, Any]:
@@ -107,7 +108,7 @@ def _response(said: Said) -> dict[str, Any]:
         "id": "r",
         "object": "response",
         "created_at": 0,
-        "model": "test",
+        "model": said.model,
         "status": "incomplete" if said.stop == "truncated" else "completed",
         "incomplete_details": {"reason": "max_output_tokens"} if said.stop == "truncated" else None,
         "output": [item],
@@ -155,7 +156,7 @@ def _completion(said: Said) -> dict[str, Any]:
         "id": "c",
         "object": "chat.completion",
         "created": 0,
-        "model": "test",
+        "model": said.model,
         "choices": [{"index": 0, "message": message, "finish_reason": _finish_reason(said)}],
     }
     if said.usage:
@@ -208,7 +209,7 @@ def _message(said: Said) -> dict[str, Any]:
         "id": said.call.id if said.call else "a",  # an agent takes equal ids for parts of one message
         "type": "message",
         "role": "assistant",
-        "model": "test",
+        "model": said.model,
         "content": [_block(said)],
         "stop_reason": "tool_use" if said.call else reasons[said.stop],
         "stop_sequence": None,

@@ -37,8 +37,9 @@ def assumed_prices(role: Role, model: str) -> tuple[str, ...]:
     """Return the price that is assumed for the model which a job or a role has named for a coding agent."""
     called = model_of(role)
     model = model or role.model
-    is_alias = called.provider != "openai" and "-" not in model  # such as `opus`, which the agent resolves
-    if called is role or not model or is_alias:
+    if called is role or not model:
+        return ()
+    if called.provider != "openai" and "-" not in model:  # an alias such as `opus`, which the agent resolves
         return ()
     return tuple(filter(None, [budget_price(replace(called, model=model)).assumption]))
 

@@ -125,7 +125,8 @@ def test_a_job_that_never_began_is_submitted_as_it_was(tmp_path, given, usd):
     spec = JobSpec(repository="/r", files=("*",), budget=Budget(usd=5, tokens=9))
     job = JobState(job_id="j", spec=spec, status=JobStatus.FAILED)
     planned = asyncio.run(plan_retry(MemoryFleet({}, tmp_path), job, given))
-    assert planned == replace(spec, budget=Budget(usd=usd, tokens=9), retry=Retry(job="j", account="j"))
+    budget = Budget(usd=usd, tokens=9, is_unlimited=given == 0)
+    assert planned == replace(spec, budget=budget, retry=Retry(job="j", account="j"))
 
 
 @pytest.mark.parametrize(("earlier", "account"), [("", "j"), ("first", "first")])

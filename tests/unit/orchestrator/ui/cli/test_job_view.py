@@ -274,7 +274,8 @@ def test_what_is_spent_is_shown_beside_the_budget() -> None:
     no_turns = {"turns_usd": {}, "further_turns_usd": 0, "expired_caches_usd": 0}
     amounts = {"usd": 1.1, "tokens": 110, "seconds": 2.5, "calls": 2, "assumed_usd": 0}
     assert told["spent"] == amounts | no_turns
-    assert msgspec.to_builtins(told["budget"]) == {"usd": 5.0, "tokens": 1_000, "seconds": 0, "task_usd": 0.0}
+    caps = {"usd": 5.0, "tokens": 1_000, "seconds": 0, "task_usd": 0.0}
+    assert msgspec.to_builtins(told["budget"]) == caps | {"is_unlimited": False, "is_default": False}
     shown = "$0.10 of $5.00, 10 of 1,000 tokens, $1.00 assumed for 1 unfinished call"
     assert spending(JobView(world.state)) == "$0.10 of $5.00"
     assert JobView(world.state).usd == 0.1

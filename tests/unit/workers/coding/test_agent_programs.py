@@ -41,7 +41,8 @@ def program(directory: Path, script: str) -> Path:
 
 def help_of(name: str) -> str:
     preset = presets()[name]
-    return " ".join((*preset.argv, *preset.connect, *preset.choose, *preset.resume)).replace("\n", " ")
+    words = (*preset.argv, *preset.connect, *preset.choose, *preset.resume, *preset.tools)
+    return " ".join(words).replace("\n", " ")
 
 
 @pytest.mark.parametrize("name", presets())

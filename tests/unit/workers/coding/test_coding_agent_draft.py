@@ -64,7 +64,9 @@ def done(home: Path, results: Results, proposed: Proposed, conversation: int = 1
     session.parent.mkdir(parents=True)
     session.write_bytes(b"y" * conversation)
     writer = ProposalWriter(None, results, CODEC.encode, "p", "r", "j", "w", lambda: 1)  # type: ignore[arg-type]
-    program: Any = SimpleNamespace(preset=presets()["claude-code"], starts_over=False, can_resume=True)
+    program: Any = SimpleNamespace(
+        preset=presets()["claude-code"], starts_over=False, can_resume=True, subscription=None
+    )
     none: Any = None
     agent = AgentRun(
         program=program,

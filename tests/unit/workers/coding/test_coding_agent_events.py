@@ -322,3 +322,21 @@ def test_the_transcript_names_a_picture_without_its_bytes():
     event = {"type": "user", "message": {"content": [{"type": "tool_result", "content": [image]}]}}
     progress = progress_after(Progress(), json.dumps(event).encode(), presets()["claude-code"].events)
     assert [text for _, text in progress.printed] == ["[picture]"]
+
+
+@pytest.mark.parametrize("own", [[], ["--tools", "Read"], ["--tools=Read"], ["--effort", "low"]])
+def test_claude_code_gets_one_list_of_tools_since_it_would_join_two(own):
+    preset = preset_of("claude-code", ["claude", *own], "options")
+    argv = start_of(preset, PresetValues(url="", key="", model="")).argv
+    assert sum(word.startswith("--tools") for word in argv) == 1
+    assert any(word.startswith("Agent,Bash,") for word in argv) == ("Read" not in " ".join(own))
+
+
+@pytest.mark.parametrize(("ending", "unanswered"), [([{"type": "turn.completed"}], 1), ([], 2)])
+def test_a_message_of_codex_to_its_user_is_kept_unless_it_is_the_last_of_a_whole_turn(ending, unanswered):
+    said = [("Which one?", "final_answer"), ("I look around.", "commentary"), ("Done.", "final_answer")]
+    items = ({"type": "agent_message", "text": text, "phase": phase} for text, phase in said)
+    progress = Progress()
+    for event in (*({"type": "item.completed", "item": item} for item in items), *ending):
+        progress = progress_after(progress, json.dumps(event).encode(), presets()["codex"].events)
+    assert progress.unanswered == ("Which one?", "Done.")[:unanswered]

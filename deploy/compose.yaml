@@ -12,8 +12,8 @@ x-process: &process
   user: "${CONVOY_UID:-1000}:${CONVOY_GID:-1000}"
   env_file: [variables/fleet.list]
   environment: &environment
+    # The volume `login` has Kafka's password, and CONVOY_REDIS.
     CONVOY_KAFKA: kafka:9092
-    CONVOY_REDIS: redis://redis:6379/0
     CONVOY_ROLES: /etc/codeconvoy/roles.toml
     # The volume outlives a change of CONVOY_UID, and one user can't write to another's folders.
     CONVOY_CACHE: /var/cache/codeconvoy/uid-${CONVOY_UID:-1000}
@@ -21,6 +21,7 @@ x-process: &process
     CONVOY_GRACE_SECONDS: ${CONVOY_GRACE_SECONDS:-120}
   volumes:
     - ./roles.toml:/etc/codeconvoy/roles.toml:ro
+    - login:/run/codeconvoy:ro
   depends_on: &needed
     image:
       condition: service_started
@@ -45,6 +46,7 @@ x-reader: &reader
     GIT_CONFIG_GLOBAL: /etc/codeconvoy/gitconfig
   volumes:
     - ./roles.toml:/etc/codeconvoy/roles.toml:ro
+    - login:/run/codeconvoy:ro
     - ${CONVOY_REPOSITORIES:-./repositories}:/repositories
     - cache:/var/cache/codeconvoy
     - ./helm/codeconvoy/files/gitconfig:/etc/codeconvoy/gitconfig:ro
@@ -57,6 +59,7 @@ x-remote: &remote
   environment: *git-environment
   volumes:
     - ./roles.toml:/etc/codeconvoy/roles.toml:ro
+    - login:/run/codeconvoy:ro
     - ${CONVOY_REPOSITORIES:-./repositories}:/repositories
     - cache:/var/cache/codeconvoy
     - ./helm/codeconvoy/files/gitconfig:/etc/codeconvoy/gitconfig:ro
@@ -99,18 +102,36 @@ services:
     deploy:
       replicas: 0
 
+  # Every user of the host can reach the containers' ports, so Kafka and Redis get a random password.
+  login:
+    image: redis:8-alpine
+    user: "0:0"
+    working_dir: /run/codeconvoy
+    command: ["sh", "/write-login.sh"]
+    network_mode: none
+    volumes:
+      - ./write-login.sh:/write-login.sh:ro
+      - login:/run/codeconvoy
+
   kafka:
     image: apache/kafka:4.1.0
+    depends_on: &has-login
+      login:
+        condition: service_completed_successfully
     environment:
       KAFKA_PROCESS_ROLES: broker,controller
       KAFKA_NODE_ID: 1
       KAFKA_CONTROLLER_QUORUM_VOTERS: 1@kafka:9093
       KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
       # 9092 for the containers, 9094 for the host.
-      KAFKA_LISTENERS: PLAINTEXT://:9092,CONTROLLER://:9093,HOST://:9094
-      KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://kafka:9092,HOST://127.0.0.1:9094
-      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,HOST:PLAINTEXT
-      KAFKA_INTER_BROKER_LISTENER_NAME: PLAINTEXT
+      KAFKA_LISTENERS: FLEET://:9092,CONTROLLER://:9093,HOST://:9094
+      KAFKA_ADVERTISED_LISTENERS: FLEET://kafka:9092,HOST://127.0.0.1:9094
+      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: FLEET:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT,HOST:SASL_PLAINTEXT
+      KAFKA_INTER_BROKER_LISTENER_NAME: FLEET
+      KAFKA_SASL_ENABLED_MECHANISMS: PLAIN
+      KAFKA_SASL_MECHANISM_INTER_BROKER_PROTOCOL: PLAIN
+      KAFKA_SASL_MECHANISM_CONTROLLER_PROTOCOL: PLAIN
+      KAFKA_OPTS: -Djava.security.auth.login.config=/run/codeconvoy/kafka.jaas
       KAFKA_AUTO_CREATE_TOPICS_ENABLE: "false"
       # One node: no replicas to wait for.
       KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR: 1
@@ -126,6 +147,7 @@ services:
       - 127.0.0.1:9094:9094
     volumes:
       - kafka:/var/lib/kafka/data
+      - login:/run/codeconvoy:ro
     healthcheck:
       # Kafka's own tools would start a JVM each time, which takes a third of a core.
       test: ["CMD", "bash", "-c", ": < /dev/tcp/127.0.0.1/9092"]
@@ -136,13 +158,16 @@ services:
 
   redis:
     image: redis:8-alpine
+    depends_on: *has-login
     # It keeps nothing on disk: what it forgets is rebuilt from the log.
-    command: ["redis-server", "--save", "", "--appendonly", "no"]
+    command: ["redis-server", "/run/codeconvoy/redis.conf", "--save", "", "--appendonly", "no"]
+    volumes:
+      - login:/run/codeconvoy:ro
     ports:
       # Fixed, for colleagues' tunnels. The host may have a Redis of its own on 6379.
       - 127.0.0.1:6390:6379
     healthcheck:
-      test: ["CMD", "redis-cli", "ping"]
+      test: ["CMD-SHELL", "REDISCLI_AUTH=$$(cat /run/codeconvoy/password) redis-cli ping"]
       interval: 5s
       timeout: 3s
       retries: 10
@@ -280,9 +305,13 @@ services:
   # Dashboards at http://127.0.0.1:3000, for anybody on this machine.
   grafana:
     image: grafana/grafana:12.2.0
+    depends_on: *has-login
     environment:
       GF_AUTH_ANONYMOUS_ENABLED: "true"
+      # Otherwise the password of its user `admin` would be "admin".
+      GF_SECURITY_ADMIN_PASSWORD__FILE: /run/codeconvoy/password
     volumes:
+      - login:/run/codeconvoy:ro
       - ./grafana/provisioning:/etc/grafana/provisioning:ro
       - ./grafana/dashboards:/var/lib/grafana/dashboards:ro
     ports:
@@ -291,5 +320,6 @@ services:
 
 volumes:
   kafka:
+  login:
   cache:
   no-git-secrets:

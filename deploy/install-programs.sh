@@ -13,6 +13,7 @@ declare -A PACKAGES=(
     [javac]="default-jdk-headless java-latest-openjdk-devel jdk-openjdk"
     [mariadb-install-db]="mariadb-server mariadb-server mariadb"
     [mvn]="maven maven maven"
+    [newuidmap]="uidmap shadow-utils shadow"
     [php]="php-cli php-cli php"
     [redis-server]="redis-server redis valkey"
     [ssh-keygen]="openssh-client openssh-clients openssh"

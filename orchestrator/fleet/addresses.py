@@ -5,7 +5,7 @@ directory finds them there, unless CONVOY_KAFKA or CONVOY_REDIS is set.
 """
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -33,11 +33,13 @@ class Connection(msgspec.Struct, frozen=True, kw_only=True):
     partitions: int
     embedded: bool = False
     """The broker is librdkafka's mock cluster."""
+    kafka_options: Mapping[str, str] = {}
+    """The options with which librdkafka logs in to a broker that the fleet has started."""
 
 
 @contextmanager
 def connection_file(data: Path, connection: Connection) -> Iterator[None]:
-    """Keep fleet.json while the fleet is up, for its owner only: a Redis URL may hold a password.
+    """Keep fleet.json while the fleet is up, for its owner only: it holds the passwords.
 
     It appears whole, and locked: one that a killed fleet has left behind is not.
     """
@@ -105,6 +107,7 @@ def find_connection(settings: Settings) -> Connection:
             prefix=prefix,
             partitions=partitions,
             embedded=announced.embedded,
+            kafka_options=announced.kafka_options,
         )
     remedy = "go to the directory where you started your jobs, or run `convoy up` for a fleet in this one"
     if elsewhere := container_remedy():

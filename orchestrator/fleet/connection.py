@@ -10,7 +10,7 @@ from dataclasses import replace
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.accounts import accounts_of, with_accounts
-from codeconvoy.orchestrator.fleet.addresses import find_connection, is_on_demand
+from codeconvoy.orchestrator.fleet.addresses import find_connection, is_on_demand, read_connection
 from codeconvoy.orchestrator.fleet.fleet import Fleet, wrong_partitions
 from codeconvoy.orchestrator.fleet.fleet_version import mismatch, own_version, read_version
 from codeconvoy.orchestrator.fleet.old_format import refuse_old_format
@@ -48,10 +48,13 @@ _SECRET_VARIABLE = re.compile(
 
 
 def kafka_settings(settings: Settings, kafka: str) -> Mapping[str, str]:
+    """Return librdkafka's options for the broker at `kafka`, with its login if it is the local fleet's."""
     options = {
         name: str(value).lower() if isinstance(value, bool) else str(value)
         for name, value in settings.kafka_options.items()
     }
+    if (local := read_connection(settings.data)) is not None and local.kafka == kafka:
+        options.update(local.kafka_options)
     return {"group.protocol": settings.group_protocol, **options, "bootstrap.servers": kafka}
 
 

@@ -40,6 +40,8 @@ DEFAULT_CONTAINER_BASE = "debian:12-slim"
 DATA_NAME = ".convoy"
 WORKTREES = "worktrees"
 """The folder of the fleet's directory that holds the worktrees of `convoy open`."""
+COMPOSE_LOGIN = Path("/run/codeconvoy")
+"""In a container of Compose: the folder with the generated password, and a file for each setting with it."""
 PREFIX_PATTERN = "[A-Za-z0-9][A-Za-z0-9._-]{0,99}"
 MAX_CEILING_USD = 1_000_000_000
 MAX_PARTITIONS = 1_000
@@ -412,8 +414,9 @@ def load_settings(**overrides: object) -> Settings:
         BadInput: a value can't be used; the field is its environment variable, and the value,
             which may be a secret, is not shown.
     """
+    login = COMPOSE_LOGIN if os.path.isdir(COMPOSE_LOGIN) else None
     try:
-        settings = Settings(**overrides)  # type: ignore[arg-type]
+        settings = Settings(_secrets_dir=login, **overrides)  # type: ignore[arg-type, call-arg]
         if settings.max_queued_jobs and not settings.max_open_jobs:
             reason = "no job is ever queued without CONVOY_MAX_OPEN_JOBS"
             raise BadInput("CONVOY_MAX_QUEUED_JOBS", reason, "Set both, or neither")

@@ -14,6 +14,7 @@ from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
+from codeconvoy.orchestrator.hosting.local.daemons import has_ended
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from codeconvoy.orchestrator.hosting.local.kafka_and_redis import (
     LocalKafka,
@@ -89,7 +90,7 @@ def are_told(admin: BrokerAdmin, group: str) -> bool:
 def test_a_real_broker_is_started_and_survives_a_kill(tmp_path: Path) -> None:
     chosen = choose_broker("", places(tmp_path), "kafka")
     chosen.wait_until_ready()
-    settings = {"bootstrap.servers": chosen.bootstrap}
+    settings = {**chosen.login, "bootstrap.servers": chosen.bootstrap}
     topic = tmp_path.name
     at = TopicPartition(tmp_path.name, 0)
 
@@ -186,14 +187,6 @@ def left_over(start: str, *arguments: str | Path) -> tuple[psutil.Process, str]:
     return psutil.Process(int(pid)), address
 
 
-def ended(process: psutil.Process) -> bool:
-    """Whether it has, be it that nobody has waited for it yet."""
-    try:
-        return not process.is_running() or bool(process.status() == psutil.STATUS_ZOMBIE)
-    except psutil.NoSuchProcess:
-        return True
-
-
 def test_a_redis_that_was_left_over_is_ended_by_the_next_fleet(tmp_path: Path) -> None:
     start = (
         "chosen = choose_redis('', ServicePaths(*paths), 'embedded'); "
@@ -202,12 +195,12 @@ def test_a_redis_that_was_left_over_is_ended_by_the_next_fleet(tmp_path: Path) -
     old, url = left_over(start, tmp_path, jar_cache())
     assert redis_answers(url, WAIT_SECONDS)
     with only_here(tmp_path):
-        assert ended(old)
+        assert has_ended(old)
         assert not redis_answers(url)
     old, url = left_over(start, tmp_path, jar_cache())
     assert redis_answers(url, WAIT_SECONDS)
     chosen = choose_redis("", places(tmp_path), "embedded")
-    assert ended(old)
+    assert has_ended(old)
     assert not redis_answers(url)
     assert redis_answers(chosen.url, WAIT_SECONDS)
     chosen.stop()
@@ -235,16 +228,16 @@ def test_a_kafka_that_was_left_over_is_ended_before_the_next_has_its_data(tmp_pa
     new = LocalKafka(jars, data)
     new.start()
     try:
-        assert ended(old)
+        assert has_ended(old)
         assert not kafka_answers(settings)
         assert asyncio.run(topics(new.bootstrap)) == {"kept": 1}
     finally:
         new.stop()
     assert list(jars.glob("classes-*.jsa")), "the next broker loads its classes from an archive"
     old, _ = left_over(start.replace("start()", "launch()"), jars, data)
-    assert not ended(old)
+    assert not has_ended(old)
     with only_here(tmp_path):
-        assert ended(old)
+        assert has_ended(old)
 
 
 def test_a_broker_has_a_long_session_unless_it_must_wait_for_that_of_a_killed_one(tmp_path):

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin
+from codeconvoy.workers.own_connections import is_own_connection
 from codeconvoy.workers.sandbox.certificates import JAVA_PASSWORD, Certificates, certificates_for
 from codeconvoy.workers.sandbox.downloads import DownloadRules, FailedRequest
 from codeconvoy.workers.sandbox.sandbox import Sandbox
@@ -142,6 +143,10 @@ class Forwarding:
         """Serve the connections to a port of the sandbox. Returns that port."""
 
         async def connected(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            # Without a sandbox, the port is on the machine's loopback, where other users can connect.
+            if not (self._sandbox.is_isolated or is_own_connection(writer.get_extra_info("socket"))):
+                writer.close()
+                return
             task = asyncio.current_task()
             assert task is not None
             self._connections.add(task)

@@ -2,6 +2,7 @@ import com.fasterxml.jackson.databind.ObjectMapper;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.Map;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
@@ -19,7 +20,16 @@ class Submit {
     static final Duration PATIENCE = Duration.ofSeconds(60);
 
     public static void main(String[] args) throws Exception {
-        Map<String, Object> kafka = Map.of("bootstrap.servers", System.getenv("CONVOY_KAFKA"));
+        Map<String, Object> kafka = new HashMap<>(Map.of("bootstrap.servers", System.getenv("CONVOY_KAFKA")));
+        // The login of a local fleet, or of Compose.
+        var options = new ObjectMapper().readTree(System.getenv().getOrDefault("CONVOY_KAFKA_OPTIONS", "{}"));
+        if (options.path("sasl.mechanism").asText().equals("PLAIN")) {
+            kafka.put("security.protocol", options.get("security.protocol").asText());
+            kafka.put("sasl.mechanism", "PLAIN");
+            kafka.put("sasl.jaas.config", String.format(
+                    "org.apache.kafka.common.security.plain.PlainLoginModule required username=%s password=%s;",
+                    options.get("sasl.username"), options.get("sasl.password")));
+        }
         var submissions = System.getenv().getOrDefault("CONVOY_PREFIX", "convoy") + ".submissions";
         var job = Files.readString(Path.of(args[0]));
         var key = args.length > 1 ? args[1] : null;

@@ -109,7 +109,7 @@ def _read_note(path: Path) -> _Note | None:
 def _end(name: str, process: psutil.Process, seconds: float) -> None:
     """SIGINT to a left-over daemon and all that it started, SIGKILL when it has not ended in time."""
     for number in (signal.SIGINT, signal.SIGKILL):
-        if not _has_ended(process):
+        if not has_ended(process):
             try:
                 os.killpg(process.pid, number)
             except ProcessLookupError:
@@ -118,7 +118,7 @@ def _end(name: str, process: psutil.Process, seconds: float) -> None:
                 reason = f"process {process.pid}, which an earlier start left over, is another user's"
                 raise Unavailable(name, reason, f"Stop it: sudo kill -INT {process.pid}") from error
         deadline = time.monotonic() + seconds
-        while not _has_ended(process):
+        while not has_ended(process):
             if time.monotonic() > deadline:
                 break
             time.sleep(_POLL_SECONDS)
@@ -128,9 +128,12 @@ def _end(name: str, process: psutil.Process, seconds: float) -> None:
     raise Unavailable(name, reason, f"End it by hand: kill -9 {process.pid}")
 
 
-def _has_ended(process: psutil.Process) -> bool:
+def has_ended(process: psutil.Process) -> bool:
+    """Return whether a process has let go of its files and ports, even if nobody has waited for it yet."""
     try:
-        return not process.is_running() or process.status() == psutil.STATUS_ZOMBIE
+        # A zombie is "dead" while its parent waits for it. The status is only that of the first thread.
+        has_exited = process.status() in (psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD)
+        return not process.is_running() or (has_exited and process.num_threads() <= 1)
     except psutil.NoSuchProcess:
         return True
 

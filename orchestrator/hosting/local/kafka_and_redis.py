@@ -21,8 +21,10 @@ import redis
 from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient
 
+from codeconvoy.orchestrator.fleet.settings import COMPOSE_LOGIN
 from codeconvoy.orchestrator.hosting.local.class_archive import ClassArchive
 from codeconvoy.orchestrator.hosting.local.daemons import READY_SECONDS, Daemon, describe_exit, end_left_over
+from codeconvoy.orchestrator.hosting.local.logins import redis_url, write_private
 from codeconvoy.orchestrator.hosting.local.ports import ReservedPort
 from codeconvoy.orchestrator.hosting.local.server_programs import (
     JAVA_AT_LEAST,
@@ -45,6 +47,7 @@ _DOCKER_INFO_SECONDS = 4.0
 _COMPOSE_SECONDS = 300.0
 _KAFKA_CONTAINER_PORT = 9094
 _REDIS_CONTAINER_PORT = 6379
+_COMPOSE_PASSWORD = COMPOSE_LOGIN / "password"
 
 _KAFKA_LOG = "kafka.log"
 _REDIS_LOG = "redis.log"
@@ -116,10 +119,10 @@ def kafka_answers(client: Mapping[str, str], seconds: float = 1.0) -> bool:
     return True
 
 
-def _request_producer_id(bootstrap: str) -> None:
+def _request_producer_id(client: Mapping[str, str]) -> None:
     """Make a new broker fetch its block of producer ids. It refuses the first request for one, and the client
     that has sent it waits half a second."""
-    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "log_level": 2})
+    producer = Producer({**client, "enable.idempotence": True, "log_level": 2})
     with suppress(KafkaException):  # then the first write is only slower
         for _ in range(3):  # the client asks for its id after the first answer from a broker that it knows
             producer.list_topics(timeout=_WARM_UP_SECONDS)
@@ -199,13 +202,12 @@ class LocalKafka:
         self._is_ready = False
         self.data = data
         self._properties = dict(properties)
-        self._client = dict(client)
-        self._is_plain = not (properties or format_options)
         self._format_options = tuple(format_options)
         self._broker_port = ReservedPort()
         self._controller_port = ReservedPort()
         self.port = self._broker_port.number
         self.bootstrap = f"127.0.0.1:{self.port}"
+        self._client = {**client, "bootstrap.servers": self.bootstrap}
         self._server = data / "server.properties"
         self._jars = jars
         self._classpath = f"{jars.resolve()}/*"
@@ -230,11 +232,8 @@ class LocalKafka:
         self.data.mkdir(mode=0o700, parents=True, exist_ok=True)
         more = "".join(f"{name}={value}\n" for name, value in self._properties.items())
         properties = _SERVER + more
-        self._server.write_text(
-            properties.format(
-                port=self.port, controller=self._controller_port.number, data=_escaped(self.data)
-            )
-        )
+        ports = {"port": self.port, "controller": self._controller_port.number}
+        write_private(self._server, properties.format(**ports, data=_escaped(self.data)))
         (self.data / "log4j2.properties").write_text(_LOG4J)
         options = self._archive.options_to_read() or self._archive.options_to_write()
         self._options.write_text("".join(f'"{option}"\n' for option in options))
@@ -262,12 +261,11 @@ class LocalKafka:
         """Wait until the launched broker answers, or until `is_given_up()`."""
         self._daemon.wait_until_ready(lambda: is_given_up() or self.answers(), seconds)
         self._is_ready = not is_given_up()
-        if self._is_ready and self._is_plain:
-            threading.Thread(target=_request_producer_id, args=(self.bootstrap,)).start()
+        if self._is_ready:
+            threading.Thread(target=_request_producer_id, args=(self._client,)).start()
 
     def answers(self, seconds: float = 1.0) -> bool:
-        client = {**self._client, "bootstrap.servers": self.bootstrap}
-        return _listens(self.port) and kafka_answers(client, seconds)
+        return _listens(self.port) and kafka_answers(self._client, seconds)
 
     def describe_end(self) -> str:
         """Return how it ended, with the cause from its log; empty while it runs."""
@@ -383,12 +381,15 @@ class LocalRedis:
     State that outlives its broker's log would name offsets that do not exist, so it is rebuilt from the log.
     """
 
-    def __init__(self, binary: str, data: Path) -> None:
+    def __init__(self, binary: str, data: Path, password: str = "") -> None:
         self.data = data
+        self._password = password
         self._port = ReservedPort()
-        self.url = f"redis://127.0.0.1:{self._port.number}/0"
+        self._config = data / "redis.conf"
+        self.address = f"127.0.0.1:{self._port.number}"
+        self.url = redis_url(self.address, password)
         place = ["--port", str(self._port.number), "--bind", "127.0.0.1", "--dir", str(data)]
-        argv = [binary, *place, "--save", "", "--appendonly", "no"]
+        argv = [binary, str(self._config), *place, "--save", "", "--appendonly", "no"]
         self._daemon = Daemon("Redis", argv, data / _REDIS_LOG)
 
     def start(self, seconds: float = READY_SECONDS) -> None:
@@ -398,6 +399,7 @@ class LocalRedis:
             Unavailable: it did not start.
         """
         self.data.mkdir(mode=0o700, parents=True, exist_ok=True)
+        write_private(self._config, f'requirepass "{self._password}"\n')
         saved = self.data / "dump.rdb"
         try:
             self._daemon.start(self.answers, seconds)
@@ -463,13 +465,14 @@ def docker_answers() -> bool:
 
 
 class _ComposeService:
-    """A service of a compose file. Docker reports its published port."""
+    """A service of a compose file. Docker reports its published port, and the password."""
 
     def __init__(self, compose: Path, service: str, port: int) -> None:
         self._compose = ["docker", "compose", "-f", str(compose)]
         self._service = service
         self._port = port
-        self._address = ""
+        self.address = ""
+        self.password = ""
 
     def start(self) -> None:
         """Pull if needed, start, wait until it is healthy.
@@ -477,7 +480,17 @@ class _ComposeService:
         Raises:
             Unavailable: Docker could not start it.
         """
-        argv = [*self._compose, "up", "-d", "--wait", self._service]
+        self._run("up", "-d", "--wait", self._service)
+        self.password = self._run("exec", "-T", self._service, "cat", str(_COMPOSE_PASSWORD)).strip()
+        published = output_of([*self._compose, "port", self._service, str(self._port)], _DOCKER_INFO_SECONDS)
+        if not published:
+            raise Unavailable(
+                f"Docker ({self._service})", f"port {self._port} is not published", "Check compose"
+            )
+        self.address = published.strip().splitlines()[0].replace("0.0.0.0", "127.0.0.1")
+
+    def _run(self, *arguments: str) -> str:
+        argv = [*self._compose, *arguments]
         try:
             done = run_program(argv, _COMPOSE_SECONDS)
         except OSError as error:
@@ -485,12 +498,7 @@ class _ComposeService:
         if done.status:
             reason = last_words(done.errors, 1_000)
             raise Unavailable(f"Docker ({self._service})", reason, f"Try {' '.join(argv)}")
-        published = output_of([*self._compose, "port", self._service, str(self._port)], _DOCKER_INFO_SECONDS)
-        if not published:
-            raise Unavailable(
-                f"Docker ({self._service})", f"port {self._port} is not published", "Check compose"
-            )
-        self._address = published.strip().splitlines()[0].replace("0.0.0.0", "127.0.0.1")
+        return done.stdout.decode()
 
     def stop(self) -> None:
         """Stop the container; its volume stays."""
@@ -507,7 +515,7 @@ class DockerKafka(_ComposeService):
     @property
     def bootstrap(self) -> str:
         """HOST:PORT, once started."""
-        return self._address
+        return self.address
 
 
 class DockerRedis(_ComposeService):
@@ -518,5 +526,5 @@ class DockerRedis(_ComposeService):
 
     @property
     def url(self) -> str:
-        """redis://HOST:PORT/0, once started."""
-        return f"redis://{self._address}/0"
+        """The URL with the password, once started."""
+        return redis_url(self.address, self.password)

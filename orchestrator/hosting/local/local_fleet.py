@@ -1,6 +1,7 @@
 """The parts of a local fleet: its broker and Redis, its topics, and the commands of its processes."""
 
 import hashlib
+import json
 import os
 import socket
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -75,12 +76,14 @@ def _command(arguments: tuple[str, ...], instance: str, port: int) -> Sequence[s
 def child_environment(
     settings: Settings, connection: Connection, environment: Mapping[str, str] = os.environ
 ) -> Mapping[str, str]:
-    """Return the environment of the fleet's processes: the user's own, and where broker and Redis are."""
+    """Return the environment of the fleet's processes: the user's own, and how to reach its servers."""
+    options = settings_at(settings, connection).kafka_options
     return {
         "CONVOY_OWN_MACHINE": "true",
         **environment,
         "CONVOY_DATA": str(settings.data.resolve()),
         "CONVOY_KAFKA": connection.kafka,
+        "CONVOY_KAFKA_OPTIONS": json.dumps(options),
         "CONVOY_REDIS": connection.redis,
         "CONVOY_PREFIX": connection.prefix,
         "CONVOY_PARTITIONS": str(connection.partitions),
@@ -129,6 +132,7 @@ def bring_up(
         prefix=settings.prefix,
         partitions=partitions,
         embedded=chosen.embedded,
+        kafka_options=chosen.login,
     )
     chosen.wait_until_ready()
     services = {KAFKA: chosen.service, REDIS: redis.service}
@@ -169,6 +173,7 @@ def settings_at(settings: Settings, connection: Connection) -> Settings:
     return settings.model_copy(
         update={
             "kafka": connection.kafka,
+            "kafka_options": {**settings.kafka_options, **connection.kafka_options},
             "redis": connection.redis,
             "prefix": connection.prefix,
             "partitions": connection.partitions,

@@ -6,7 +6,7 @@ An address that the user has set is never skipped: if that server does not answe
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal, Protocol
 
@@ -22,6 +22,7 @@ from codeconvoy.orchestrator.hosting.local.kafka_and_redis import (
     redis_answers,
     require_java,
 )
+from codeconvoy.orchestrator.hosting.local.logins import broker_properties, client_options, new_password
 from codeconvoy.orchestrator.hosting.local.server_programs import (
     embedded_redis_binary,
     output_of,
@@ -51,6 +52,8 @@ class ChosenBroker:
     """The choice and its consequences, as a sentence for the user."""
     service: _Stoppable | None = None
     """The service to stop at the end; None if the broker was not started here."""
+    login: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """The options of librdkafka for a broker that was started here."""
 
     @property
     def embedded(self) -> bool:
@@ -137,8 +140,9 @@ def choose_broker(
         return ChosenBroker("given", configured, f"Broker: {configured}, from CONVOY_KAFKA.")
     if places.has_docker_logs:
         return _docker_broker(places)
+    password = new_password()
     try:
-        local = _local_kafka(places)
+        local = _local_kafka(places, password)
     except Unavailable as problem:
         if places.uses_docker():
             return _docker_broker(places)
@@ -147,7 +151,7 @@ def choose_broker(
         return _embedded_broker(f"{problem}.")
     local.launch()
     sentence = f"Broker: Apache Kafka at {local.bootstrap}, with its data in {local.data}."
-    return ChosenBroker("local", local.bootstrap, sentence, local)
+    return ChosenBroker("local", local.bootstrap, sentence, local, client_options(password))
 
 
 def choose_redis(configured: str, places: ServicePaths, force: Force = "") -> ChosenRedis:
@@ -175,9 +179,9 @@ def choose_redis(configured: str, places: ServicePaths, force: Force = "") -> Ch
         candidates.reverse()
     for kind, title, binary in candidates:
         if binary is not None and output_of([binary, "--version"], _VERSION_SECONDS) is not None:
-            local = LocalRedis(binary, places.data / "redis")
+            local = LocalRedis(binary, places.data / "redis", new_password())
             local.start()
-            sentence = f"Redis: {title} at {local.url}."
+            sentence = f"Redis: {title} at {local.address}."
             return ChosenRedis(kind, local.url, sentence, local)
     if compose is not None and docker_answers():
         return _docker_redis(compose)
@@ -192,16 +196,18 @@ def fetch_local_kafka(places: ServicePaths) -> LocalKafka | str:
         Unavailable: it fails, and a real broker has run here before.
     """
     try:
-        return _local_kafka(places)
+        return _local_kafka(places, new_password())
     except Unavailable as problem:
         if places.has_local_logs:
             raise
         return f"{problem}."
 
 
-def _local_kafka(places: ServicePaths) -> LocalKafka:
+def _local_kafka(places: ServicePaths, password: str) -> LocalKafka:
     java = require_java()
-    return LocalKafka(kafka_jars(places.cache), places.data / "kafka", java=java)
+    jars = kafka_jars(places.cache)
+    properties = broker_properties(password)
+    return LocalKafka(jars, places.data / "kafka", properties, client_options(password), java=java)
 
 
 def _docker_broker(places: ServicePaths) -> ChosenBroker:
@@ -214,13 +220,13 @@ def _docker_broker(places: ServicePaths) -> ChosenBroker:
     docker.start()
     folder.mkdir(parents=True, exist_ok=True)  # shows commands that there is a history
     sentence = f"Broker: Apache Kafka in Docker at {docker.bootstrap}."
-    return ChosenBroker("docker", docker.bootstrap, sentence, docker)
+    return ChosenBroker("docker", docker.bootstrap, sentence, docker, client_options(docker.password))
 
 
 def _docker_redis(compose: Path) -> ChosenRedis:
     docker = DockerRedis(compose)
     docker.start()
-    return ChosenRedis("docker", docker.url, f"Redis: in Docker at {docker.url}.", docker)
+    return ChosenRedis("docker", docker.url, f"Redis: in Docker at {docker.address}.", docker)
 
 
 def _needs_newer_redis(saved: Path) -> bool:

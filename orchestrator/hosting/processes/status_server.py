@@ -1,4 +1,7 @@
-"""Serves /metrics, /healthz and /livez of a process, on one thread."""
+"""Serves /metrics, /healthz and /livez of a process, on one thread.
+
+Anybody may ask. But a problem may quote a path or a record, so only the process's own user gets its text.
+"""
 
 import json
 import socket
@@ -15,6 +18,7 @@ from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, Gauge, Inf
 
 from codeconvoy.orchestrator.fleet.build import build_name
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.own_connections import is_own_connection
 from codeconvoy.workers.runtime.engine.health import Health
 
 REQUEST_SECONDS = 5.0
@@ -105,7 +109,7 @@ class _Handler(BaseHTTPRequestHandler):
                 metrics = self.registry.restricted_registry(names) if names else self.registry
                 self._answer(HTTPStatus.OK, CONTENT_TYPE_LATEST, generate_latest(metrics))
             case "/healthz" | "/livez":
-                problems = [problem for component in self.components for problem in component.problems()]
+                problems = self._list_problems()
                 hanging = [component.name for component in self.components if component.is_hanging]
                 is_bad = hanging if path == "/livez" else problems
                 status = HTTPStatus.SERVICE_UNAVAILABLE if is_bad else HTTPStatus.OK
@@ -113,6 +117,13 @@ class _Handler(BaseHTTPRequestHandler):
                 self._answer(status, "application/json", json.dumps(body).encode() + b"\n")
             case _:
                 self._answer(HTTPStatus.NOT_FOUND, "text/plain", b"There are /metrics, /healthz and /livez\n")
+
+    def _list_problems(self) -> list[str]:
+        problems = [problem for component in self.components for problem in component.problems()]
+        if not problems or is_own_connection(self.connection):
+            return problems
+        names = [component.name for component in self.components if component.problems()]
+        return [f"{name}: for the reason, ask as this process's user, on its machine" for name in names]
 
     def _answer(self, status: HTTPStatus, kind: str, body: bytes) -> None:
         self.send_response(status)

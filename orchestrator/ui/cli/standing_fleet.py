@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, nullcontext, suppress
 from functools import partial
@@ -23,6 +24,7 @@ from codeconvoy.orchestrator.hosting.local.fingerprints import take_fingerprint
 from codeconvoy.orchestrator.hosting.local.job_fleet import resumed_jobs
 from codeconvoy.orchestrator.hosting.local.life_cycle import LocalFleet, running_services
 from codeconvoy.orchestrator.hosting.local.local_fleet import fleet_services, is_projected, settings_at
+from codeconvoy.orchestrator.hosting.local.logins import kcat_file
 from codeconvoy.orchestrator.hosting.local.reservations import stop_lingering
 from codeconvoy.orchestrator.hosting.local.role_choice import choose_roles
 from codeconvoy.orchestrator.hosting.local.service_choice import Force
@@ -62,6 +64,9 @@ def run_standing_fleet(
         on_note = partial(console.print, soft_wrap=True)
         connection = stack.enter_context(running_services(settings, force, on_note))
         _print_start(console, settings, connection, left)
+        if not settings.kafka:
+            kcat = shlex.quote(str(stack.enter_context(kcat_file(settings.data, connection))))
+            on_note(f"For kcat: export CONVOY_KAFKA={connection.kafka} KCAT_CONFIG={kcat}")
         console.print(f"Starting the roles: {', '.join(started)}", soft_wrap=True)
         board = stack.enter_context(fleet_board(settings_at(settings, connection)))
         console.print(f"Board: {board.to()}", soft_wrap=True)
@@ -81,7 +86,7 @@ def run_standing_fleet(
 def _print_start(
     console: Console, settings: Settings, connection: Connection, left: Mapping[str, BadInput]
 ) -> None:
-    console.print(f"Logs: {settings.data / 'logs'}. Addresses: {settings.data / FLEET_FILE}.")
+    console.print(f"Logs: {settings.data / 'logs'}. Addresses and logins: {settings.data / FLEET_FILE}.")
     if settings.data.resolve() != find_data().resolve():
         console.print(f"Other commands find this fleet with CONVOY_DATA={settings.data.resolve()}")
     for name, now, there in (

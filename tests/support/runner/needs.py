@@ -57,6 +57,7 @@ OUTSIDE = {
     "pre_commit": Need("pre-commit"),
     "prometheus": Need("prometheus", "promtool"),
     "ruby": Need("ruby bundle", "gem"),
+    "second_user": Need("newuidmap", "newgidmap"),
     "ssh": Need("ssh-keygen", "ssh"),
     "tmux": Need("tmux"),
     "uv": Need("uv", "uvx"),

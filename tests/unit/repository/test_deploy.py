@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -10,7 +11,9 @@ import pytest
 import yaml
 from pydantic import AliasChoices
 
+from codeconvoy.orchestrator.fleet import settings
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.hosting.local.logins import client_options
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import CODING_AGENT
 from codeconvoy.workers.presets.presets import presets
@@ -132,11 +135,42 @@ def test_the_addresses_are_those_of_the_services() -> None:
     services = compose()["services"]
     for service in processes().values():
         assert service["environment"]["CONVOY_KAFKA"] == "kafka:9092"
-        assert service["environment"]["CONVOY_REDIS"] == "redis://redis:6379/0"
+        assert f"login:{settings.COMPOSE_LOGIN}:ro" in service["volumes"]
         assert service["depends_on"].keys() <= services.keys()
     # Where orchestrator.services asks Docker for the published ports.
     assert any(port.endswith(":9094") for port in services["kafka"]["ports"])
     assert any(port.endswith(":6379") for port in services["redis"]["ports"])
+
+
+def test_the_first_start_creates_a_password_that_servers_and_processes_share(tmp_path, monkeypatch):
+    def start(folder):
+        folder.mkdir(exist_ok=True)
+        subprocess.run(["sh", DEPLOY / "write-login.sh"], cwd=folder, check=True)
+        return (folder / "password").read_text().strip()
+
+    password = start(tmp_path)
+    assert re.fullmatch("[0-9a-f]{32}", password)
+    assert start(tmp_path) == password != start(tmp_path / "other")
+    assert f'user_convoy="{password}";' in (tmp_path / "kafka.jaas").read_text()
+    assert (tmp_path / "redis.conf").read_text() == f"requirepass {password}\n"
+
+    monkeypatch.setattr(settings, "COMPOSE_LOGIN", tmp_path)
+    monkeypatch.setenv("CONVOY_KAFKA_OPTIONS", '{"linger.ms": 5}')
+    loaded = settings.load_settings()
+    assert loaded.redis == f"redis://:{password}@redis:6379/0"
+    assert loaded.kafka_options == {**client_options(password), "linger.ms": 5}
+
+    show = '. ./colleague.env; echo "$CONVOY_REDIS"; echo "$CONVOY_KAFKA_OPTIONS"'
+    url, options = subprocess.check_output(["sh", "-c", show], cwd=tmp_path, text=True).splitlines()
+    assert url == f"redis://:{password}@127.0.0.1:6390/0"
+    assert yaml.safe_load(options) == client_options(password)
+
+
+def test_each_listener_of_kafka_and_redis_asks_for_the_password():
+    services = compose()["services"]
+    protocols = services["kafka"]["environment"]["KAFKA_LISTENER_SECURITY_PROTOCOL_MAP"]
+    assert set(re.findall(r":(\w+)", protocols)) == {"SASL_PLAINTEXT"}
+    assert services["redis"]["command"][1] == f"{settings.COMPOSE_LOGIN}/redis.conf"
 
 
 def test_the_guides_tunnel_leads_to_the_published_ports() -> None:

@@ -48,6 +48,17 @@ def test_a_fleet_that_is_up_here_is_found(tmp_path: Path) -> None:
         find_connection(settings)
 
 
+def test_the_local_brokers_password_goes_to_no_other_broker(tmp_path: Path) -> None:
+    settings = load_settings(data=tmp_path)
+    closed = Connection(
+        kafka="k:1", redis="r", prefix="p", partitions=1, kafka_options={"sasl.password": "x"}
+    )
+    with connection_file(tmp_path, closed):
+        assert find_connection(settings) == closed
+        assert kafka_settings(settings, "k:1")["sasl.password"] == "x"
+        assert "sasl.password" not in kafka_settings(settings, "other:1")
+
+
 def test_a_fleet_that_was_killed_is_not_up(tmp_path: Path) -> None:
     with connection_file(tmp_path, THERE):
         left = (tmp_path / FLEET_FILE).read_bytes()

@@ -1,10 +1,12 @@
 """The error of a daemon that does not start."""
 
 import sys
+from unittest.mock import Mock
 
+import psutil
 import pytest
 
-from codeconvoy.orchestrator.hosting.local.daemons import Daemon
+from codeconvoy.orchestrator.hosting.local.daemons import Daemon, has_ended
 from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalKafka
 from codeconvoy.orchestrator.hosting.local.server_programs import Java
 from codeconvoy.schemas.errors import Unavailable
@@ -27,3 +29,14 @@ def test_a_broker_is_not_restarted_in_the_old_place_of_a_moved_repository(tmp_pa
         kafka.restart(lambda: False)
     assert not repository.exists()
     assert "was moved or removed" in failed.value.reason
+
+
+@pytest.mark.parametrize(
+    ("status", "threads", "expected"),
+    [("sleeping", 1, False), ("zombie", 2, False), ("zombie", 1, True), ("dead", 1, True), ("dead", 0, True)],
+)
+def test_a_process_has_ended_with_its_last_thread(status, threads, expected):
+    process = Mock(
+        psutil.Process, is_running=lambda: True, status=lambda: status, num_threads=lambda: threads
+    )
+    assert has_ended(process) is expected

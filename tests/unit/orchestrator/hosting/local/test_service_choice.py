@@ -1,8 +1,11 @@
 """Which Kafka and Redis a local fleet gets on a machine that also has Docker and a redis-server."""
 
+import os
+
 import pytest
 
 from codeconvoy.orchestrator.hosting.local import service_choice
+from codeconvoy.orchestrator.hosting.local.kafka_and_redis import DockerKafka, DockerRedis
 from codeconvoy.orchestrator.hosting.local.service_choice import ServicePaths, choose_broker, choose_redis
 from codeconvoy.schemas.errors import Unavailable
 
@@ -10,7 +13,7 @@ from codeconvoy.schemas.errors import Unavailable
 class Server:
     """Stands for any server, and starts none."""
 
-    bootstrap = url = data = ""
+    bootstrap = url = address = data = password = ""
 
     def __init__(self, *arguments, **options): ...
 
@@ -67,3 +70,24 @@ def test_saved_prompts_stay_with_a_server_that_reads_them(places, header, kind):
     (places.data / "redis").mkdir()
     (places.data / "redis" / "dump.rdb").write_bytes(header + b"...")
     assert choose_redis("", places).kind == kind
+
+
+DOCKER = """#!/bin/sh
+case "$4 $7 $8" in
+port*) echo 127.0.0.1:6390 ;;
+"exec cat /run/codeconvoy/password") echo generated ;;
+esac
+"""
+
+
+def test_dockers_servers_are_used_with_the_password_that_compose_has_generated(places, monkeypatch, tmp_path):
+    (tmp_path / "kafka").mkdir()
+    (tmp_path / "docker").write_text(DOCKER)
+    (tmp_path / "docker").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.setattr(service_choice, "DockerKafka", DockerKafka)
+    monkeypatch.setattr(service_choice, "DockerRedis", DockerRedis)
+    assert choose_broker("", places).login["sasl.password"] == "generated"
+    redis = choose_redis("", places)
+    assert redis.url == "redis://:generated@127.0.0.1:6390/0"
+    assert "generated" not in redis.sentence

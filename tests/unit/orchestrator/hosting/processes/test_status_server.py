@@ -23,6 +23,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.engine.health import Health
 from codeconvoy.workers.runtime.engine.metrics import EngineMetrics, Families
+from tests.support.processes.colleague import ask_as_colleague
 from tests.support.servers.ports import CLOSED, CLOSED_PORT
 from tests.support.waits import WAIT_SECONDS
 
@@ -92,6 +93,18 @@ def get(server: StatusServer, path: str) -> tuple[int, str]:
             return answer.status, answer.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()
+
+
+@pytest.mark.second_user
+def test_another_user_learns_which_component_is_unhealthy_but_not_why(server, health, monkeypatch):
+    monkeypatch.setattr(server._server.RequestHandlerClass, "wbufsize", -1)  # the answer comes in one piece
+    health.failure = "can't write /home/ann/merger/prices.cfg"
+    assert "merger" in get(server, "/healthz")[1]
+    head, _, body = ask_as_colleague(server.port, b"GET /healthz HTTP/1.0\r\n\r\n").partition(b"\r\n\r\n")
+    assert head.split()[1] == b"503"
+    assert json.loads(body)["problems"] == [
+        "projector: for the reason, ask as this process's user, on its machine"
+    ]
 
 
 def test_health_means_progress(server: StatusServer, health: Health, clock: Clock) -> None:

@@ -2,6 +2,7 @@
 # Creates the password of Compose's Kafka and Redis at the first start, and writes it in each reader's format.
 # The containers have different users, so the files are readable. Only root and Docker reach their volume.
 set -eu
+umask 022 # the entry point of Redis's image sets 077
 if [ -e password ]; then
     exit 0
 fi

@@ -130,5 +130,5 @@ def test_the_mock_broker_serves_only_its_owner(tmp_path):
         standing(fleet, tmp_path / "up.log", "--broker", "embedded") as processes,
     ):
         assert try_each_port(processes) == ["board", "metrics", "metrics", "mock", "redis"]
-        run = fleet.start(1)
-        assert fleet.finish(run) == []
+        done = fleet.convoy("run", "RUN echo 1 > one.txt", "--agent", "script", "--check", "true")
+        assert done.returncode == 0, done

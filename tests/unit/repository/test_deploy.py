@@ -145,7 +145,8 @@ def test_the_addresses_are_those_of_the_services() -> None:
 def test_the_first_start_creates_a_password_that_servers_and_processes_share(tmp_path, monkeypatch):
     def start(folder):
         folder.mkdir(exist_ok=True)
-        subprocess.run(["sh", DEPLOY / "write-login.sh"], cwd=folder, check=True)
+        subprocess.run(["sh", DEPLOY / "write-login.sh"], cwd=folder, check=True, umask=0o077)
+        assert all(path.stat().st_mode & 0o004 for path in folder.iterdir())
         return (folder / "password").read_text().strip()
 
     password = start(tmp_path)

@@ -67,6 +67,8 @@ class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """A coding agent's report on the whole goal, including earlier rounds and jobs."""
     failed_turns: int = 0
     """The turns of this round after which the check has sent the edits back to their agent."""
+    refused_requests: tuple[str, ...] = ()
+    """Those of `warnings` that are about the agent's own requests to the web."""
 
 
 class Reviewed(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Reviewed"):

@@ -170,14 +170,15 @@ def test_the_job_of_a_killed_command_resumes_only_after_an_announcement(user):
     assert "was interrupted. It resumes" in later.stderr
 
 
-def test_runs_share_a_fleet_that_stops_after_the_last_and_a_mock_is_announced(newcomer, mirror):
-    user = newcomer
+@pytest.mark.parametrize("command", [("run", "--agent", "script", "RUN echo 1 > one.txt"), ("up",)])
+def test_nothing_starts_on_a_mock_if_kafka_cannot_be_downloaded(newcomer, mirror, command):
     mirror.files.clear()
-    del user.environment["CONVOY_PARTITIONS"]  # the mock has a count of its own
+    refused = newcomer.start(*command).end()
+    assert (refused.returncode > 0, "HTTP 404" in refused.stderr, newcomer.has_fleet()) == (True, True, False)
+
+
+def test_runs_share_a_fleet_that_stops_after_the_last(user):
     first = user.start_two_goals()
-    assert (
-        first.errors().index("HTTP 404") < first.errors().index("mock broker") < first.errors().index("Job ")
-    )
     second = user.start("run", "--agent", "script", ENDLESS)
     until(lambda: "Job " in second.errors(), "the second job is submitted")
     first.signal(signal.SIGTERM)

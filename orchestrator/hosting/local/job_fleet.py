@@ -14,7 +14,7 @@ from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.actions.applying.record_applied import record_pushed
 from codeconvoy.orchestrator.actions.submit import Preview, preview, submit
-from codeconvoy.orchestrator.fleet.addresses import find_connection, has_standing_fleet, is_on_demand
+from codeconvoy.orchestrator.fleet.addresses import has_standing_fleet, is_on_demand
 from codeconvoy.orchestrator.fleet.announcing import assumed_prices, presence_of
 from codeconvoy.orchestrator.fleet.ceilings import FleetCeilings
 from codeconvoy.orchestrator.fleet.connection import check_partitions, connect, credentials_of, roles_of
@@ -61,10 +61,6 @@ from codeconvoy.workers.git.source import open_fetched
 
 _NAMED_DIFFERENCES = 8
 UNSEEN_APPROVALS = "Approvals are seen only while a fleet runs. To keep one after this command: convoy up"
-MOCK_WARNING = (
-    "Warning: this job runs on a mock broker, which forgets everything when it stops. "
-    "Only the branch will remain: `convoy why` and `convoy retry` will not work afterwards."
-)
 
 
 class FleetKind(Enum):
@@ -72,8 +68,6 @@ class FleetKind(Enum):
 
     STANDING = auto()
     ON_DEMAND = auto()
-    MOCK = auto()
-    """On demand, with a broker that forgets everything."""
 
 
 def preview_here(settings: Settings, job: JobSpec, on_note: OnNote, *, runs_here: bool = False) -> Preview:
@@ -181,9 +175,7 @@ def fleet_for_job(
         )
         if SIZE in grant.outdated:
             _report_capacity(settings, set(roles) - set(starting), parallel, on_note)
-        if is_mock := find_connection(settings).embedded:
-            on_note(MOCK_WARNING)
-        yield FleetKind.MOCK if is_mock else FleetKind.ON_DEMAND
+        yield FleetKind.ON_DEMAND
 
 
 @contextmanager

@@ -300,14 +300,12 @@ def _start(
     from codeconvoy.orchestrator.hosting.local.service_choice import fetch_local_kafka
 
     on_note(Routine("No fleet is running here. Starting one…"))
-    broker = "kafka"
     paths = service_paths(settings)
     # The download happens here, where the terminal is.
     is_chosen = settings.kafka or (paths.has_local_logs and has_jars(paths.cache)) or paths.has_docker_logs
-    if not is_chosen and isinstance(problem := fetch_local_kafka(paths), str) and not paths.uses_docker():
-        on_note(problem)
-        broker = "embedded"
-    argv = (*PROGRAM, "up", "--on-demand", "--broker", broker)
+    if not is_chosen:
+        fetch_local_kafka(paths)
+    argv = (*PROGRAM, "up", "--on-demand")
     log = _log(settings.data)
     log.write_bytes(b"")
     _failure_file(settings.data).unlink(missing_ok=True)

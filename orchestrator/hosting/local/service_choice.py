@@ -189,18 +189,17 @@ def choose_redis(configured: str, places: ServicePaths, force: Force = "") -> Ch
     raise Unavailable("Redis", "there is none", remedy)
 
 
-def fetch_local_kafka(places: ServicePaths) -> LocalKafka | str:
-    """Get what a Kafka on this machine needs, and return it unstarted; reason and remedy if that fails.
+def fetch_local_kafka(places: ServicePaths) -> None:
+    """Get what a Kafka on this machine needs.
 
     Raises:
-        Unavailable: it fails, and a real broker has run here before.
+        Unavailable: that fails, and Docker can't stand in. A mock would lose the drafts of paid work.
     """
     try:
-        return _local_kafka(places, new_password())
-    except Unavailable as problem:
-        if places.has_local_logs:
+        _local_kafka(places, new_password())
+    except Unavailable:
+        if places.has_local_logs or not places.uses_docker():
             raise
-        return f"{problem}."
 
 
 def _local_kafka(places: ServicePaths, password: str) -> LocalKafka:

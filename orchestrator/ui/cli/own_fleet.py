@@ -20,7 +20,6 @@ class Interrupted(StrEnum):
     NO_FLEET = (
         "The fleet has stopped or can't be reached. Watch job {job} again when it runs: {convoy} watch {job}"
     )
-    IS_LOST = "Job {job} ends with its fleet, and can't be continued, since a mock broker keeps nothing"
 
     def describe(self, job_id: str) -> str:
         return self.format(job=job_id, convoy=current_audience().program)
@@ -29,7 +28,6 @@ class Interrupted(StrEnum):
 FATES = {
     FleetKind.STANDING: Interrupted.GOES_ON,
     FleetKind.ON_DEMAND: Interrupted.IS_KEPT,
-    FleetKind.MOCK: Interrupted.IS_LOST,
 }
 
 

@@ -28,7 +28,7 @@ OFFER_SECONDS = 5.0
 REVIEW_KEY = "r"
 
 
-def offer_review(job: JobState, seconds: float = OFFER_SECONDS, *, is_kept: bool = True) -> None:
+def offer_review(job: JobState, seconds: float = OFFER_SECONDS) -> None:
     """Wait a moment for the key that opens the review of a job's result."""
     console = stdout()
     key = ""
@@ -36,8 +36,7 @@ def offer_review(job: JobState, seconds: float = OFFER_SECONDS, *, is_kept: bool
         offer = Text.assemble("press ", (REVIEW_KEY, "bold"), f" within {seconds:.0f} s")
         key = read_key(partial(console.print, named_row("review", "").append(offer), end=""), seconds)
         console.file.write("\r\x1b[K")
-    if is_kept:
-        console.print(named_row("review", REVIEW_COMMAND))
+    console.print(named_row("review", REVIEW_COMMAND))
     if key == REVIEW_KEY:
         review(job)
 

@@ -77,7 +77,6 @@ def run_spec(
                 is_joined=bool(job_id),
                 is_verbose=is_verbose,
                 has_own_summary=has_own_summary,
-                is_kept=is_kept,
             ),
             FATES[job.fleet_kind],
         )
@@ -87,10 +86,9 @@ def run_spec(
         Preamble(is_brief=has_live_view(output, is_verbose=is_verbose)) as preamble,
         _attending(terminal_control(preamble.note), spec, job_id) as job,
     ):
-        is_kept = FATES[job.fleet_kind] is not Interrupted.IS_LOST
         ended, ci = with_fleet(work, prepares=True)
         if offers_review:
-            offer_review(ended, output, is_verbose=is_verbose, is_kept=is_kept)
+            offer_review(ended, output, is_verbose=is_verbose)
     if (
         not job_id
         and needs_confirmation(ended)

@@ -115,12 +115,6 @@ class TicketsCommand:
                 stack.enter_context(stored_fleet())
                 earlier = with_fleet(self._open_specs)
             kind = stack.enter_context(self._control.attend_group([*specs, *earlier]))
-            if kind is FleetKind.MOCK:
-                raise BadInput(
-                    "fleet",
-                    "no ticket was started, since a mock broker would forget it",
-                    "See `convoy doctor`",
-                )
             report = with_fleet(work)
         self._end(report, f"See: {self._status_command}" if report.backlog.group else "")
 

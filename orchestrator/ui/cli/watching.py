@@ -38,7 +38,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.job_events import (
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
 from codeconvoy.orchestrator.ui.cli.terminal.result_summary import summary_lines
 from codeconvoy.orchestrator.ui.cli.terminal.screen import status_text
-from codeconvoy.orchestrator.ui.cli.terminal.summary import git_rows, summary, without_job_commands
+from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.as_json import gate_json, job_json
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, with_absent_roles
 from codeconvoy.orchestrator.views.lookup import ID_LENGTH, POLL_SECONDS, SETTLE_SECONDS, find_job
@@ -109,13 +109,11 @@ async def show_to_end(
     is_joined: bool = False,
     is_verbose: bool = False,
     has_own_summary: bool = False,
-    is_kept: bool = True,
 ) -> JobState:
     """Show a job until it has ended, and return it. The end of an `is_new` job is always notified of.
 
     A new job `is_joined` if this command has not submitted it, so that its first events may be old.
     A caller that `has_own_summary` gets one only if the job does not succeed.
-    Unless the job `is_kept` after this command, the summary advises git.
 
     Raises:
         typer.Exit: the user has detached, and the job goes on.
@@ -162,7 +160,7 @@ async def show_to_end(
         await print_watched_job(fleet, ended)
     await notifier.finish()
     if output is Output.TEXT and not (has_own_summary and ended.status is JobStatus.SUCCEEDED):
-        await _print_summary(fleet, ended, live, is_kept=is_kept)
+        await _print_summary(fleet, ended, live)
     return ended
 
 
@@ -178,27 +176,21 @@ async def _detach(job_id: str) -> NoReturn:
     raise typer.Exit
 
 
-async def _print_summary(
-    fleet: Fleet, job: JobState, live: "LiveView | None", *, is_kept: bool = True
-) -> None:
+async def _print_summary(fleet: Fleet, job: JobState, live: "LiveView | None") -> None:
     console = stdout()
     view = await terminal_control().read_through_outage(lambda: read_job_view(fleet, job))
     inbox = await read_ended_result(fleet, job, Path.cwd())
     view = replace(view, timeline=live.timeline if live else None)
     result = await with_diff_size(fleet, summarize_job(view, inbox, now_ms()), job)
     if live is not None:
-        for line in printable(
-            brief_summary(view, inbox, result, now_ms(), console, is_kept=is_kept), console
-        ):
+        for line in printable(brief_summary(view, inbox, result, now_ms(), console), console):
             console.print(line)
         return
     console.print()
     for line in printable(summary_lines(result, status_text(view), console.width, LOGGED_GOALS), console):
         console.print(line)
     drafts = [(label_of(state), command) for state, command in await draft_commands(fleet, job)]
-    rows = list(summary(view, now_ms(), drafts, inbox, result.size.moves))
-    if not is_kept:
-        rows = [*without_job_commands(rows), *git_rows(view, inbox)]
+    rows = summary(view, now_ms(), drafts, inbox, result.size.moves)
     for name, value in rows:
         console.print(f"{name:<{NAME_WIDTH}}{wrapped(value, console, NAME_WIDTH)}", soft_wrap=True)
 
@@ -216,14 +208,12 @@ def show_job(wanted: str, output: Output) -> None:
     with_fleet(work)
 
 
-def offer_review(
-    job: JobState, output: Output, *, is_verbose: bool, waits: bool = True, is_kept: bool = True
-) -> None:
+def offer_review(job: JobState, output: Output, *, is_verbose: bool, waits: bool = True) -> None:
     """End the summary of the live view with the way to the review. If it `waits`, one key opens that."""
     if has_live_view(output, is_verbose=is_verbose) and is_worth_review(job):
         from codeconvoy.orchestrator.ui.cli import reviewing  # slow to import
 
-        reviewing.offer_review(job, reviewing.OFFER_SECONDS if waits else 0, is_kept=is_kept)
+        reviewing.offer_review(job, reviewing.OFFER_SECONDS if waits else 0)
 
 
 async def _show_pilot(fleet: Fleet, job: JobState, live: "LiveView | None") -> None:

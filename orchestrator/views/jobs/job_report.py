@@ -178,7 +178,7 @@ def _goal_report(goal: GoalView) -> GoalReport:
 
 def _warnings(view: JobView, now: int) -> Iterator[str]:
     for point in summarize_job(view, None, now).points:
-        if point.kind is PointKind.WARNING:
+        if point.kind in (PointKind.WARNING, PointKind.NETWORK):
             yield point.text
         elif point.kind.is_warning and not point.kind.is_state:
             subject = f" by “{short_goal(point.goal.title)}”" if point.goal else ""

@@ -46,8 +46,9 @@ class PointKind(StrEnum):
     SKIPPED = "skipped"
     SETUP = "setup"
     FLAKY = "flaky"
-    CAVEAT = "caveat"
     WARNING = "warning"
+    CAVEAT = "caveat"
+    NETWORK = "network"
     REPORT = "report"
     CONFLICT = "conflict"
     CHECK = "check"
@@ -108,7 +109,7 @@ def rank_points(points: Iterable[Point]) -> list[Point]:
         series = (goal_id if kind.is_quote else kind, is_applied)
         place = seen[series]
         seen[series] += 1
-        is_refusal = kind is PointKind.WARNING
+        is_refusal = kind is PointKind.NETWORK
         ranks[identity] = (is_applied, not kind.is_warning, is_refusal, place, _URGENCY[kind]), point
     return [point for _, point in sorted(ranks.values(), key=lambda ranked: ranked[0])]
 
@@ -120,7 +121,7 @@ def count_points(points: Sequence[Point]) -> str:
 
 
 def _noun_for(kind: PointKind) -> str:
-    if kind.is_warning or kind is PointKind.WARNING:
+    if kind.is_warning:
         return "warning"
     return "caveat" if kind is PointKind.CAVEAT else "note"
 
@@ -216,10 +217,11 @@ def list_conflict_points(goals: Sequence[Sequence[TaskView]]) -> Iterator[Point]
 
 def list_job_points(view: JobView) -> Iterator[Point]:
     """Yield what a job could not read, do or keep."""
+    results = (state.result for state in view.job.tasks.values() if isinstance(state.result, Worked))
+    refused = {request for result in results for request in result.refused_requests}
     for warning in view.warnings:
-        yield Point(
-            PointKind.WARNING, warning, public_text="`convoy status` has a warning for the job's owner"
-        )
+        kind = PointKind.NETWORK if warning in refused else PointKind.WARNING
+        yield Point(kind, warning, public_text="`convoy status` has a warning for the job's owner")
     if (imported := view.job.imported) and (skipped := imported.skipped):
         files = counted(len(skipped), "file")
         text = f"{files}, such as {skipped[0].path}: {skipped[0].reason}"

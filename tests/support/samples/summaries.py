@@ -13,8 +13,8 @@ def status_screen(inbox, now, width, height, *, can_review=False):
     return inbox_lines(inbox, summarize_result(inbox, now), now, width, height, can_review=can_review)
 
 
-def last_screen(view, inbox, now, console, *, is_kept=True):
-    return brief_summary(view, inbox, summarize_job(view, inbox, now), now, console, is_kept=is_kept)
+def last_screen(view, inbox, now, console):
+    return brief_summary(view, inbox, summarize_job(view, inbox, now), now, console)
 
 
 def piped_rows(view, now=0, inbox=None):

@@ -113,5 +113,6 @@ async def _with_warnings(do: _Round, runs: AgentRuns) -> Proposed:
             runs.commands.log.note(f"codeconvoy: {warning}")
     if isinstance(proposed.result, Worked):
         warnings = tuple(dict.fromkeys(map(runs.tools.redact, runs.warnings)))
-        return replace(proposed, result=replace(proposed.result, warnings=warnings))
+        refused = tuple(dict.fromkeys(map(runs.tools.redact, runs.refused_requests)))
+        return replace(proposed, result=replace(proposed.result, warnings=warnings, refused_requests=refused))
     return proposed

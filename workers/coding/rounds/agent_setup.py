@@ -129,6 +129,8 @@ class AgentRuns:
     def __init__(self, tools: Tools, task: Task, log: CommandLog) -> None:
         self.tools = tools
         self.task = task
+        self.refused_requests: list[str] = []
+        """Those of `warnings` that are about the agent's own requests to the web."""
         self.warnings: list[str] = []
         """The requests that the agent's sandbox has refused, and hooks that could not run."""
         self.commands = SnapshotCommands(
@@ -182,6 +184,7 @@ class AgentRuns:
             network = await connect_agent(
                 stack, program, sandbox, socket, tools.user, self.warnings, copies, servers
             )
+            stack.callback(lambda: self.refused_requests.extend(map(str, network.forwarding.failures)))
             variables = dict(network.web_variables)
             await self._start_services(project, has_edits=draft is not None)
             await stack.enter_async_context(project.services.restarting())

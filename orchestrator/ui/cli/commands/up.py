@@ -43,8 +43,8 @@ FORCES: Mapping[BrokerChoice, Force] = {
 def up(
     broker: Annotated[
         BrokerChoice,
-        typer.Option(help="auto: the best broker available; kafka: a real one; embedded: a mock."),
-    ] = BrokerChoice.AUTO,
+        typer.Option(help="kafka: a real broker; embedded: a mock, which keeps nothing; auto: either."),
+    ] = BrokerChoice.KAFKA,
     workers: Annotated[
         int,
         typer.Option(

@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.result_summary import (
     summary_lines,
 )
 from codeconvoy.orchestrator.ui.cli.terminal.screen import status_text
-from codeconvoy.orchestrator.ui.cli.terminal.summary import git_rows, summary, without_job_commands
+from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, ResultState
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
@@ -48,17 +48,12 @@ def brief_summary(
     result: Summary,
     now: int,
     console: Console,
-    *,
-    is_kept: bool = True,
 ) -> list[Text]:
     """Return the lines that stay in the scrollback. `result` is the summary of the job's goals."""
     width, height = console.size
     goals = [row.goal for row in result.rows]
     whole = list(summary(view, now, inbox=inbox))
     advice = _last_rows(view, inbox, goals)
-    if not is_kept:
-        whole = without_job_commands(whole)
-        advice = git_rows(view, inbox)
     answers = [named_row(name, value) for name, value in whole if name == "answer"]
     last = [line for name, value in advice for line in named_row(name, value).wrap(console, width)]
     if any(goal.authors for goal in goals):  # else `prepare` or the check may have failed before any agent
@@ -70,7 +65,7 @@ def brief_summary(
     places = [named_row(name, value) for name, value in whole if name in _IF_ROOM]
     while places and count_rows(places, width) > spare:
         places.pop(0)
-    more = f"convoy status {view.job.job_id[:SHORT_ID]}" if is_kept else ""  # else nothing shows it later
+    more = f"convoy status {view.job.job_id[:SHORT_ID]}"
     head = summary_lines(result, status_text(view), width, height - count_rows(places, width), more, notes)
     return [*head, *answers, *places, *last]
 

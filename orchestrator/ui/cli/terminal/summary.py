@@ -1,7 +1,6 @@
 """Formats the named rows that follow the verdict and the goals of one job."""
 
-import shlex
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from codeconvoy.orchestrator.fleet.client_records import open_command
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain, short_line
@@ -29,10 +28,6 @@ from codeconvoy.schemas.job_spec import JobMode
 TESTS_SHOWN = 10
 TROUBLES_SHOWN = 3
 FILES_SHOWN = 10
-_NEEDS_JOB = frozenset(
-    ("diff", "open", "tasks", "output", "draft", "limit", "refused", "next", "then", "for", "drop")
-)
-"""The rows that advise a command which reads the job's log."""
 _MERGED = {
     Strategy.THREE_WAY: "by git",
     Strategy.STRUCTURAL: "by structure",
@@ -86,26 +81,6 @@ def summary(
     yield from (("draft", f"{plain(goal)}: {command}") for goal, command in drafts)
     yield from _whereabouts(view, now)
     yield from next_rows_of_job(view, inbox)
-
-
-def without_job_commands(rows: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
-    return [(name, value) for name, value in rows if name not in _NEEDS_JOB]
-
-
-def git_rows(view: JobView, inbox: BranchInbox | None) -> Iterator[tuple[str, str]]:
-    """Yield the last rows for a job that its mock broker is about to forget. Only the branch remains."""
-    published = view.job.published
-    if published is None or not published.commits:
-        return
-    branch = shlex.quote(published.branch)
-    yield "note", "the mock broker forgets this job, so use git for its result"
-    yield "diff", f"git diff {published.base_commit[:12]} {branch}"
-    if view.pull_request is not None:
-        return
-    if inbox is not None and inbox.branch and not inbox.is_current:
-        yield "next", plain(f"git switch {shlex.quote(inbox.branch)} && git merge {branch}")
-    else:
-        yield "next", f"git merge {branch}"
 
 
 def _words_of_agents(view: JobView) -> Iterator[tuple[str, str]]:

@@ -119,10 +119,12 @@ def with_meeting(inbox, *, is_commit=False):
 
 
 def test_a_meeting_and_all_caveats_come_before_a_refused_download():
-    goals = {"Vouchers": {"result": Worked(warnings=("refused: example.org",))}, "Rates": caveats("a", "b")}
+    result = Worked(warnings=("refused: example.org", "no hook"), refused_requests=("refused: example.org",))
+    goals = {"Vouchers": {"result": result}, "Rates": caveats("a", "b")}
     points = summarize_result(with_meeting(result_of(goals)), 0).points
     assert [point.text for point in points] == [
         "Cart.total in a.py is also changed by “Vouchers”, and nobody has read both",
+        "no hook",
         "a",
         "b",
         "refused: example.org",
@@ -253,7 +255,8 @@ def jobs(tmp_path, monkeypatch):
 
 def with_every_warning(job):
     overlaps = tuple(Overlap(path="a", change=1, title="<i>", is_undone=undone) for undone in (True, False))
-    result = Worked(warnings=("SECRET host",), ignored_files=("SECRET.env",), dropped_output=("SECRET/",))
+    result = Worked(warnings=("SECRET hook", "SECRET host"), refused_requests=("SECRET host",))
+    result = replace(result, ignored_files=("SECRET.env",), dropped_output=("SECRET/",))
     blocker = AgentQuestion(number=1, text="SECRET words", is_blocker=True)
     goals = {
         "a": {"weakened": (SKIPPED,), "overlaps": overlaps, "result": result, "conflict": "a"},
@@ -306,9 +309,7 @@ def test_no_front_end_lacks_a_warning(jobs, monkeypatch, red_branch, absent):
     assert "SECRET" not in str(pull)
     assert "<b>" not in page + pull["caveats"]
     assert pull["caveats"].partition("<details>")[0].count("\n- ") == 5
-    warnings = 1 + sum(
-        point.kind.is_warning for point in summarize_job(view, inbox, 0).rest
-    )  # with the refusal
+    warnings = sum(point.kind.is_warning for point in summarize_job(view, inbox, 0).rest)
     assert f"More: {warnings} warnings, 1 caveat, " in page
     console = Console(file=io.StringIO(), width=80, height=24)
     for lines in (last_screen(view, inbox, 0, console), status_screen(inbox, 0, 80, 21, can_review=True)):

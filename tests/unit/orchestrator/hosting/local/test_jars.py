@@ -106,9 +106,14 @@ def test_broken_settings_are_named(tmp_path):
 
 
 @pytest.mark.extended
-def test_a_mock_never_replaces_a_broker_that_has_a_history(mirror, tmp_path):
+def test_only_docker_replaces_a_kafka_that_cannot_be_fetched_and_has_no_history(
+    mirror, tmp_path, monkeypatch
+):
     places = ServicePaths(tmp_path / "data", tmp_path / "cache")
-    assert "HTTP 404" in fetch_local_kafka(places)
+    with pytest.raises(Unavailable, match="HTTP 404"):
+        fetch_local_kafka(places)
+    monkeypatch.setattr(ServicePaths, "uses_docker", lambda _: True)
+    fetch_local_kafka(places)
     (tmp_path / "data/kafka/logs").mkdir(parents=True)
     with pytest.raises(Unavailable, match="HTTP 404"):
         fetch_local_kafka(places)

@@ -28,7 +28,7 @@ from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import AcceptSpec, TaskSpec
 from codeconvoy.schemas.persistent_map import PersistentMap
-from codeconvoy.schemas.results import Published, Worked
+from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork, ReleaseWork
 from tests.support.samples.summaries import last_screen
 from tests.support.waits import WAIT_SECONDS
@@ -71,15 +71,6 @@ def test_the_summary_counts_a_goal_that_has_stopped_in_another_job():
     inbox = dataclasses.replace(inbox, history=[ready, dataclasses.replace(failed, job=other, jobs=[other])])
     lines = [line.plain for line in last_screen(inbox.views[0], inbox, 0, console())]
     assert "result    for main, with other jobs: 1 of 2 ready" in lines
-
-
-def test_the_summary_of_a_job_on_a_mock_broker_advises_only_git():
-    inbox = partial_result("a long story " * 100)
-    published = Published(branch="convoy/shop", commit="b" * 40, base_commit="a" * 40, commits=1, change=1)
-    view = JobView(replace(inbox.views[0].job, published=published))
-    lines = [line.plain for line in last_screen(view, inbox, 0, console(), is_kept=False)]
-    assert lines[-2:] == ["diff      git diff aaaaaaaaaaaa convoy/shop", "next      git merge convoy/shop"]
-    assert not any("convoy " in line for line in lines)
 
 
 def test_in_a_file_a_long_phrase_widens_only_its_own_row(monkeypatch):

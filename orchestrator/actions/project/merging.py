@@ -27,6 +27,7 @@ from codeconvoy.orchestrator.actions.project.git_programs import (
     fetching_diff,
     is_partial_clone,
 )
+from codeconvoy.orchestrator.actions.project.rollback import restoring_on_failure
 from codeconvoy.orchestrator.actions.project.scratch_tree import (
     ATTRIBUTES,
     MergeState,
@@ -313,7 +314,7 @@ class MergeTarget:
             reason = f"git can't merge the result: {failed.reason.rstrip('.')}"
             raise BadInput("repository", reason, _UNCHANGED) from failed
         except OSError as error:
-            raise BadInput("repository", f"it can't be written: {error}", "See `git status`") from error
+            raise BadInput("repository", f"it can't be written: {error}", _UNCHANGED) from error
 
     def _advance(self, merge: TrialMerge, commit: str) -> None:
         if self._unwritten is None:
@@ -324,8 +325,7 @@ class MergeTarget:
             self.head = commit
 
     def _move_head(self, commit: str) -> None:
-        remedy = f"The changes are staged. Correct that, and run: git reset --soft {commit[:12]}"
-        self._git("update-ref", "-m", "convoy apply", "HEAD", commit, self._checked_out, remedy=remedy)
+        self._git("update-ref", "-m", "convoy apply", "HEAD", commit, self._checked_out, remedy=_UNCHANGED)
         self._checked_out = commit
         self.head = commit
 
@@ -336,17 +336,21 @@ class MergeTarget:
         """
         parent = self.head
         self.head = self._checked_out
-        with self._writing_files(merge):
-            if self._unwritten:
-                self._move_head(parent)
-                self._unwritten.clear()
-            for name, content in {"MERGE_RR": merge.state.rerere, **records}.items():
+        records = {"MERGE_RR": merge.state.rerere, **records}
+        with self._writing_files(merge, records):
+            for name, content in records.items():
                 if content:
                     (self._git_directory / name).write_bytes(content)
+            if self._unwritten:  # this comes last, since it is not taken back
+                self._move_head(parent)
+                self._unwritten.clear()
 
     @contextmanager
-    def _writing_files(self, merge: TrialMerge) -> Iterator[None]:
-        """Put a merge into the working tree and the index. Ctrl-C waits until the block has recorded it."""
+    def _writing_files(self, merge: TrialMerge, records: Collection[str] = ()) -> Iterator[None]:
+        """Put a merge into the working tree and the index. Ctrl-C waits until the block has recorded it.
+
+        After a failure, both are as before, and so are the `records` in the git directory.
+        """
         state = merge.state
         changed = changed_files(self.repo, self.head, state.tree)
         with self._scratch(self.head, changed) as scratch:
@@ -363,7 +367,9 @@ class MergeTarget:
             with suppress(BadInput):
                 self._git("update-index", "-q", "--ignore-submodules", "--refresh")
             self._git("update-ref", "ORIG_HEAD", self.head, remedy=_UNCHANGED)
-            with uninterrupted():
+            paths = [self.root.resolve() / path for path in {*changed, *state.marked}]
+            paths += [self._git_directory.resolve() / name for name in ("index", *records)]
+            with uninterrupted(), restoring_on_failure(paths, scratch.directory):
                 self._write_state(scratch, merge)
                 yield
 
@@ -387,7 +393,7 @@ class MergeTarget:
         config: dict[str, str] = {}
         for match in filters:
             config |= {f"{match[1]}.process": command, f"{match[1]}.required": "true"}
-        self._git(*arguments, given=given, further=NO_FETCH, config=config)
+        self._git(*arguments, given=given, further=NO_FETCH, config=config, remedy=_UNCHANGED)
 
     # Uncommitted work -----------------------------------------------------------------------------
 

@@ -1,6 +1,7 @@
 """A merge into the user's working tree runs no file of an agent, and works with any kind of index."""
 
 import os
+import resource
 import select
 import shlex
 import shutil
@@ -8,12 +9,14 @@ import signal
 import subprocess
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 from codeconvoy.orchestrator.actions.project.held_back import runnable_files
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget
+from codeconvoy.orchestrator.actions.project.rollback import restoring_on_failure
 from codeconvoy.orchestrator.actions.project.uncommitted import WorkingTree
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree, WorktreeVersion
 from codeconvoy.schemas.errors import BadInput
@@ -558,3 +561,53 @@ def test_a_drafts_edits_outside_a_sparse_checkout_are_not_handed_back_as_deletio
     (worktree.path / "secret").unlink()
     merged = worktree.merge_edits(worktree.commit(), WorktreeVersion(result.base, result.base, result.commit))
     assert git(result.repo, "diff", "--name-status", result.commit, merged) == "D\tsecret"
+
+
+def state_of(repo):
+    paths = (path for path in repo.rglob("*") if ".git" not in path.parts)
+    files = {path: (path.lstat().st_mode, path.is_file() and path.read_bytes()) for path in paths}
+    return files, git(repo, "status", "--porcelain", "--branch"), git(repo, "rev-parse", "HEAD")
+
+
+@pytest.mark.parametrize("failure", ["full disk", "locked branch"])
+def test_the_files_are_as_before_after_a_failed_write(tmp_path, failure):
+    edits = {"secret": None, "far/away": b"y\n", "new/deep/file": b"new\n", "z.big": b"0" * 2**21}
+    result = Result(tmp_path, edits)
+    (result.repo / "tool.sh").write_text("uncommitted")
+    before = state_of(result.repo)
+    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+    target = MergeTarget(result.repo, tmp_path / "cache")
+    merge = target.work_out(result.commit, None)
+    lock = result.repo / ".git/refs/heads/main.lock"
+    if failure == "locked branch":
+        lock.touch()
+    replay = target._replay
+
+    def replay_without_room(*arguments, **options):
+        resource.setrlimit(resource.RLIMIT_FSIZE, (2**20, limits[1]))
+        try:
+            replay(*arguments, **options)
+        finally:
+            resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+
+    if failure == "full disk":
+        target._replay = replay_without_room
+    with pytest.raises(BadInput, match="Nothing was changed"):
+        target.merge(merge, "Apply")
+    assert state_of(result.repo) == before
+    lock.unlink(missing_ok=True)
+    (result.repo / ".git/index.lock").unlink(missing_ok=True)  # the limit kills git, unlike a full disk
+    result.apply()
+
+
+def test_a_rollback_follows_no_symlink(tmp_path):
+    outside = tmp_path / "outside"
+    folder = tmp_path / "project/folder"
+    for parent in (outside, folder):
+        parent.mkdir(parents=True)
+        (parent / "file").write_text(parent.name)
+    with suppress(OSError), restoring_on_failure([folder, folder / "file"], tmp_path):
+        shutil.rmtree(folder)
+        folder.symlink_to(outside)
+        raise OSError
+    assert [(parent / "file").read_text() for parent in (outside, folder)] == ["outside", "folder"]

@@ -31,16 +31,33 @@ def share_of(numbers: Collection[int], resolved: TextEdit, edits: Mapping[int, T
 
     Lines belong to the first of `edits` that has touched them, or else to the first of all.
     """
+    lines, resolved_lines = (BytesIO(text).readlines() for text in resolved)
+    for (old, new), owners in reversed(_hunks_with_owners(resolved, edits)):
+        if owners[0] in numbers:
+            lines[old.start : old.stop] = resolved_lines[new.start : new.stop]
+    return b"".join(lines)
+
+
+def is_separable(numbers: Collection[int], resolved: TextEdit, edits: Mapping[int, TextEdit]) -> bool:
+    """Return whether git would have merged a file alike, or these changes share no lines with the others."""
+    if is_plain_merge(resolved, edits.values()):
+        return True
+    shares = ({owner in numbers for owner in owners} for _, owners in _hunks_with_owners(resolved, edits))
+    return {True, False} not in shares
+
+
+def _hunks_with_owners(
+    resolved: TextEdit, edits: Mapping[int, TextEdit]
+) -> list[tuple[LineSpans, list[int]]]:
+    """Return each resolved hunk with the changes that have touched it, or with all if none has."""
     touched = {}
     for number, edit in edits.items():
         forced = merge_text(Sides(edit.before, resolved.before, edit.after), "theirs")
         touched[number] = hunks(resolved.before, resolved.after if forced is None else forced)
-    lines, resolved_lines = (BytesIO(text).readlines() for text in resolved)
-    for old, new in reversed(hunks(*resolved)):
-        owners = [number for number in edits if _touches(old, touched[number])] or list(edits)
-        if owners[0] in numbers:
-            lines[old.start : old.stop] = resolved_lines[new.start : new.stop]
-    return b"".join(lines)
+    return [
+        (hunk, [number for number in edits if _touches(hunk.old, touched[number])] or list(edits))
+        for hunk in hunks(*resolved)
+    ]
 
 
 def _touches(lines: range, edits: Iterable[LineSpans]) -> bool:

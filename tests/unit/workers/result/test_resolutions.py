@@ -9,6 +9,7 @@ from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.views.needs_person.conflict_sides import load_conflict
 from codeconvoy.orchestrator.views.needs_person.conflicts import open_conflicts
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.result.resolved_lines import TextEdit, share_of
 from tests.support.fakes.host_sandbox import run_checks_on_host
@@ -117,6 +118,22 @@ def test_two_goals_of_a_resolved_file_can_be_undone_apart(repo, jobs):
     carry(jobs, job)
     jobs.undo(goal_ids(first)["top bob"])
     assert applied(jobs)["list"] == listing(" ann", " Cy, ann")
+
+
+@pytest.mark.parametrize("carries", [0, 2])
+def test_goals_of_one_resolved_line_are_not_undone_apart(repo, jobs, carries):
+    goals = goal_ids(jobs.run("top bob"))
+    job = jobs.run("top cy")
+    goals |= goal_ids(job)
+    save(repo, list=listing(" ann"))
+    resolve(repo, job, list=listing(" ann bob cy"))
+    job = jobs.update(job)
+    for _ in range(carries):
+        job = carry(jobs, job)
+    for goal_id in goals.values():
+        with pytest.raises(BadInput, match="has resolved list for this work and other goals"):
+            jobs.undo(goal_id, keeps_drop=True)
+    assert applied(jobs)["list"] == listing(" ann bob cy")
 
 
 def test_a_goal_that_was_undone_does_not_return_with_the_resolution(repo, jobs):

@@ -37,7 +37,7 @@ async def as_resolved(
         if not (resolution.is_whole or (file.is_resolved and file.path in carried.paths)):
             continue
         originals = {
-            number: await _read_edit(snapshots, carried.workspace, number, file.path)
+            number: await read_edit(snapshots, carried.workspace, number, file.path)
             for number in (*file.lacking, *file.others)
         }
         numbers = file.lacking if resolution.is_whole else carried.numbers
@@ -49,7 +49,7 @@ async def as_resolved(
     return old, [edit for edit in by_path.values() if edit.before != edit.after]
 
 
-async def _read_edit(snapshots: Snapshots, workspace: str, number: int, path: str) -> TextEdit:
+async def read_edit(snapshots: Snapshots, workspace: str, number: int, path: str) -> TextEdit:
     trees = [await snapshots.read(workspace, one) for one in (number - 1, number)]
     return TextEdit(*(one.contents.read(one.files[path].blob) if path in one.files else b"" for one in trees))
 
@@ -62,8 +62,8 @@ def _sides(
     numbers: Collection[int],
 ) -> tuple[FileChange, FileChange] | None:
     """Return a file without and with some changes; None if their original edits still hold."""
-    before = _read_file(repo, resolution.onto, path)
-    after = _read_file(repo, resolution.commit, path)
+    before = read_file(repo, resolution.onto, path)
+    after = read_file(repo, resolution.commit, path)
     if not originals:  # no goal has a share in it
         return before, after
     if before.after is None or after.after is None or before.after.mode != after.after.mode:
@@ -75,7 +75,7 @@ def _sides(
     return before, FileChange(path, None, replace(after.after, blob=blob_id(content)), content)
 
 
-def _read_file(repo: pygit2.Repository, commit: str, path: str) -> FileChange:
+def read_file(repo: pygit2.Repository, commit: str, path: str) -> FileChange:
     entry = entry_at(repo, commit, path)
     if entry is None or entry.mode is Mode.SUBMODULE:
         return FileChange(path, None, None, None)

@@ -26,6 +26,7 @@ from codeconvoy.workers.git.rebase.operation import MergeTerms
 from codeconvoy.workers.git.rebase.versions import Version, replay_without
 from codeconvoy.workers.result.file_versions import own_steps, reverted
 from codeconvoy.workers.result.goals import authors_of_changes
+from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.resets import taken_out
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView
 from codeconvoy.workers.runtime.projection.undoes import (
@@ -36,6 +37,7 @@ from codeconvoy.workers.runtime.projection.undoes import (
 )
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.git_work.moving.moved_lines import revert_moved_lines
+from codeconvoy.workers.tasks.git_work.moving.shared_lines import check_separable
 from codeconvoy.workers.tasks.git_work.workspace_access import MERGE_SECONDS, WorkspaceAccess, parts_of
 
 _NAMED = 5
@@ -64,6 +66,8 @@ async def revert(access: WorkspaceAccess, snapshots: Snapshots, task: Task, work
         and work.covers(change.job_id, change.task_id)
         and (change.number > last_out or change.number in view.applied)
     ]
+    if own and not task.job_id:
+        await check_separable(access, snapshots, task, ResultLedger(view, changes), own, work.paths)
     tasks = tuple(dict.fromkeys(change.task_id for change in own)) if work.rescues else work.tasks
     followed: Mapping[str, Version | None] = {}
     if task.terms.is_gated and not (task.job_id or work.paths):

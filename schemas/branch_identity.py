@@ -18,3 +18,6 @@ class BranchIdentity(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """When the workspace was opened, in milliseconds since the epoch. It orders those of several series."""
     included: str = ""
     """The commit of `--include-uncommitted` with which the workspace's series began, if any."""
+    created: int | None = None
+    """When the branch was created, in seconds since the epoch; 0: not with its present reflog. None: it was
+    not recorded."""

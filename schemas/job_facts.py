@@ -440,6 +440,7 @@ class TaskDropped(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
     """A user gives up a stopped or failed task, also after its job has ended."""
 
     task_id: str
+    """The job's own id stands for the goals that never got a task."""
     round: int
     by: str
 

@@ -108,6 +108,8 @@ class WorkspaceOpened(
     """A whole listing. If set, this is the only part, and `files` has only the files that differ."""
     removed: tuple[str, ...] = ()
     """The paths of `extends` that the base tree lacks."""
+    is_for_forge: bool = False
+    """The job that opened the workspace wants a pull request."""
 
 
 class BasePath(_Record, frozen=True, kw_only=True):

@@ -174,13 +174,14 @@ def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn, here: Pat
     ref = choose_ref(
         spec.repository, spec.ref, cache, warn, include_uncommitted=includes, job_file=path.resolve()
     )
+    wanted = pull_request_of(spec.pull_request, options)
+    spec = replace(spec, pull_request=wanted)
     if spec.goals:
         spec = with_uncommitted_settings(_with_typed_settings(spec, chosen, options), cache)
     else:
         authors = [task.role for task in spec.tasks] or spec.pipeline.generate
         models = spec.models | models_of(authors, chosen.model)
         spec = replace(spec, given=GivenSettings(names=CHECK_SETTINGS), models=models)
-    wanted = pull_request_of(spec.pull_request, options)
     spec = replace(
         spec,
         ref=ref,

@@ -515,6 +515,8 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     apply_refusal: ApplyRefused | None = None
     """The latest refusal of `convoy apply`. No rule of the fold reads it."""
     claims: features.JobClaims = features.JobClaims()
+    has_dropped_unstarted: bool = False
+    """The user has given up the goals that never got a task. No rule of the fold reads it."""
 
     @property
     def setup(self) -> ProjectSetup | None:

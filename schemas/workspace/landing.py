@@ -818,6 +818,7 @@ def _open(workspace: Workspace, opened: WorkspaceOpened, at: TreeListing) -> tup
         follows_folders=opened.follows_folders,
         listing=_listing_after(base, opened, at),
         extends=opened.extends,
+        is_for_forge=opened.is_for_forge,
     )
     after = msgspec.structs.replace(workspace, base=base, names=names.frozen(), files=files.frozen())
     if base.missing:

@@ -133,6 +133,8 @@ class Base(_State, frozen=True, kw_only=True):
     """The records that have opened the workspace; None if it shares no tree."""
     extends: TreeListing | None = None
     """The listing with the rest of the base tree. If set, the state has only some paths: see `base_tree`."""
+    is_for_forge: bool = False
+    """The job that opened the workspace wants a pull request."""
 
     @property
     def whole_listing(self) -> TreeListing | None:

@@ -576,7 +576,7 @@ class BranchResult(Shape):
     goals: list[ResultGoal] = "The goals that are pending, and the others of the latest workspace."
     pull_requests: list[PullStatus] = "The open pull requests, and those of these goals."
     problem: str = "Why the latest job has not succeeded, if none of its goals shows that."
-    left_out: str = "A sentence on goals with their own pull request, which `apply` brings only by id."
+    left_out: str = "A sentence on goals with their own pull request or workspace, which need an id to apply."
     next: str = "The command that comes next; empty if nothing is left to do."
     before_next: str = "What a person must do before that command can help, such as raising a ceiling."
     next_step: NextStep = "The same step, with its kind."

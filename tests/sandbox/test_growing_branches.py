@@ -186,8 +186,9 @@ def test_an_answer_reaches_the_agent_that_adapts_a_reviewers_commit(jobs, agent,
     assert texts_of(server, first.published.branch)["list"] == "names: ANN bob\n"
 
 
-def test_unpushed_commits_and_the_goals_of_a_deleted_local_branch_stay(jobs, server):
+def test_commits_of_a_pushed_branch_and_the_goals_of_a_deleted_local_branch_stay(jobs, server):
     commit(jobs.repo, {"mine": b"mine\n"})
+    git(server, "fetch", "--quiet", str(jobs.repo), "main:feature")
     first = jobs.run("sign bob", "write b", **PR)
     git(jobs.repo, "branch", "-D", first.published.branch)
     push(server, "main", SIGNED)
@@ -197,8 +198,9 @@ def test_unpushed_commits_and_the_goals_of_a_deleted_local_branch_stay(jobs, ser
 
 
 @pytest.mark.parametrize("fails_first", [False, True])
-def test_an_unpushed_commit_that_conflicts_is_adapted_before_the_goals(jobs, agent, server, fails_first):
+def test_an_underlying_commit_that_conflicts_is_adapted_before_the_goals(jobs, agent, server, fails_first):
     mine = commit(jobs.repo, {"list": b"names: me\n", "me.call": FILES["api"]}, "join me")
+    git(server, "fetch", "--quiet", str(jobs.repo), "main:feature")
     first = jobs.run("sign bob", "write b", **PR)
     branch = first.published.branch
     tip = first.published.commit
@@ -227,7 +229,7 @@ def test_new_work_between_two_carried_goals_repeats_no_commit(jobs, agent):
     subjects = git(jobs.repo, "log", "--format=%s", f"main..{branch}").splitlines()
     assert [subjects.count(goal) for goal in ("sign bob", "write b", "write c")] == [1, 1, 1]
     assert git(jobs.repo, "rev-list", "--count", "--merges", branch) == "1"
-    jobs.apply()
+    jobs.apply_as_advised()
     assert texts_of(jobs.repo, "main") == {
         "api": "total\n",
         "b": "b\n",
@@ -307,7 +309,7 @@ def test_a_goal_is_dropped_after_an_update_and_the_rest_is_applied(jobs, agent, 
     agent.gives_up = gives_up
     jobs.update(first)
     jobs.undo(goal_ids(first)[undone])
-    jobs.apply()
+    jobs.apply_as_advised()
     files = texts_of(jobs.repo, "main")
     assert ("bob" in files["list"], "b" in files) == (undone != "sign bob", undone != "write b")
     assert files["a.call"] == files["api"]
@@ -323,7 +325,7 @@ def test_a_goal_that_is_picked_after_an_update_counts_as_applied(jobs):
     assert [goal.state for goal in inbox_of(jobs).history] == ["applied", "ready"]
     git(jobs.repo, "revert", "--no-edit", "HEAD")
     jobs.run("write c", **NAMED)
-    jobs.apply()
+    jobs.apply_as_advised()
     assert texts_of(jobs.repo, "main") == {"api": "total\n", "c": "c\n", "list": "names: ann bob\n"}
     jobs.apply(goal_ids(picked)["write b"])
     assert "b" in texts_of(jobs.repo, "main")

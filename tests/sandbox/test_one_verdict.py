@@ -212,6 +212,7 @@ def test_a_pull_request_loses_a_goal_that_its_base_has_picked_and_reverted(jobs,
 @pytest.mark.node
 def test_an_update_of_a_pull_request_takes_neither_an_older_nor_an_unpushed_check(jobs, server):
     commit(jobs.repo, NEW_SCRIPT)
+    git(server, "fetch", "--quiet", str(jobs.repo), "main:feature")
     first = jobs.run("call a", check="sh tests.sh", pull_request=PullRequestSpec())
     commit(jobs.repo, {"convoy.toml": b'check = "false"\n'})
     push_as_a_colleague(server, {"theirs": b"theirs\n"})

@@ -1,5 +1,7 @@
 """Decides whether a branch may be pushed for a pull request."""
 
+from collections.abc import Iterable
+
 import pygit2
 
 from codeconvoy.schemas.errors import BadInput
@@ -26,6 +28,13 @@ _REWORD = "Reword or amend it with git, or use another --workspace"
 
 def is_uncommitted_work(commit: pygit2.Commit) -> bool:
     return bool(commit.parent_ids) and text_of(commit).strip().partition("\n")[0] == UNCOMMITTED_MESSAGE
+
+
+def newest_pushed(repo: pygit2.Repository, commit: str, tips: Iterable[str]) -> str:
+    """Return a commit or its newest ancestor that is on a server, whose branches have `tips`; else empty."""
+    known = [pygit2.Oid(hex=tip) for tip in set(tips) if tip in repo]
+    newest = repo.merge_base_many([pygit2.Oid(hex=commit), *known]) if known else None
+    return str(newest or "")
 
 
 def check_outgoing(

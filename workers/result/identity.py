@@ -4,6 +4,7 @@
 2. A renamed branch is the same branch. A new branch with the old name is another one, and so is a copy.
 3. Work on a detached HEAD belongs to its commit and its worktree.
 4. A repository that was moved or copied with its fleet is the same repository: `moved_project`.
+5. A branch that was deleted and created again is another one. Its reflog then begins at another time.
 
 A workspace records the renames that were past when it got its ref. The first other rename away from that name
 is therefore one of its own branch, whatever the clocks show. The git worker records that as `WorkspaceMoved`,
@@ -39,7 +40,7 @@ from codeconvoy.workers.git.linked_worktrees import (
     main_worktree,
 )
 from codeconvoy.workers.git.moved_project import all_paths
-from codeconvoy.workers.git.reflogs import read_reflog
+from codeconvoy.workers.git.reflogs import read_creation_time, read_reflog
 from codeconvoy.workers.git.renamed_branches import Rename, read_renames
 from codeconvoy.workers.git.source import Local, locate
 from codeconvoy.workers.runtime.projection.protocol import Workspaces, WorkspaceView
@@ -77,7 +78,17 @@ class RepositoryIdentity:
         if self._path is None:
             return None
         past = tuple(rename.id for rename in self._renames_from(ref))
-        return BranchIdentity(main_worktree=self.name, past_renames=past, since=now)
+        created = read_creation_time(common_directory(self._path), _full_name(ref))
+        return BranchIdentity(main_worktree=self.name, past_renames=past, since=now, created=created)
+
+    def is_recreated(self, ref: str, identity: BranchIdentity | None) -> bool:
+        """Return whether another branch has taken the present name of the one with this identity."""
+        if self._path is None or identity is None:
+            return False
+        created = read_creation_time(common_directory(self._path), _full_name(ref))
+        if identity.created is None:
+            return 0 < identity.since < created * 1000
+        return created not in (0, identity.created)
 
     def present_ref(self, ref: str, identity: BranchIdentity | None, commit: str) -> str:
         """Return the present name of the branch that was called `ref`, and was at a commit."""
@@ -202,6 +213,15 @@ class BranchFinder:
 def repository_name(repository: str, identity: BranchIdentity | None = None) -> str:
     """Return one name for all spellings and worktrees of a repository, also for removed worktrees."""
     return RepositoryIdentity(existing_worktree(repository, identity)).name
+
+
+def is_abandoned(view: WorkspaceView) -> bool:
+    """Return whether a followed workspace is of a deleted branch, whose name a new branch has now.
+
+    The base of a pull request is the forge's branch, which a clone can delete and check out again.
+    """
+    base = view.base
+    return not view.is_for_forge and RepositoryIdentity(base.repository).is_recreated(base.ref, base.identity)
 
 
 def opened_worktree_name(repository: str, ref: str) -> str:

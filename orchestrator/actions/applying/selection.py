@@ -38,6 +38,7 @@ from codeconvoy.workers.git.clones import find_clone
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.picks import without_files
 from codeconvoy.workers.result.comparison import change_of
+from codeconvoy.workers.result.identity import is_abandoned
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.protocol import Change
 
@@ -52,15 +53,29 @@ async def prepare_wanted(
     """
     if wanted is None:
         parts = await prepare_whole(fleet, partial(read_whole_result, fleet, directory), directory, squash)
-        changes = parts[-1].changes
-        if has_own_pull(changes.latest, changes.workspace) and not parts[-1].plan.is_applied:
-            remedy = f"Merge it there, or name it: convoy apply {changes.latest.job_id[:SHORT_ID]}"
-            raise BadInput("result", "the latest job's work has its own pull request", remedy)
+        if not parts[-1].plan.is_applied:
+            await _check_not_apart(fleet, parts[-1].changes)
         return parts
     job, state = await find_job_or_task(fleet.jobs(), wanted)
     if state is None:
         return [await _prepare_job(fleet, job, directory, squash)]
     return [await prepare_goal(fleet, job, state, directory, squash=squash)]
+
+
+async def _check_not_apart(fleet: Fleet, changes: JobChanges) -> None:
+    """Refuse work that comes only by id. If nothing else is ready, the latest job stands for the result."""
+    command = f"convoy apply {changes.latest.job_id[:SHORT_ID]}"
+    if has_own_pull(changes.latest, changes.workspace):
+        remedy = f"Merge it there, or name it: {command}"
+        raise BadInput("result", "the latest job's work has its own pull request", remedy)
+    inbox = changes.inbox or await read_inbox_of(fleet, changes.latest)
+    if inbox is None:
+        return
+    if name := inbox.separate_workspace(changes.latest):
+        raise BadInput("result", f"the latest job's work is kept apart in {name!r}", f"To get it: {command}")
+    if any(is_abandoned(ledger.view) for ledger in inbox.workspaces.values()):
+        reason = f"the latest job's work is for an earlier branch {inbox.branch}, which was deleted"
+        raise BadInput("result", reason, f"To get it after all: {command}")
 
 
 async def prepare_whole(

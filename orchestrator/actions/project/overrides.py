@@ -2,12 +2,14 @@
 
 from pathlib import Path
 
+import pygit2
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.views.results.remote_results import RemoteResults
 from codeconvoy.schemas.job_spec import GivenSettings, JobSpec
+from codeconvoy.workers.git.outgoing import is_uncommitted_work, newest_pushed
 from codeconvoy.workers.git.partial_clones import fetch_files, open_with_files
-from codeconvoy.workers.git.source import Local, Source, locate, ref_name
+from codeconvoy.workers.git.source import Local, Source, locate, ref_name, ref_tip
 from codeconvoy.workers.project_settings.files import SettingsFiles
 from codeconvoy.workers.result.identity import RepositoryIdentity
 
@@ -23,7 +25,7 @@ def with_uncommitted_settings(spec: JobSpec, cache: Path, root: Path | None = No
         source = open_with_files(spec.repository, spec.ref, cache)
         ref = ref_name(source, spec.ref)
         if root := root or _worktree_on(source, spec.repository, ref):
-            edits = SettingsFiles.at(source.repo, source.commit).read_edits(root, spec.directory)
+            edits = SettingsFiles.at(source.repo, _start_of(spec, source)).read_edits(root, spec.directory)
             given = replace(given, uncommitted=edits)
         elif ref != source.commit:  # a job on a commit keeps the edits with which it began
             given = replace(given, uncommitted=())
@@ -45,6 +47,21 @@ def with_unpushed_settings(spec: JobSpec, cache: Path) -> JobSpec:
     fetch_files(clone.repo, [fork])
     edits = SettingsFiles.at(clone.repo, fork).read_edits(root, spec.directory)
     return replace(spec, given=replace(spec.given, uncommitted=edits))
+
+
+def _start_of(spec: JobSpec, source: Source) -> str:
+    """Return the commit whose settings the git worker reads. A pull request leaves unpushed commits out."""
+    repo = source.repo
+    if (
+        spec.pull_request is None
+        or spec.group
+        or is_uncommitted_work(repo[source.commit].peel(pygit2.Commit))
+    ):
+        return source.commit
+    tips = (ref_tip(source, name) for name in repo.references if name.startswith("refs/remotes/"))
+    start = newest_pushed(repo, source.commit, filter(None, tips)) or source.commit
+    fetch_files(repo, [start])
+    return start
 
 
 def _worktree_on(source: Source, repository: str, ref: str) -> Path | None:

@@ -8,7 +8,7 @@
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
@@ -26,7 +26,7 @@ from codeconvoy.orchestrator.views.jobs.job_view import read_job_views
 from codeconvoy.orchestrator.views.lookup import current_job, latest_task
 from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import read_goal_changes, read_job_changes
-from codeconvoy.orchestrator.views.results.left_work import is_fruitless_follow_up
+from codeconvoy.orchestrator.views.results.left_work import has_unstarted_goals, is_fruitless_follow_up
 from codeconvoy.orchestrator.views.results.undone import DROPPED
 from codeconvoy.orchestrator.views.titles import goal_title, quoted_titles
 from codeconvoy.schemas.answers import Answer, AnswerKind
@@ -86,6 +86,13 @@ async def undo(
         BadInput: the work has not ended, has not changed one of the files, or can't be taken back.
         Unavailable: no git worker has answered in time.
     """
+    if state is None and not paths and has_unstarted_goals(job):
+        await write_fact(
+            fleet, job.job_id, TaskDropped(task_id=job.job_id, round=0, by=user_name()), "unstarted"
+        )
+        await _await_drop(fleet, job, lambda now: now.has_dropped_unstarted)
+        summary = f"Dropped the goals that job {job.job_id[:SHORT_ID]} never started"
+        return Undone(job.change, summary, PublishOutcome(), job, is_reverted=False)
     if state is None and not paths and await _has_only_stopped(fleet, job):
         await _drop(fleet, job, [member for member in job.tasks.values() if member.status.is_unfinished])
         summary = f"Dropped follow-up {job.job_id[:SHORT_ID]}. The earlier work of its goals stays"
@@ -181,10 +188,13 @@ async def _drop(fleet: Fleet, job: JobState, states: Sequence[TaskState]) -> Non
         task = state.task
         fact = TaskDropped(task_id=task.task_id, round=task.round, by=user_name())
         await write_fact(fleet, job.job_id, fact, f"{task.task_id}/{task.round}")
+    await _await_drop(fleet, job, lambda now: all(now.tasks[one.task.task_id].is_dropped for one in states))
 
+
+async def _await_drop(fleet: Fleet, job: JobState, is_marked: Callable[[JobState], bool]) -> None:
     async def marked_job() -> JobState | None:
         now = await fleet.jobs().job(job.job_id) or job
-        if all(now.tasks[state.task.task_id].is_dropped for state in states):
+        if is_marked(now):
             return now
         return None
 

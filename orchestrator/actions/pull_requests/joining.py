@@ -11,7 +11,7 @@ from codeconvoy.workers.tasks.git_work.workspace_series import WorkspaceSeries, 
 
 
 async def last_open_pull(fleet: Fleet, spec: JobSpec, owner: str) -> PullRecord | None:
-    """Return the pull request of an owner's last workspace for a job's ref, if it was last seen open."""
+    """Return the pull request of an owner that is the last for a job's ref, if it was last seen open."""
     records = await fleet.jobs().open_pull_requests()
     if not records:
         return None
@@ -25,8 +25,8 @@ async def last_open_pull(fleet: Fleet, spec: JobSpec, owner: str) -> PullRecord 
     several = [WorkspaceSeries(workspaces, source, finder, ref, first) for first in firsts]
     for series in several:
         await series.read_ends()
-        await series.read_last_of(owner, "")
-    own = [view for view in oldest_first(several) if view.base.owner == owner]
+        await series.read_last_of(owner, "", lambda view: view.is_for_forge)
+    own = [view for view in oldest_first(several) if view.base.owner == owner and view.is_for_forge]
     if own and own[-1].has_pull_request:
         return records.get(own[-1].name)
     return None

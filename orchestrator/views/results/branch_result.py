@@ -20,8 +20,9 @@ from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.results.undone import DROPPED
 from codeconvoy.orchestrator.views.titles import first_line, quoted_titles, reason_of
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job.steering.follow_up import is_replaceable
+from codeconvoy.schemas.job.steering.follow_up import is_replaceable, with_free_choice
 from codeconvoy.schemas.job_facts import ApplyRefused, RefusalCause
+from codeconvoy.schemas.job_spec import workspace_for
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.git.divergence import Divergence
 from codeconvoy.workers.result.carrying import carried_files, originals_of
@@ -47,6 +48,16 @@ def has_own_pull(job: JobState, workspace: WorkspaceView | None) -> bool:
     """Return whether a job's work is in a pull request. A ticket's or a group's counts before it is open."""
     link = workspace.published.pull_request if workspace and workspace.published else None
     return bool(link and link.url) or bool(job.spec and job.spec.group and job.spec.pull_request)
+
+
+def names_workspace(job: JobState) -> bool:
+    """Return whether a job's user has named its workspace. A group and a set-up name theirs by themselves."""
+    spec = job.spec
+    if spec is None or spec.group or spec.setup or job.membership.chooses_workspace:
+        return False
+    if spec.workspace == workspace_for(spec.repository, spec.ref):  # as before the fleet chose workspaces
+        return False
+    return bool(with_free_choice(job, spec).workspace)
 
 
 @dataclass(frozen=True)
@@ -149,14 +160,25 @@ class BranchResult:
         ledger = self.workspaces.get(name) if job.imported else None
         return name if has_own_pull(job, ledger.view if ledger else None) else ""
 
+    def separate_workspace(self, job: JobState) -> str:
+        """Return the workspace of a job if its work is applied only by id; else empty."""
+        name = job.spec.workspace if job.spec else ""
+        return name if name in self._named_workspaces else self.pull_workspace(job)
+
+    @cached_property
+    def _named_workspaces(self) -> set[str]:
+        """The workspaces in which no job has worked without naming them."""
+        jobs = [(view.job.spec.workspace, view.job) for view in self.views if view.job.spec]
+        return {name for name, _ in jobs} - {name for name, job in jobs if not names_workspace(job)}
+
     def part_with(self, job: JobState) -> Self:
-        """Return the work that is applied with a job: that of its pull request, or else all that has none."""
+        """Return the work that is applied with a job: that of its separate workspace, or else all other."""
         last = next((goal.jobs[-1] for goal in self.history if goal.jobs[0].job_id == job.job_id), job)
-        name = self.pull_workspace(last)
-        history = [goal for goal in self.history if self.pull_workspace(goal.jobs[-1]) == name]
+        name = self.separate_workspace(last)
+        history = [goal for goal in self.history if self.separate_workspace(goal.jobs[-1]) == name]
         job_ids = {member.job_id for goal in history for member in goal.jobs}
         views = [
-            one for one in self.views if one.job.job_id in job_ids or self.pull_workspace(one.job) == name
+            one for one in self.views if one.job.job_id in job_ids or self.separate_workspace(one.job) == name
         ]
         if len(views) == len(self.views):
             return self
@@ -166,17 +188,19 @@ class BranchResult:
     def main_part(self) -> Self:
         """The work that `apply` brings without an id. If none is ready, it is the whole result."""
         ready = (goal.jobs[-1] for goal in self.to_apply)
-        job = next((job for job in ready if not self.pull_workspace(job)), None)
+        job = next((job for job in ready if not self.separate_workspace(job)), None)
         return self.part_with(job) if job else self
 
     @property
     def left_out(self) -> str:
         """A sentence on the goals that `apply` brings only if they are named; empty if there are none."""
-        if not (goals := [goal for goal in self.to_apply if self.pull_workspace(goal.jobs[-1])]):
+        if not (goals := [goal for goal in self.to_apply if self.separate_workspace(goal.jobs[-1])]):
             return ""
         titles = quoted_titles(goal.title for goal in goals)
         example = f"convoy apply {goals[-1].jobs[-1].job_id[:SHORT_ID]}"
-        return f"Work with its own pull request is applied only if named: {titles}. For example: {example}"
+        kinds = ("pull request" if self.pull_workspace(goal.jobs[-1]) else "workspace" for goal in goals)
+        own = " or ".join(sorted(set(kinds)))
+        return f"Work with its own {own} is applied only if named: {titles}. For example: {example}"
 
     @cached_property
     def result_job(self) -> JobState:
@@ -184,6 +208,12 @@ class BranchResult:
         waiting = {goal.jobs[-1].job_id for goal in self.to_apply}
         jobs = [view.job for view in reversed(self.main_part.views)]
         return next((job for job in jobs if not job.ended or job.job_id in waiting), self.job)
+
+    @property
+    def needs_id(self) -> bool:
+        """Whether a command without an id would miss `result_job`, as `apply` does a named workspace."""
+        is_named = self.separate_workspace(self.result_job) and not self.pull_workspace(self.result_job)
+        return bool(is_named) or not self.is_current
 
     @property
     def _workspace(self) -> ResultLedger | None:

@@ -39,7 +39,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.next_step import NextStep, ResultFacts, decide_step
 from codeconvoy.workers.git.divergence import Divergence
 from codeconvoy.workers.job_projection.job_search import jobs_around
-from codeconvoy.workers.result.identity import BranchFinder, repository_name
+from codeconvoy.workers.result.identity import BranchFinder, is_abandoned, repository_name
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 
@@ -136,7 +136,10 @@ async def read_inboxes(
         view = replace(await _read_view(fleet, reported, workspace), pull=pulls.get(job.job_id))
         if fleet.is_standing and not job.ended:
             view = await with_absent_roles(fleet, view)
-        by_branch.setdefault(branch_of(open_repository(worktree), ref), []).append(view)
+        branch = branch_of(open_repository(worktree), ref)
+        if workspace and is_abandoned(workspace.view):
+            branch = replace(branch, is_abandoned=True)
+        by_branch.setdefault(branch, []).append(view)
 
     bases = {name: workspace.view.base for name, workspace in workspaces.items()}
     current = here.meant_branch(by_branch) if here else None
@@ -165,7 +168,7 @@ def _assemble(
     observed = repository.observe(branch, [known[name].view for name in names], cache)
     workspaces = {name: replace(known[name], seen=seen) for name, seen in zip(names, observed, strict=True)}
     history = follow_goals(views, workspaces, branch.name)
-    worktree = repository.identity.worktree_on(branch.name)
+    worktree = None if branch.is_abandoned else repository.identity.worktree_on(branch.name)
     is_checked_out = worktree is not None or branch == repository.current_branch()
     is_current = is_checked_out if current is None else branch == current
     is_elsewhere = current and repository_name(current.repository) == branch.repository and not is_current
@@ -177,10 +180,10 @@ def _assemble(
         views=views,
         history=history,
         workspaces=workspaces,
-        needs_switch=not is_checked_out and repository.has_branch(branch.name),
+        needs_switch=not (is_checked_out or branch.is_abandoned) and repository.has_branch(branch.name),
         other_worktree=worktree if is_elsewhere else None,
         head=repository.head_of(branch),
-        is_branch_gone=repository.has_lost(branch.name),
+        is_branch_gone=branch.is_abandoned or repository.has_lost(branch.name),
         divergence=_read_divergence(views[-1].job, workspaces, cache),
     )
 

@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import latest_retry
 from codeconvoy.orchestrator.views.titles import goal_title, short_goal
 from codeconvoy.schemas.errors import BadInput, ConvoyError
-from codeconvoy.schemas.job.branch.carrying import has_all_goals
+from codeconvoy.schemas.job.branch.carrying import has_all_goals, own_units
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.stopped_work import find_obstacles
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -28,6 +28,8 @@ DRAFT_SECONDS = 30.0
 
 def has_work_left(job: JobState) -> bool:
     """Return whether a retry of an ended job would do something that the user has not given up."""
+    if job.has_dropped_unstarted and has_all_goals(job):
+        return False
     is_campaign = job.spec is not None and bool(job.spec.until)  # its failed tasks' problems went to others
     unfinished = {unit.unit_id for unit in job.units.values() if unit.stage is not Stage.DONE}
     if is_campaign or not unfinished:
@@ -62,6 +64,15 @@ def is_fruitless_follow_up(job: JobState) -> bool:
     states = [state for state in job.tasks.values() if state.unit and state.task.carried is None]
     has_stopped = any(state.status.is_unfinished for state in states)
     return job.purpose.is_follow_up and job.ended and has_stopped and not job.tally.changes
+
+
+def has_unstarted_goals(job: JobState) -> bool:
+    """Return whether a job was cancelled, or has ended while carrying, before its new goals got tasks."""
+    if job.spec is None or not job.ended or job.purpose.is_continuation or own_units(job):
+        return False
+    if job.status is JobStatus.CANCELLED and job.refusal is None:  # a refused job leaves nothing to continue
+        return True
+    return bool(job.following.pending or job.following.wave)
 
 
 def facts_of_ended(job: JobState, continued: Collection[str] = ()) -> ResultFacts:

@@ -15,14 +15,14 @@ from codeconvoy.orchestrator.views.jobs.goals import (
 )
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import has_merged
-from codeconvoy.orchestrator.views.results.left_work import is_fruitless_follow_up
+from codeconvoy.orchestrator.views.results.left_work import has_unstarted_goals, is_fruitless_follow_up
 from codeconvoy.orchestrator.views.results.undone import DROPPED, UNDONE
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.group_records import StartCause
+from codeconvoy.schemas.job.branch.carrying import own_units
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.workers.result.carrying import carried_files
@@ -82,15 +82,16 @@ class InboxGoal:
 
     @property
     def drop_id(self) -> str:
-        """The id for `convoy undo`: the goal's, or a stopped follow-up's, so that earlier work stays."""
-        if self.earlier and is_fruitless_follow_up(self.job):
+        """The id for `convoy undo`: the goal's, or the job's for a stopped follow-up or an unstarted goal."""
+        is_unstarted = not self.goal_id and has_unstarted_goals(self.job)
+        if is_unstarted or (self.earlier and is_fruitless_follow_up(self.job)):
             return self.job.job_id
         return self.goal_id
 
     @property
     def dropped_part(self) -> str:
         if self.drop_id != self.goal_id:
-            return "the follow-up"
+            return "the follow-up" if self.goal_id else "the goals that have not started"
         if self.earlier:
             return "the goal with its earlier work"
         return "the goal"
@@ -132,24 +133,23 @@ def _replaced_jobs(jobs: Sequence[JobState]) -> set[str]:
 def _attempts_by_goal(views: Sequence[JobView]) -> Sequence[Sequence[_Attempt]]:
     first_ids = repeated_goals(view.job for view in views)
     groups: dict[str, list[_Attempt]] = {}
+    unstarted: dict[str, list[str]] = {}
     for view in views:
-        # A goal without a task has no record, so nothing but a later job can take it off the list.
-        lists_unstarted = not view.job.ended or (view is views[-1] and _has_left_new_goals(view.job))
-        for index, goal in enumerate(goals_of(view, with_uncarried=False)):  # earlier jobs have those
+        job = view.job
+        is_left = has_unstarted_goals(job) and not job.has_dropped_unstarted
+        goals = goals_of(view, with_uncarried=False)  # earlier jobs have those
+        # A goal without a task has no id, so only its title shows that a retry or a new job has taken it up.
+        for goal in goals if is_left or own_units(job) or not job.ended else ():
+            for key in unstarted.pop(goal.title, ()):
+                del groups[key]
+        for index, goal in enumerate(goals):
             if goal.authors:
                 groups.setdefault(first_ids.get(goal.goal_id, goal.goal_id), []).append((view, goal))
-            elif lists_unstarted:
-                groups[f"{view.job.job_id}/{index}"] = [(view, goal)]
+            elif is_left or not job.ended:
+                groups[f"{job.job_id}/{index}"] = [(view, goal)]
+                if is_left:
+                    unstarted.setdefault(goal.title, []).append(f"{job.job_id}/{index}")
     return list(groups.values())
-
-
-def _has_left_new_goals(job: JobState) -> bool:
-    """Return whether an ended job was cancelled or was carrying, and no earlier job has its own goals."""
-    if job.spec is None or job.purpose.is_continuation:
-        return False
-    if job.status is JobStatus.CANCELLED and job.refusal is None:  # a refused job leaves nothing to continue
-        return True
-    return bool(job.following.pending or job.following.wave)
 
 
 def _settle(

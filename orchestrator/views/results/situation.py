@@ -28,7 +28,7 @@ def facts_of(result: BranchResult) -> ResultFacts:
     return replace(
         facts,
         titles={goal.goal_id[:SHORT_ID]: short_goal(goal.title) for goal in result.goals},
-        is_current=result.is_current,
+        is_current=not result.needs_id,
         is_local=result.is_local,
         other_worktree=shlex.quote(str(result.other_worktree)) if result.other_worktree else "",
         other_branch=shlex.quote(result.branch) if result.needs_switch else "",

@@ -52,6 +52,8 @@ class UserBranch:
     """The main worktree; without a branch, the worktree that the jobs have named."""
     name: str
     """The branch's name; without a branch, the ref that the jobs have named, or a short commit id."""
+    is_abandoned: bool = False
+    """The branch was deleted, and a new one has its name."""
 
 
 class UserRepository:
@@ -263,4 +265,10 @@ def jobs_of_current_branch(jobs: Sequence[JobState], directory: Path) -> list[Jo
     branches = {(repository, ref): repositories[repository].branch_of(ref) for repository, ref in starts}
     meant = repository_around(directory).meant_branch(branches.values())
     own = {start for start, branch in branches.items() if branch == meant}
-    return [job for job in jobs if places.get(job.job_id) in own]
+
+    def is_abandoned(job: JobState) -> bool:
+        repository, ref = places[job.job_id]
+        is_local = job.spec is not None and job.spec.pull_request is None
+        return is_local and finder.repository(repository).is_recreated(ref, job.branch_identity)
+
+    return [job for job in jobs if places.get(job.job_id) in own and not is_abandoned(job)]

@@ -1,7 +1,8 @@
-"""Selects what `diff` and `apply` mean without an id: the ready goals that have no pull request.
+"""Selects what `diff` and `apply` mean without an id: the ready goals that are not kept apart.
 
-Jobs on a detached `HEAD` and named workspaces stay apart, so a result has one part for each workspace. Work
-that has its own pull request reaches the branch there, so it is a result only if one of its jobs is named.
+Jobs on a detached `HEAD` stay apart, so a result has one part for each workspace. Work that has its own pull
+request reaches the branch there, and a named workspace is an experiment. Each is a result only if one of its
+jobs is named.
 """
 
 from collections.abc import Sequence
@@ -41,7 +42,7 @@ class WholeResult(NamedTuple):
     """The branch has had no job, so the latest one of any branch stands in."""
     presumptions: Sequence[str] = ()
     left_out: str = ""
-    """A sentence on the work that has its own pull request, unless that was named."""
+    """A sentence on the work that has its own pull request or workspace, unless that was named."""
 
     @property
     def ready_parts(self) -> list[ResultPart]:
@@ -71,7 +72,9 @@ async def read_whole_result(fleet: Fleet, directory: Path) -> WholeResult:
     if not started and inbox.left_out:
         raise BadInput("result", "you have started no job for this branch", inbox.left_out)
     job = inbox.result_job
-    if inbox.pull_workspace(job) and started:  # nothing is ready to apply, so the user's latest job stands in
+    if (
+        inbox.separate_workspace(job) and started
+    ):  # nothing is ready to apply, so the user's latest job stands in
         job = started[-1]
     return (await whole_result_of(fleet, inbox, job))._replace(left_out=inbox.left_out)
 
@@ -85,7 +88,7 @@ async def read_whole_result_of(fleet: Fleet, job: JobState) -> WholeResult:
 
 async def whole_result_of(fleet: Fleet, inbox: BranchInbox, job: JobState) -> WholeResult:
     """Return the work that is applied together with a job."""
-    left_out = "" if inbox.pull_workspace(job) else inbox.left_out
+    left_out = "" if inbox.separate_workspace(job) else inbox.left_out
     inbox = inbox.part_with(job)
     latest = await read_job_changes(fleet, inbox.result_job, inbox)
     not_carried = [goal for goal in inbox.to_update if _is_replaced(inbox, goal.workspace)]

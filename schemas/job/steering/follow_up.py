@@ -120,7 +120,7 @@ def with_free_choice(job: JobState, spec: JobSpec, jobs: Sequence[JobState] = ()
     if not any(isinstance(work, ImportWork) and work.chooses_workspace for work in works):
         return spec
     retry = replace(spec.retry, since=-1)
-    if job.spec is not None and job.imported is not None and (job.branch_identity or not spec.owner):
+    if job.spec is not None and job.imported is not None:
         retry = replace(retry, workspace=job.spec.workspace)
     return replace(spec, workspace="", retry=retry)
 

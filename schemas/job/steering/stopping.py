@@ -82,6 +82,8 @@ def end_stopped(step: Step, state: TaskState) -> None:
 
 def on_dropped(step: Step, fact: TaskDropped) -> None:
     """Mark a task as given up. No rule of the fold reads the mark: views and retries do."""
+    if fact.task_id == step.job.job_id:
+        step.change(has_dropped_unstarted=True)
     state = step.tasks.get(fact.task_id)
     if state is not None and state.status.is_unfinished and state.task.round == fact.round:
         step.put_task(replace(state, control=state.control.updated(dropped_round=fact.round)))

@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.actions.publishing.undo import undo
 from codeconvoy.orchestrator.actions.submit import write_submission
 from codeconvoy.orchestrator.admin.audit.audit import Sources, audit
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
@@ -158,6 +159,11 @@ class GoalJobs:
             raise
         self.wait(record_applied(self.fleet, parts[-1].changes.latest))
         return applied
+
+    def apply_as_advised(self, **options: Any) -> Applied:
+        """Apply the result, by id if that is needed, as for a named workspace."""
+        inbox = self.wait(read_inbox(self.fleet, self.repo))
+        return self.apply(inbox.result_job.job_id if inbox.needs_id else None, **options)
 
     def audit(self):
         memory = self.memory

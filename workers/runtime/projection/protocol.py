@@ -116,6 +116,11 @@ class WorkspaceView:
         link = self.published.pull_request if self.published else None
         return link is not None and bool(link.commit)
 
+    @property
+    def is_for_forge(self) -> bool:
+        """Whether all work in it gets pushed, since it has a pull request or is to get one."""
+        return self.base.is_for_forge or self.has_pull_request
+
 
 class Workspaces(Protocol):
     """Reads workspaces. Every call may raise Unavailable."""

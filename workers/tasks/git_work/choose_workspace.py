@@ -3,10 +3,13 @@
 The workspaces of a ref are numbered without gaps: NAME, NAME-2, NAME-3. Workers that choose at the same time
 therefore open the same next one, and the log decides whose base it gets. The kept changes of the last one
 are then carried into it. If the last of these is somebody else's, an owner gets NAME-OWNER, NAME-OWNER-2.
+
+Three kinds of work share these numbers, but never a workspace: that for pull requests, that which stays off
+the forge, and that of a deleted branch with the same name. "The last one" is the last of the job's kind.
 """
 
 import asyncio
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import count
@@ -27,7 +30,7 @@ from codeconvoy.workers.git.moved_project import all_paths
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.result.directories import latest_by_directory
-from codeconvoy.workers.result.identity import BranchFinder, series_of_ref
+from codeconvoy.workers.result.identity import BranchFinder, is_abandoned, read_followed, series_of_ref
 from codeconvoy.workers.result.included_work import has_outdated_base
 from codeconvoy.workers.result.lifetime import why_not_pending, why_outdated, why_surplus, why_unfit
 from codeconvoy.workers.result.passes import inherits_pass
@@ -76,8 +79,8 @@ class _Candidates(NamedTuple):
     """Those that the job may continue, the oldest first."""
     next_name: str
     owner: str | None
-    why_foreign: str
-    """If the job may continue none of the workspaces, a phrase that names the owner of the last one."""
+    why_not_last: str
+    """If the job may continue none of the workspaces, a phrase on the last one."""
 
 
 async def choose_workspace(
@@ -113,14 +116,14 @@ async def enter_last_or_next(
     """Choose among the workspaces of a ref. A running job stays where it is if its own is not among them."""
     ref = f"commit {asked.commit[:12]}" if asked.ref == asked.commit else asked.ref
     for _ in range(_TRIES):
-        known, name, owner, why_foreign = await _find_candidates(access, task, work, source, asked)
+        known, name, owner, why_not_last = await _find_candidates(access, task, work, source, asked)
         last = _last([view for view in known if work.branch in ("", view.base.branch)], task.workspace)
         if work.is_again and not await _inherits(access, last, task.workspace):
             return Entered(await access.view(task.workspace), "")  # its work would be left behind
         if last is not None and owner and owner_of(last, known) is None:
             await access.record(access.writer.ownerless(last.name, "", WorkspaceAdopted(owner=owner)))
             continue  # another owner may have been first
-        reason = why_foreign or f"no earlier job has work pending on {work.branch or ref}"
+        reason = why_not_last or f"no earlier job has work pending on {work.branch or ref}"
         if last is not None and (apart := await _why_apart(access, task, work, last, asked, owner, remote)):
             reason = apart
             last = None
@@ -144,9 +147,8 @@ async def enter_last_or_next(
         taken = remote.branches if remote else ()
         branch = work.branch or await asyncio.to_thread(unused_branch, source, name, taken)
         follows = last.name if last else ""
-        base = msgspec.structs.replace(
-            asked, branch=branch, follows=follows, owner=owner, identity=opened_after(asked, known)
-        )
+        identity = opened_after(asked, known, last if work.earlier_workspace or work.is_again else None)
+        base = msgspec.structs.replace(asked, branch=branch, follows=follows, owner=owner, identity=identity)
         if last is not None and carries_from:
             base = msgspec.structs.replace(base, carried_by=task.job_id, carries_from=carries_from)
             base = msgspec.structs.replace(base, has_passed=inherits_pass(last, work))
@@ -176,11 +178,11 @@ async def _why_apart(
     if is_stranger and (red := await why_red(access, last.name, asked, work.branch)):
         return red
     is_named = bool(work.branch or task.terms.group)
-    if is_named or work.is_again or work.is_update or not last.has_pull_request:
+    if is_named or work.is_again or work.is_update or remote is None or not last.has_pull_request:
         return ""
     if await _inherits(access, last, work.earlier_workspace):
         return ""
-    return await why_not_joined(access, last, remote)
+    return await why_not_joined(last, remote)
 
 
 async def _with_needed_gate(
@@ -341,13 +343,14 @@ async def _find_candidates(
         following = task.workspace
     # A job without an owner stays with the result that it continues, which may have been adopted since.
     origin = task.workspace if work.is_again else work.earlier_workspace
-    continued = await access.workspaces.view(origin) if origin else None
+    continued = await read_followed(access.workspaces, origin) if origin else None
+    fits = _kind_test(work, continued)
     earlier = None if task.owner else continued
-    # One owner can have two results on a branch: after `git branch -M`, or beside an open pull request.
-    stays = work.is_update or (continued is not None and continued.has_pull_request)
+    # One owner can have several results of a kind, such as two open pull requests.
+    stays = work.is_update or bool(continued and (continued.has_pull_request or is_abandoned(continued)))
     owner = task.owner if earlier is None else owner_of(earlier, known)
     for first, series in shared.items():
-        await series.read_last_of(owner or "", work.branch)
+        await series.read_last_of(owner or "", work.branch, fits)
         if not owner and place_of(origin)[0] in shared:
             await series.read_since(origin if place_of(origin)[0] == first else first)
     known = oldest_first(shared.values())
@@ -355,24 +358,47 @@ async def _find_candidates(
         private = {first: series_of(workspace_of_owner(first, owner)) for first in shared}
         for series in private.values():
             await series.read_ends()
-            await series.read_last_of(owner, work.branch)
+            await series.read_last_of(owner, work.branch, fits)
         is_taken = bool(known) and known[-1] not in owned_by(owner, known, may_adopt=work.may_adopt)
         if private[stem].next_name != workspace_of_owner(stem, owner) or is_taken:
             following = private[stem].next_name
         every = (*shared.values(), *private.values())
         known = await _read_successors(origin, every) if stays else oldest_first(every)
-    own = owned_by(owner or "", known, may_adopt=work.may_adopt)
+    owned = owned_by(owner or "", known, may_adopt=work.may_adopt)
+    own = list(filter(fits, owned))
     if not owner or stays:
         own = with_successors(origin, own) or own
+    if own and any(view.base.follows == own[-1].name and not fits(view) for view in owned):
+        own = []  # its work has moved on, as into a result that `convoy publish --pr` has then pushed
     if earlier is not None and owner == "" and not work.check:
         # A stranger's job may have carried the result away and failed, which must not fail this job.
         while own and own[-1].name != origin and await why_red(access, own[-1].name, asked):
             own.pop()
-    why_foreign = ""
-    if known and not own:
-        other = owner_of(known[-1], known) or "jobs without an owner"
-        why_foreign = f"{known[-1].base.branch} belongs to {other}"
-    return _Candidates(own, following, owner, why_foreign)
+    why_not_last = _describe_last(known, owned, fits) if known and not own else ""
+    return _Candidates(own, following, owner, why_not_last)
+
+
+def _kind_test(work: ImportWork, continued: WorkspaceView | None) -> Callable[[WorkspaceView], bool]:
+    """Return a test for the workspaces with the job's kind of work."""
+    if work.branch:  # no other workspace could have that branch
+        return lambda _: True
+    kind = (work.pull_request is not None, False)
+    if continued is not None:
+        kind = (continued.is_for_forge, is_abandoned(continued))
+    return lambda view: (view.is_for_forge, is_abandoned(view)) == kind
+
+
+def _describe_last(
+    known: Sequence[WorkspaceView], owned: Sequence[WorkspaceView], fits: Callable[[WorkspaceView], bool]
+) -> str:
+    """Return why a job continues none of the `known` workspaces, of which its owner has the `owned` ones."""
+    if not owned or fits(last := owned[-1]):
+        return f"{known[-1].base.branch} belongs to {owner_of(known[-1], known) or 'jobs without an owner'}"
+    if last.is_for_forge:
+        return f"{last.base.branch} is for a pull request, and this job is not"
+    if is_abandoned(last):
+        return f"{last.base.branch} is of a deleted branch with the same name"
+    return f"{last.base.branch} is not for a pull request"
 
 
 async def _read_successors(name: str, several: Sequence[WorkspaceSeries]) -> list[WorkspaceView]:

@@ -130,7 +130,7 @@ class EarlyCommits:
 
     async def _require_ready_jobs(self, head: WorkspaceView) -> None:
         """Raise `AgentError` unless every job in the workspace can take the commit."""
-        if head.published is not None and head.published.pull_request is not None:
+        if head.is_for_forge or (head.published is not None and head.published.pull_request is not None):
             raise AgentError("the result has a pull request")
         running = await self.access.jobs.recent(ended=0) if self.access.jobs else ()
         jobs = [job for job in running if job.spec and job.spec.workspace == head.name]

@@ -25,7 +25,7 @@ from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_wor
 from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge
 from codeconvoy.workers.tasks.git_work.moving.open_reset import has_open_reset
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote
-from codeconvoy.workers.tasks.git_work.read_settings import with_present_check
+from codeconvoy.workers.tasks.git_work.read_settings import read_own_spec, with_present_check
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 
@@ -79,6 +79,7 @@ async def enter_for_pull_request(
     """
     await remote.check_rights(asked.branch)
     await _check_ref_of_group(remote, task, work, asked.ref)
+    await _check_ref_was_pushed(remote, task, work, asked.ref)
     if work.chooses_workspace and not work.only_if_merged:
         source = remote.newest_source
         asked = msgspec.structs.replace(asked, commit=source.commit)
@@ -123,6 +124,18 @@ async def _check_ref_of_group(remote: PullRequestRemote, task: Task, work: Impor
         f"{ref!a} has commits that the remote's {start.branch} lacks, and a group pushes only its own work"
     )
     raise BadInput("ref", reason, "Name a branch that the remote has, or leave `ref` out")
+
+
+async def _check_ref_was_pushed(remote: PullRequestRemote, task: Task, work: ImportWork, ref: str) -> None:
+    """Refuse new goals on a branch that was never pushed, since they would lack all of its commits."""
+    if remote.group_start or work.is_again or remote.pushed_start == remote.source.commit:
+        return
+    name = branch_on_server(remote.source.repo, ref.removeprefix("refs/heads/"))
+    if name in remote.base_branches or name in remote.branches:
+        return
+    if not (await read_own_spec(remote.access, task)).purpose.is_continuation:
+        reason = f"{ref!a} has commits that the remote lacks, and a job pushes only its own work"
+        raise BadInput("ref", reason, "Push them first, or switch to a branch that is pushed")
 
 
 async def _enter_named(remote: PullRequestRemote, task: Task, work: ImportWork, asked: Base) -> Entered:
@@ -193,6 +206,10 @@ def _describe_ref(remote: PullRequestRemote, ref: str) -> str:
         return f"; a group builds on the remote's {start.branch}, at {start.tip[:12]}"
     if not remote.is_local or remote.source.commit == remote.base_tip:
         return ""
+    if remote.pushed_start != remote.source.commit:
+        return f"; the unpushed commits of {ref} are left out, so push them first if the agents need them"
     if remote.newest_source.commit == remote.base_tip:
         return f"; {ref} is behind the remote's {remote.target.base}, which is used instead"
-    return f"; {ref} has commits that the remote's {remote.target.base} lacks, which will be pushed, too"
+    return (
+        f"; {ref} has commits that the remote's {remote.target.base} lacks, which the pull request gets, too"
+    )

@@ -30,6 +30,7 @@ from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.observing import ResultBranch, returning_paths
 from codeconvoy.workers.result.resets import is_rewind, taken_out
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+from codeconvoy.workers.tasks.git_work.joining import check_meant_for_forge
 from codeconvoy.workers.tasks.git_work.list_tree import list_tree
 from codeconvoy.workers.tasks.git_work.moving.open_reset import read_open_reset, wait_for_other_carrier
 from codeconvoy.workers.tasks.git_work.moving.reset import reset_to_base, rewind_for_push
@@ -82,6 +83,7 @@ async def enter_workspace(
     before = await access.follow(name)
     if before is not None:
         access.allowed.check_branch(before.base.branch)
+        await check_meant_for_forge(access, task, work, before)
         await asyncio.to_thread(check_job, before, work, source)
     if before is None or before.base.missing:  # the worker that began to open it may have died
         opened = await open_workspace(access, name, before.base if before else asked, source)
@@ -97,7 +99,9 @@ async def enter_workspace(
             view = await access.view(name)
     # The branch comes first: a person may have resolved a conflict with the ref there.
     conflict = await take_in_branch(access, task, view, source, tip)
-    await _take_in_ref(access, task, work, merged or source, asked.ref, may_reset=may_reset)
+    # Only a job with the pull request knows which commits of the ref are pushed.
+    if work.pull_request is not None or not view.is_for_forge:
+        await _take_in_ref(access, task, work, merged or source, asked.ref, may_reset=may_reset)
     # A pull request is merged on its forge, so trying its goals in a clone does not apply them.
     if may_reset and view.published and not view.has_pull_request and asked.ref == view.base.ref != branch:
         await take_out_removed_work(access, task, source)

@@ -250,6 +250,7 @@ async def _new_base(
         directory=task.directory,
         gate=work.gate,
         owner=task.owner,
+        is_for_forge=work.pull_request is not None,
         identity=await asyncio.to_thread(
             RepositoryIdentity(work.repository).identify, ref, access.writer.now()
         ),

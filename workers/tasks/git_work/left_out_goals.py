@@ -12,7 +12,7 @@ from codeconvoy.workers.git.source import Source, ref_tip
 from codeconvoy.workers.result.carrying import carried_files
 from codeconvoy.workers.result.edited_copies import describe_presumed
 from codeconvoy.workers.result.goals import authors_of_changes
-from codeconvoy.workers.result.identity import last_workspaces, read_followed, repository_name
+from codeconvoy.workers.result.identity import is_abandoned, last_workspaces, read_followed, repository_name
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.tasks.git_work.moving.plan import read_jobs
 from codeconvoy.workers.tasks.git_work.read_ledger import read_ledger
@@ -56,7 +56,7 @@ def _has_lost_branch(other: WorkspaceView, own: WorkspaceView, source: Source) -
     base = other.base
     if other.has_pull_request or base.ref == base.commit or base.owner not in (None, own.base.owner):
         return False
-    if ref_tip(source, base.ref) is not None:
+    if ref_tip(source, base.ref) is not None and (is_abandoned(own) or not is_abandoned(other)):
         return False
     return repository_name(base.repository) == repository_name(own.base.repository, own.base.identity)
 

@@ -42,6 +42,7 @@ async def list_tree(
         carries_from=base.carries_from,
         identity=base.identity,
         has_passed=base.has_passed,
+        is_for_forge=base.is_for_forge,
         files=(),
         shares_tree=len(files) >= MIN_SHARED_FILES,
     )

@@ -200,7 +200,8 @@ def _takes_in_ref(view: WorkspaceView, work: PublishWork) -> bool:
     It lands unchecked, which spoils a running step of the gate. With a pull request, it would push what the
     user has committed in the meantime.
     """
-    return not (work.is_interim or work.skips_ref or view.gate.queue) and work.pull_request is None
+    is_for_forge = work.pull_request is not None or view.is_for_forge
+    return not (work.is_interim or work.skips_ref or view.gate.queue or is_for_forge)
 
 
 def _has_only_followed(changes: Sequence[Change]) -> bool:

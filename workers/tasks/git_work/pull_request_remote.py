@@ -1,9 +1,12 @@
 """The server side of a workspace with a pull request: the base branch, the pushed branch, and the forge."""
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Collection, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import cached_property
+
+import pygit2
 
 from codeconvoy.schemas.errors import BadInput, CheckedOut
 from codeconvoy.schemas.job_spec import PullRequestSpec
@@ -13,10 +16,11 @@ from codeconvoy.workers.git.forge.markdown import marker
 from codeconvoy.workers.git.forge.protocol import PullRequest
 from codeconvoy.workers.git.forge.servers import PullRequestServers, open_servers
 from codeconvoy.workers.git.incoming import contains
-from codeconvoy.workers.git.outgoing import check_outgoing
+from codeconvoy.workers.git.outgoing import check_outgoing, is_uncommitted_work, newest_pushed
 from codeconvoy.workers.git.publish import branch_tip, confirm_tip, move_branch
 from codeconvoy.workers.git.remotes import branch_on_server, find_target
 from codeconvoy.workers.git.source import Source
+from codeconvoy.workers.result.resets import former_bases
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 
@@ -44,6 +48,8 @@ class PullRequestRemote(PullRequestServers):
     branches: Mapping[str, str]
     """The tips of that repository's branches."""
     base_tip: str
+    base_branches: Mapping[str, str]
+    """The tips of the branches in the repository that has the base."""
     group_start: GroupStart | None = None
     """None unless the job belongs to a group."""
 
@@ -53,14 +59,29 @@ class PullRequestRemote(PullRequestServers):
         return replace(self.source, commit=self.base_tip)
 
     @property
+    def _tips(self) -> list[str]:
+        return [*self.base_branches.values(), *self.branches.values()]
+
+    @cached_property
+    def pushed_start(self) -> str:
+        """The commit of `source`, without the user's unpushed commits.
+
+        Uncommitted changes stay, since `check_branch` refuses them unless the user has allowed them.
+        """
+        repo = self.source.repo
+        commit = self.source.commit
+        if not self.is_local or is_uncommitted_work(repo[commit].peel(pygit2.Commit)):
+            return commit
+        return newest_pushed(repo, commit, self._tips) or commit
+
+    @property
     def newest_source(self) -> Source:
-        """The source at a group's start, or at the tip of the base branch if the clone is only behind it."""
+        """The source at a group's start, or at `pushed_start`, or at the base's tip if that contains it."""
         if self.group_start:
             return replace(self.source, commit=self.group_start.tip)
-        is_behind = self.is_local and contains(self.source.repo, self.base_tip, self.source.commit)
-        if is_behind:
+        if self.is_local and contains(self.source.repo, self.base_tip, self.pushed_start):
             return self.base_source
-        return self.source
+        return replace(self.source, commit=self.pushed_start)
 
     def source_to_merge(self, view: WorkspaceView, *, is_update: bool) -> Source:
         """Return the commit that a job brings into a workspace which it names, and which has changes."""
@@ -68,8 +89,7 @@ class PullRequestRemote(PullRequestServers):
             return self.base_source
         newest = self.newest_source
         is_rewritten = self.group_start and not contains(newest.repo, newest.commit, view.base.commit)
-        # Reviewers expect only the fix, and the ref may have commits that its user has not pushed.
-        if self.wanted.feedback or is_rewritten:
+        if self.wanted.feedback or is_rewritten:  # reviewers expect only the fix
             return replace(newest, commit=view.base.commit)
         return newest
 
@@ -84,28 +104,28 @@ class PullRequestRemote(PullRequestServers):
             remedy = "Name the same remote as before, or use another --workspace"
             raise BadInput("pull_request.remote", f"the workspace has the pull request {link.url}", remedy)
         pushed = await self.pushed(view) if link.commit else None
-        if self.group_start:
-            await self._check_only_own_work(view, tip, pushed, self.group_start)
         await asyncio.to_thread(check_outgoing, self.source.repo, tip, self.base_tip, pushed, self.wanted)
+        if self.group_start or self.is_local:
+            bases = former_bases(view.base, await self.access.workspaces.changes(view.name))
+            await asyncio.to_thread(self._check_only_own_work, tip, bases, pushed)
 
-    async def _check_only_own_work(
-        self, view: WorkspaceView, tip: str, pushed: str | None, start: GroupStart
-    ) -> None:
-        """Refuse commits of the ref that the server lacks.
+    def _check_only_own_work(self, tip: str, bases: Collection[str], pushed: str | None) -> None:
+        """Refuse a tip that builds on commits of the ref which the server lacks.
 
-        A force push may have removed them from the base, and earlier versions started from the clone.
+        The result may have begun without a pull request, or a force push may have removed them.
         """
         repo = self.source.repo
-        changes = await self.access.workspaces.changes(view.name)
-        former_refs = view.base.identity.former_refs if view.base.identity else ()
-        taken = [change.commit for change in changes if change.taken_from in (view.base.ref, *former_refs)]
-        public = [self.base_tip, start.tip, *filter(None, [pushed])]
-        for commit in dict.fromkeys((view.base.commit, *taken)):
-            if contains(repo, tip, commit) and not any(contains(repo, known, commit) for known in public):
-                base = start.branch
-                reason = f"the work builds on commit {commit[:12]}, which the remote's {base} does not have"
-                remedy = f"Push that commit to {base}, or start this target again with another --name"
-                raise BadInput("pull_request", reason, remedy)
+        start = self.group_start
+        public = [self.base_tip, start.tip] if start else self._tips
+        for base in (base for base in bases if contains(repo, tip, base)):
+            found = repo[base].peel(pygit2.Commit)
+            commit = str(found.parent_ids[0]) if is_uncommitted_work(found) else base
+            if newest_pushed(repo, commit, [*public, *filter(None, [pushed])]) == commit:
+                continue
+            branch = start.branch if start else self.target.base
+            reason = f"the work builds on commit {commit[:12]}, which the remote's {branch} does not have"
+            again = "start this target again with another --name" if start else "give the goal anew with --pr"
+            raise BadInput("pull_request", reason, f"Push that commit to {branch}, or {again}")
 
     async def pushed(self, view: WorkspaceView) -> str | None:
         """Return the tip of the workspace's branch on the server, fetched; None if it is not there."""
@@ -238,12 +258,21 @@ async def open_remote(
         base_tip = await asyncio.to_thread(upstream.fetch_base, source, base, bases)
         branches = bases if server == upstream else await asyncio.to_thread(server.branches, source)
         start = None
+        named = branch_on_server(source.repo, ref)
         if is_for_group:
-            named = branch_on_server(source.repo, ref)
             start = GroupStart(base, base_tip)
             if named != base and named in bases:
                 await asyncio.to_thread(upstream.fetch, source, named, bases[named])
                 start = GroupStart(named, bases[named])
+        elif servers.is_local:  # a colleague may have pushed on top of the user's commits
+            for holder, tips in ((upstream, bases), (server, branches)):
+                if named in tips and tips[named] not in source.repo:
+                    await asyncio.to_thread(holder.fetch, source, named, tips[named])
         yield PullRequestRemote(
-            **vars(servers), access=access, branches=branches, base_tip=base_tip, group_start=start
+            **vars(servers),
+            access=access,
+            branches=branches,
+            base_tip=base_tip,
+            base_branches=bases,
+            group_start=start,
         )

@@ -2,14 +2,14 @@
 
 import asyncio
 import heapq
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from msgspec.structs import replace
 
 from codeconvoy.schemas.branch_identity import BranchIdentity
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.source import Local, Source, locate, ref_name
-from codeconvoy.workers.result.identity import BranchFinder
+from codeconvoy.workers.result.identity import BranchFinder, is_abandoned
 from codeconvoy.workers.runtime.projection.protocol import Workspaces, WorkspaceView
 from codeconvoy.workers.runtime.projection.workspace_index import by_adoption, by_owner, by_series, place_of
 
@@ -59,13 +59,16 @@ class WorkspaceSeries:
         while await self.read(self._last + 1):  # the index may be behind the log
             self._last += 1
 
-    async def read_last_of(self, owner: str, branch: str) -> None:
-        """Read the last workspace that an owner has or may adopt, and the last of those with this branch."""
+    async def read_last_of(self, owner: str, branch: str, fits: Callable[[WorkspaceView], bool]) -> None:
+        """Read the workspaces that an owner has or may adopt, back to the last that fits.
+
+        Those with this branch are read in the same way.
+        """
         if len(self._views) == self._last:
             return
         for opener in (owner, None):
             for wanted in dict.fromkeys(("", branch)):
-                await self._read_latest(by_owner(self._first, opener, wanted))
+                await self._read_latest(by_owner(self._first, opener, wanted), fits)
         first, number = place_of(branch.removeprefix("convoy/"))
         if first == self._first:
             await self.read(number)
@@ -80,14 +83,14 @@ class WorkspaceSeries:
             for number in range(since, self._last + 1):
                 await self.read(number)
 
-    async def _read_latest(self, prefix: str) -> int:
-        """Read the last workspace with a prefix in the index, and return its number; 0 if there is none."""
+    async def _read_latest(self, prefix: str, fits: Callable[[WorkspaceView], bool] = lambda _: True) -> int:
+        """Read the last fitting workspace with a prefix in the index. Return its number, or else 0."""
         limit = 1
         while True:
             numbers = await self._workspaces.numbers(prefix, limit)
             for number in numbers[limit // 2 :]:
                 await self.read(number)
-                if number in self._views:  # it may have been forgotten
+                if number in self._views and fits(self._views[number]):  # it may have been forgotten
                     return number
             if len(numbers) < limit:
                 return 0
@@ -110,12 +113,20 @@ def oldest_first(several: Iterable[WorkspaceSeries]) -> list[WorkspaceView]:
     return list(heapq.merge(*(series.views for series in several), key=_opened_at))
 
 
-def opened_after(asked: Base, earlier: Iterable[WorkspaceView]) -> BranchIdentity | None:
-    """Return the identity of a new workspace, which comes after the others even if a clock is wrong."""
+def opened_after(
+    asked: Base, earlier: Iterable[WorkspaceView], last: WorkspaceView | None
+) -> BranchIdentity | None:
+    """Return the identity of a new workspace, which comes after the others even if a clock is wrong.
+
+    `last` is the one that it replaces.
+    """
     if asked.identity is None:
         return None
     latest = max(map(_opened_at, earlier), default=0)
-    return replace(asked.identity, since=max(asked.identity.since, latest + 1))
+    identity = replace(asked.identity, since=max(asked.identity.since, latest + 1))
+    if last is not None and is_abandoned(last):  # the work of a deleted branch stays apart
+        return replace(identity, created=0)
+    return identity
 
 
 def _opened_at(view: WorkspaceView) -> int:

@@ -166,7 +166,7 @@ class Review(FullScreenView):
 
     @property
     def _result(self) -> Sequence[str]:
-        if self.inbox.is_current:
+        if not self.inbox.needs_id:
             return ()
         return (self.inbox.result_job.job_id[:SHORT_ID],)
 

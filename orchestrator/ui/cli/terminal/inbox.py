@@ -181,10 +181,10 @@ def next_rows(inbox: BranchInbox, among: Collection[str] | None = None) -> Itera
     ]
     if not stopped or inbox.open_views:
         return
-    if len(stopped) > 1:
+    if len({goal.drop_id for goal in stopped}) > 1:
         yield "drop", "convoy undo GOAL, to drop a goal with all of its changes"
     else:
-        (goal,) = stopped
+        goal = stopped[0]
         name = "" if goal.goal_id in shown else one_line(f": {quoted_titles([goal.title])} ({goal.detail})")
         yield "drop", f"convoy undo {goal.drop_id[:SHORT_ID]}, to drop {goal.dropped_part}{name}"
 

@@ -170,7 +170,7 @@ def test_a_dropped_goal_is_neither_advertised_nor_retried_with_its_job(jobs):
     assert [task.path for task in jobs.wait(plan_retry(jobs.fleet, job)).tasks] == ["c.txt"]
     drop(jobs, "c.txt")
     assert inbox_of(jobs).progress == "1 of 1 ready"
-    assert inbox_of(jobs).next_step.command == "convoy apply"
+    assert inbox_of(jobs).next_step.command == "convoy apply first"
     assert job_json(JobView(jobs.end_of(job.job_id)), 0, inbox_of(jobs))["commands"] == []
     assert jobs.wait(read_whole_result(jobs.fleet, jobs.repo)).parts[0].changes.notes == []
     assert jobs.audit().clean
@@ -258,7 +258,7 @@ def test_dropping_a_stopped_follow_up_spares_the_earlier_work_of_its_goal(jobs):
     assert inbox_of(jobs).goals[0].detail.startswith("ready; follow-up failed")
     drop(jobs, "a.txt")
     assert inbox_of(jobs).progress == "3 of 3 ready"
-    assert inbox_of(jobs).next_step.command == "convoy apply"
+    assert inbox_of(jobs).next_step.command == "convoy apply second"
     assert git(jobs.repo, "show", f"{job.published.branch}:a.txt") == "new"
 
 
@@ -329,9 +329,9 @@ def test_a_refused_job_does_not_hold_back_the_result(tmp_path):
     repo = repository(tmp_path / "shop", FILES)
     commit(repo, {"mine": b"first\n"})
     with goal_jobs(repo, ShopAgent(), "") as jobs:
-        jobs.run("write b", workspace="shared")
+        ready = jobs.run("write b", workspace="shared")
         git(repo, "commit", "--amend", "-m", "In other words")
         assert jobs.run("write c", workspace="shared").refusal is not None
         inbox = jobs.wait(read_inbox(jobs.fleet, repo))
     assert inbox.problem
-    assert inbox.next_step.command == "convoy apply"
+    assert inbox.next_step.command == f"convoy apply {ready.job_id[:8]}"

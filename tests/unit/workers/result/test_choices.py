@@ -112,7 +112,7 @@ def follow_advice(jobs):
     if status(jobs).next_step.kind == "update":
         assert jobs.update(status(jobs).job_to_update).status == "succeeded"
     assert status(jobs).next_step.kind == "apply"
-    jobs.apply(leaves_conflicts=False)
+    jobs.apply_as_advised(leaves_conflicts=False)
 
 
 def steer(jobs):
@@ -409,7 +409,7 @@ def test_a_drop_is_taken_back_without_a_model(jobs, names, fields):
         take_back(jobs, csv)
         assert set(states(jobs)) == {"ready"}
         assert all(goal.view.state.is_done for goal in status(jobs).goals)
-    jobs.apply()
+    jobs.apply_as_advised()
     assert texts_of(jobs.repo, "HEAD") == with_features(names)
     assert len(jobs.rounds) == len(names) + 1
 
@@ -476,7 +476,7 @@ def test_goals_on_one_changelog_share_the_runs_of_the_check(jobs, count, fields,
     log = add_feature(texts_of(jobs.repo, "HEAD"), "mine")["CHANGELOG.md"]
     commit(jobs.repo, {"CHANGELOG.md": log.encode()})
     assert runs_of(jobs.update, status(jobs).job) == update_runs
-    assert runs_of(jobs.apply, None) == 0
+    assert runs_of(jobs.apply, status(jobs).job.job_id if fields else None) == 0
     lines = texts_of(jobs.repo, "HEAD")["CHANGELOG.md"].splitlines()
     assert sorted(lines) == sorted(with_features([*names[1:], "mine"])["CHANGELOG.md"].splitlines())
     assert len(jobs.rounds) == count

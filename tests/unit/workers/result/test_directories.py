@@ -176,9 +176,9 @@ def test_apply_checks_each_directory_of_a_named_result(jobs, named):
     run(jobs, "web", "web/a new", gate=False, **named)
     job = run(jobs, "server", "web/page bad", gate=False, **named)
     with pytest.raises(BadInput, match=r"In web.*bad page"):
-        jobs.apply(check=ApplyCheck(check_page))
+        jobs.apply_as_advised(check=ApplyCheck(check_page))
     jobs.update(job)
-    jobs.apply(check=ApplyCheck(check_page))
+    jobs.apply_as_advised(check=ApplyCheck(check_page))
     assert texts_of(jobs.repo, "main")["web/page"] == "mended"
 
 
@@ -186,8 +186,8 @@ def test_apply_checks_each_directory_of_a_named_result(jobs, named):
     "apart",
     [
         {"directory": "server", "check": ""},
-        {"directory": "server", "workspace": "apart"},
-        {"directory": "web", "workspace": "apart", "check": ""},
+        {"directory": "server", "branch": "apart"},
+        {"directory": "web", "branch": "apart", "check": ""},
     ],
     ids=str,
 )

@@ -193,5 +193,5 @@ def test_a_named_result_leaves_the_files_out_and_shows_a_conflict_with_them(repo
         commit_only(repo, "list", f"names: {names}\n")
         [goal] = jobs.wait(read_inbox(jobs.fleet, repo)).goals
         assert (goal.state == "ready") == is_ready
-    jobs.apply()
+    jobs.apply_as_advised()
     assert texts_of(repo, "HEAD")["list"] == "names: ann bob\n"

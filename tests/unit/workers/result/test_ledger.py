@@ -452,7 +452,7 @@ def test_a_named_result_loses_a_removed_goal_and_only_grows(repo, jobs, named, r
     git(repo, "merge-base", "--is-ancestor", first.published.commit, branch)
     jobs.run("write c", **named)
     assert git(repo, "log", branch).count("Convoy-Includes") == 1
-    assert jobs.apply().outcome == "merged"
+    assert jobs.apply_as_advised().outcome == "merged"
     assert texts_of(repo, "HEAD") == texts_of(repo, branch)
     assert len(jobs.rounds) == 3 + len(others)
     assert shown(jobs)[1] == ""
@@ -464,10 +464,10 @@ def test_a_goal_that_builds_on_a_removed_one_is_adapted_in_a_named_result(repo, 
     second = jobs.run("sign cay", workspace="mine")
     git(repo, "cherry-pick", "-x", first.published.commit)
     git(repo, "revert", "--no-edit", "HEAD")
-    assert shown(jobs)[1] == "convoy update"
-    jobs.update(second)
-    assert shown(jobs) == ({"sign bob": "applied", "sign cay": "ready"}, "convoy apply")
-    jobs.apply()
+    assert shown(jobs)[1] == f"convoy update {second.job_id[:8]}"
+    command = f"convoy apply {jobs.update(second).job_id[:8]}"
+    assert shown(jobs) == ({"sign bob": "applied", "sign cay": "ready"}, command)
+    jobs.apply_as_advised()
     assert texts_of(repo, "HEAD")["list"] == "names: cay\n"
 
 
@@ -480,7 +480,7 @@ def test_a_named_result_does_not_take_out_a_goal_that_the_user_has(repo, jobs, w
     branch = jobs.run("write c", workspace="mine").published.branch
     assert ("a" not in added(repo, branch)) == was_removed
     jobs.apply(goal_ids(first)["write a"])
-    jobs.apply()
+    jobs.apply_as_advised()
     assert added(repo) == {"a", "b", "c"}
     assert added(repo, jobs.run("write d", workspace="mine").published.branch) == {"a", "b", "c", "d"}
 
@@ -490,7 +490,7 @@ def test_a_named_result_loses_a_picked_goal_that_is_removed_after_another_job(re
     jobs.run("write c", workspace="mine")
     git(repo, "revert", "--no-edit", "HEAD")
     assert texts_of(repo, jobs.run("sign cay", workspace="mine").published.branch)["list"] == "names: cay\n"
-    jobs.apply()
+    jobs.apply_as_advised()
     assert texts_of(repo, "HEAD")["list"] == "names: cay\n"
 
 

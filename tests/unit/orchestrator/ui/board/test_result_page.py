@@ -108,8 +108,8 @@ def test_a_conflict_is_the_verdict_and_update_is_the_button(jobs):
 
 @pytest.mark.extended
 def test_separate_workspaces_are_shown_and_applied_together(jobs):
-    jobs.run("a", workspace="one")
-    job = jobs.run("b", workspace="two")
+    jobs.run("a", branch="one")
+    job = jobs.run("b", branch="two")
     html, shown = read(jobs, job)
     click_apply(jobs, job, html)
     assert git(jobs.repo, "ls-files").split() == [*shown, "notes"] == ["a", "b", "notes"]

@@ -11,6 +11,8 @@ import pytest
 
 from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up
 from codeconvoy.orchestrator.actions.continuing.update import plan_update
+from codeconvoy.orchestrator.actions.project.overrides import with_uncommitted_settings
+from codeconvoy.orchestrator.actions.publishing.publish import publish_work_of
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
 from codeconvoy.orchestrator.actions.pull_requests.joining import last_open_pull
 from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, fetch_tips
@@ -19,7 +21,7 @@ from codeconvoy.orchestrator.upkeep.pull_requests.polls import HostPolls
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import AgentError, BadInput, Outage
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, PullReported
-from codeconvoy.schemas.job_spec import Budget, CiSpec, GroupSpec, PullRequestSpec
+from codeconvoy.schemas.job_spec import Budget, CiSpec, GroupSpec, JobSpec, PullRequestSpec
 from codeconvoy.schemas.pull_records import PullReport, PullStage
 from codeconvoy.workers.agents.contract import Edits, FileEdit
 from codeconvoy.workers.roles.bounds import JobBounds
@@ -135,12 +137,84 @@ def test_a_commit_that_a_person_has_dropped_is_not_pushed_again(jobs, server):
 
 def test_both_are_kept_if_the_local_and_the_pushed_branch_have_moved(jobs, github, server):
     branch, _ = jobs.run("a.txt", "one", **PR)
-    jobs.run("b.txt", "fixes #3")
+    git(jobs.repo, "switch", "--quiet", branch)
+    commit(jobs.repo, {"mine.txt": b"mine"})
+    git(jobs.repo, "switch", "--quiet", "main")
     push_as_a_person(server, branch, {"theirs.txt": b"theirs"})
-    jobs.run("c.txt", "three", **PR)
-    assert set(texts_of(server, branch)) == {"a.txt", "b.txt", "c.txt", "theirs.txt"}
+    jobs.run("c.txt", "fixes #3", **PR)
+    assert set(texts_of(server, branch)) == {"a.txt", "b.txt", "c.txt", "mine.txt", "theirs.txt"}
     assert "#3" not in git(server, "log", branch)
-    assert "3 jobs" in github.pulls[0]["body"]
+    assert "2 jobs" in github.pulls[0]["body"]
+
+
+def pushed_files(server):
+    return set(git(server, "log", "--all", "--format=", "--name-only").split()) - {"a.txt", "b.txt"}
+
+
+def follow_up(jobs, job):
+    [author] = [task_id for task_id, state in job.tasks.items() if state.task.role == "writer"]
+    return run_spec(jobs, "tell", plan_follow_up([job], {author: "Again"}, "ann"))
+
+
+@pytest.mark.parametrize("owner", ["", "ann"])
+def test_local_goals_and_unpushed_commits_stay_off_the_forge(jobs, github, server, owner):
+    commit(jobs.repo, {"private.txt": b"notes"})
+    local, _ = jobs.run("local1.txt", owner=owner)
+    first = jobs.end_of(jobs.submit("pushed1.txt", owner=owner, **PR))
+    assert "is not for a pull request; the unpushed commits of main are left out" in first.imported.start
+    assert jobs.run("local2.txt", owner=owner)[0] == local
+    assert jobs.wait(last_open_pull(jobs.fleet.connect(), first.spec, owner)).link.number == 1
+    follow_up(jobs, first)
+    assert jobs.run("pushed2.txt", owner=owner, **PR)[0] == first.published.branch
+    run_update(jobs, first)
+    assert (pushed_files(server), len(github.pulls)) == ({"pushed1.txt", "pushed2.txt"}, 1)
+    assert texts_of(jobs.repo, local).keys() == {"a.txt", "b.txt", "private.txt", "local1.txt", "local2.txt"}
+
+
+def test_a_local_goal_stays_out_of_a_result_whose_push_is_still_to_come(jobs, server):
+    refused = jobs.end_of(jobs.submit(".github/workflows/ci.yml", **PR))
+    assert not pushed_files(server)
+    branch, start = jobs.run("local.txt")
+    assert f"{refused.published.branch} is for a pull request" in start
+    assert texts_of(jobs.repo, branch).keys() == {"a.txt", "b.txt", "local.txt"}
+
+
+@pytest.mark.parametrize("fields", [{"workspace": "mine"}, {"branch": "mine"}])
+def test_a_local_goal_that_names_a_pull_requests_workspace_is_refused(jobs, fields):
+    jobs.run("a.txt", **fields, **PR)
+    assert "Add --pr" in jobs.fail("b.txt", **fields)
+
+
+def test_a_result_that_is_published_later_takes_no_unpushed_commit(jobs, server):
+    job = jobs.end_of(jobs.submit("pushed.txt"))
+    assert not jobs.wait(publish_work_of(jobs.fleet.connect(), job, PullRequestSpec())).has_failed
+    commit(jobs.repo, {"private.txt": b"notes"})
+    assert follow_up(jobs, job).spec.workspace == job.spec.workspace
+    local = jobs.end_of(jobs.submit("local.txt"))
+    run_update(jobs, job)
+    outcome = jobs.wait(publish_work_of(jobs.fleet.connect(), local, PullRequestSpec()))
+    assert "which the remote's main does not have" in outcome.phrase
+    assert pushed_files(server) == {"pushed.txt"}
+
+
+def test_a_pull_request_builds_only_on_the_pushed_part_of_a_branch(jobs, server):
+    git(jobs.repo, "switch", "--quiet", "--create", "spike")
+    commit(jobs.repo, {"spike.txt": b"public"})
+    assert "Push them first" in jobs.fail("a.txt", pull_request=PullRequestSpec(base="main"))
+    git(server, "fetch", "--quiet", str(jobs.repo), "spike:spike")
+    push_as_a_person(server, "spike", {"theirs.txt": b"theirs"})
+    commit(jobs.repo, {"private.txt": b"notes"})
+    branch, _ = jobs.run("a.txt", pull_request=PullRequestSpec(base="main"))
+    assert texts_of(server, branch).keys() == {"a.txt", "b.txt", "spike.txt"}
+
+
+def test_a_pull_request_gets_the_unpushed_settings_as_edits(jobs):
+    commit(jobs.repo, {"convoy.toml": b'check = "make"'})
+    spec = JobSpec(repository=str(jobs.repo))
+    assert not with_uncommitted_settings(spec, jobs.fleet.cache).given.uncommitted
+    spec = msgspec.structs.replace(spec, **PR)
+    [edit] = with_uncommitted_settings(spec, jobs.fleet.cache).given.uncommitted
+    assert edit.text == 'check = "make"'
 
 
 def test_jobs_that_are_submitted_together_share_one_pull_request(jobs, github, server):
@@ -190,8 +264,8 @@ def test_the_remotes_of_a_clone_must_be_allowed_too(jobs, github):
 
 
 def test_an_earlier_commit_that_would_close_an_issue_costs_nothing(jobs, github):
-    jobs.run("a.txt", "fixes #3")
-    assert "mentions a person or an issue" in jobs.fail("b.txt", **PR)
+    jobs.run("a.txt", "fixes #3", workspace="earlier")
+    assert "mentions a person or an issue" in jobs.fail("b.txt", workspace="earlier", **PR)
     assert len(jobs.seen) == 1
     assert github.pulls == []
 
@@ -273,7 +347,7 @@ def test_a_clone_that_lacks_the_base_continues_the_pull_request(jobs, github, se
     commit(jobs.repo, {"own.txt": b"own"})
     branch, start = jobs.run("b.txt", "two", **PR)
     assert branch == job.published.branch, start
-    assert list(texts_of(server, branch).values()) == ["one", "two", "own", "theirs"]
+    assert list(texts_of(server, branch).values()) == ["one", "two", "theirs"]
 
 
 def squash(github, server):
@@ -392,6 +466,7 @@ def test_a_group_does_not_push_the_private_commit_that_a_workspace_began_with(jo
 
 def test_a_group_goes_on_with_a_pull_request_that_has_such_a_commit_already(jobs, server):
     commit(jobs.repo, {"private.txt": b"notes"})
+    git(server, "fetch", "--quiet", str(jobs.repo), "main:earlier")
     branch, _ = jobs.run("a.txt", "one", workspace="modern-shop", **PR)
     commit(jobs.repo, {"private.txt": b"more notes"})
     run_in_group(jobs, "b.txt", "two", **PR)

@@ -1,6 +1,10 @@
 """A result stays with its branch, in any worktree and under any name."""
 
+import asyncio
+import re
+
 import pytest
+from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.applying.apply import find_apply_target, prepare_apply
 from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
@@ -8,10 +12,11 @@ from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up, tell
 from codeconvoy.orchestrator.views.results.inbox import read_inbox, read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import read_job_changes
 from codeconvoy.schemas.errors import AgentError, BadInput
-from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_facts import CancelRequested, JobStatus
 from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 from codeconvoy.workers.result.identity import RepositoryIdentity
 from tests.support.samples.git_repos import commit, git, repository
+from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
 
@@ -66,6 +71,12 @@ def remove_worktree(jobs, repo):
     git(repo, "worktree", "remove", str(jobs.repo))
     git(repo, "switch", "-q", "feature")
     jobs.repo = repo
+
+
+def backdate_creation(repo, branch):
+    """A reflog counts in seconds, and a test can create two branches in one."""
+    reflog = repo / ".git/logs/refs/heads" / branch
+    reflog.write_text(re.sub(r"> \d+ ", "> 1700000000 ", reflog.read_text(), count=1))
 
 
 def run_as_earlier_version(jobs, goal):
@@ -220,9 +231,88 @@ def test_the_advice_for_a_deleted_branch_brings_its_result(repo, jobs):
 def test_an_update_reaches_the_result_of_a_branch_that_a_rename_has_replaced(repo, jobs):
     first = jobs.run("a", owner="ann")
     git(repo, "switch", "-qc", "second")
+    backdate_creation(repo, "second")
     jobs.run("b", owner="ann")
     git(repo, "branch", "-M", "feature")
     commit(repo, {"a": b"mine"})
     assert texts_of(repo, jobs.update(first).published.branch)["a"] == "agent"
     inbox = jobs.wait(read_inbox(jobs.fleet, repo))
-    assert (inbox.next_step.command, len(inbox.to_apply)) == ("convoy apply", 2)
+    assert (inbox.next_step.command, listed(jobs, repo)) == ("convoy apply", ["b"])
+
+
+@pytest.mark.parametrize("owner", ["", "ann"])
+def test_a_new_branch_does_not_get_the_goals_of_a_deleted_one_with_its_name(repo, jobs, owner):
+    git(repo, "config", "user.name", "Ann")
+    git(repo, "config", "user.email", "ann@example.org")
+    backdate_creation(repo, "feature")
+    first = jobs.run("a", owner=owner)
+    git(repo, "switch", "-q", "main")
+    git(repo, "branch", "-D", "feature")
+    git(repo, "switch", "-qc", "feature")
+    assert listed(jobs, repo) == []
+    with pytest.raises(BadInput, match=f"deleted. To get it after all: convoy apply {first.job_id[:8]}"):
+        jobs.apply()
+    second = jobs.run("b", owner=owner)
+    assert files(repo, second) == {"b"}
+    assert "Not included, since the branch feature is gone" in second.imported.left_out[0]
+    commit(repo, {"a": b"mine"})
+    updated = jobs.update(first)
+    assert files(repo, updated) == {"a"}
+    assert listed(jobs, repo) == ["b"]
+    jobs.apply()
+    assert texts_of(repo, "feature") == {"base": "base", "a": "mine", "b": "agent"}
+    jobs.apply(updated.job_id)
+    assert texts_of(repo, "feature")["a"] == "agent"
+
+
+def test_an_old_record_and_an_expired_reflog_keep_their_branch(repo):
+    identity = RepositoryIdentity(str(repo))
+    known = identity.identify("feature")
+    old = [replace(known, created=None, since=since) for since in (0, 1, known.created * 1000)]
+    assert [identity.is_recreated("feature", one) for one in old] == [False, True, False]
+    git(repo, "reflog", "expire", "--expire=all", "--all")
+    commit(repo, {"mine": b"mine"})
+    assert not identity.is_recreated("feature", replace(known, created=1))
+
+
+def test_a_named_workspace_is_applied_only_by_id(repo, jobs):
+    git(repo, "config", "user.name", "Ann")
+    git(repo, "config", "user.email", "ann@example.org")
+    experiment = jobs.run("a", workspace="sqlite")
+    command = f"convoy apply {experiment.job_id[:8]}"
+    assert jobs.wait(read_inbox(jobs.fleet, repo)).next_step.command == command
+    with pytest.raises(BadInput, match=command):
+        jobs.apply()
+    jobs.run("c", workspace=jobs.run("b").spec.workspace)
+    assert jobs.wait(read_inbox(jobs.fleet, repo)).next_step.command == "convoy apply"
+    assert command in " ".join(jobs.apply().notes)
+    assert texts_of(repo, "feature").keys() == {"base", "b", "c"}
+    jobs.apply(experiment.job_id)
+    assert "a" in texts_of(repo, "feature")
+
+
+@pytest.mark.parametrize("ending", ["retry", "again", "undo"])
+def test_a_goal_that_never_started_is_listed_until_it_is_settled(repo, jobs, monkeypatch, ending):
+    async def hold(*_):
+        is_carrying.set()
+        await released.wait()
+        raise AgentError("it was cancelled")
+
+    is_carrying = asyncio.Event()
+    released = asyncio.Event()
+    jobs.run("first")
+    git(repo, "commit", "--amend", "-m", "In other words")
+    with monkeypatch.context() as patch:
+        patch.setattr("codeconvoy.workers.tasks.git_work.executor.carry_change", hold)
+        job_id = jobs.submit(jobs.spec("a"))
+        jobs.wait(asyncio.wait_for(is_carrying.wait(), WAIT_SECONDS))
+        jobs.wait(jobs.memory.tell(job_id, CancelRequested(requested_by="ann")))
+        released.set()
+        cancelled = jobs.wait(jobs.memory.end_of(job_id))
+    jobs.run("b")
+    assert listed(jobs, repo) == ["first", "a", "b"]
+    if ending == "undo":
+        jobs.undo(jobs.wait(read_inbox(jobs.fleet, repo)).goals[1].drop_id)
+    else:
+        jobs.finish(jobs.wait(plan_retry(jobs.fleet, cancelled)) if ending == "retry" else jobs.spec("a"))
+    assert listed(jobs, repo)[1:] == (["b"] if ending == "undo" else ["b", "a"])

@@ -16,7 +16,6 @@ from codeconvoy.schemas.job_facts import CancelRequested, JobStatus
 from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 from codeconvoy.workers.result.identity import RepositoryIdentity
 from tests.support.samples.git_repos import commit, git, repository
-from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
 
@@ -294,18 +293,21 @@ def test_a_named_workspace_is_applied_only_by_id(repo, jobs):
 @pytest.mark.parametrize("ending", ["retry", "again", "undo"])
 def test_a_goal_that_never_started_is_listed_until_it_is_settled(repo, jobs, monkeypatch, ending):
     async def hold(*_):
-        is_carrying.set()
+        held.append(True)
         await released.wait()
         raise AgentError("it was cancelled")
 
-    is_carrying = asyncio.Event()
+    async def is_held():
+        return held or None
+
+    held = []
     released = asyncio.Event()
     jobs.run("first")
     git(repo, "commit", "--amend", "-m", "In other words")
     with monkeypatch.context() as patch:
         patch.setattr("codeconvoy.workers.tasks.git_work.executor.carry_change", hold)
         job_id = jobs.submit(jobs.spec("a"))
-        jobs.wait(asyncio.wait_for(is_carrying.wait(), WAIT_SECONDS))
+        jobs.wait(jobs.memory.until(is_held))
         jobs.wait(jobs.memory.tell(job_id, CancelRequested(requested_by="ann")))
         released.set()
         cancelled = jobs.wait(jobs.memory.end_of(job_id))

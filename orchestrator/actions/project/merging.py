@@ -37,7 +37,7 @@ from codeconvoy.orchestrator.actions.project.scratch_tree import (
 )
 from codeconvoy.orchestrator.actions.project.uncommitted import untracked_in_the_way
 from codeconvoy.orchestrator.actions.project.uninterrupted import uninterrupted
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, Exhausted
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.git.command import GitFailed, git, read_config
@@ -313,8 +313,9 @@ class MergeTarget:
         except GitFailed as failed:
             reason = f"git can't merge the result: {failed.reason.rstrip('.')}"
             raise BadInput("repository", reason, _UNCHANGED) from failed
-        except OSError as error:
-            raise BadInput("repository", f"it can't be written: {error}", _UNCHANGED) from error
+        except (OSError, Exhausted) as error:
+            cause = error.reason if isinstance(error, Exhausted) else error
+            raise BadInput("repository", f"it can't be written: {cause}", _UNCHANGED) from error
 
     def _advance(self, merge: TrialMerge, commit: str) -> None:
         if self._unwritten is None:

@@ -104,7 +104,8 @@ def test_an_edited_squash_is_applied_and_has_a_way_back(repo, jobs, named):
     job = jobs.run("c", **OWN, **named)
     assert len(jobs.rounds) == 3
     assert way_back in status(jobs)
-    assert any(way_back in note for note in jobs.apply_as_advised().notes)
+    notes = jobs.apply_as_advised().notes
+    assert named or any(way_back in note for note in notes)  # an id brings no notes on other goals
     files = texts_of(repo, "HEAD")
     assert (files["a"], files.keys()) == (edited, {"base", "a", "b", "b.md", "c", "c.md"})
     assert not jobs.run("d", **OWN, **named).imported.left_out

@@ -6,6 +6,7 @@ These differences don't count:
     the functions inside                 each is compared on its own
     a new entry of a list or a map       `[a]` becomes `[a, b]`
     a new registration                   `app.get("/a", a)` gets the neighbour `app.post("/b", b)`
+    a new field in a constructor         `self.a = 1` gets the neighbour `self.b = 2`
     a rename                             of the function itself, or of a name in all its uses
 """
 
@@ -17,6 +18,7 @@ from typing import NamedTuple
 from tree_sitter import Node
 
 from codeconvoy.workers.merge.languages.functions import list_decorators, name_function
+from codeconvoy.workers.merge.languages.labels import name_of
 from codeconvoy.workers.merge.languages.table import Syntax, types
 
 _FORMATTING = types(""", ; " ' ` string_start string_end line_continuation visibility_modifier""")
@@ -31,6 +33,9 @@ _CALL = re.compile(
 )
 """Matches the start of `app.get("/", …)`, `services.Add<T>()`, `table["a"] = …` and Ruby's `get "/"`."""
 
+_CONSTRUCTORS = ("__init__", "constructor", "initialize", "__construct")
+_FIELD = re.compile(rb"(?:self\.|\$?this(?:\.|->)|@)\w+\s*(?::[^=\n]+)?=(?!=)")
+
 IsRename = Callable[[bytes, bytes], bool]
 """Returns whether an old name has become a new one, judged by all files of the change."""
 
@@ -42,7 +47,7 @@ class Code(NamedTuple):
     text: bytes = b""
     parts: tuple["Code", ...] = ()
     is_entry: bool = False
-    """It is an entry of a list or a map, or a registration."""
+    """It is an entry of a list or a map, a registration, or a constructor's field."""
 
 
 def read_code(syntax: Syntax, function: Node) -> Code:
@@ -53,7 +58,7 @@ def read_code(syntax: Syntax, function: Node) -> Code:
 
 
 def _read(syntax: Syntax, node: Node) -> Code | None:
-    if "comment" in node.type or node.type in _FORMATTING or _is_docstring(node):
+    if "comment" in node.type or node.type in _FORMATTING or is_docstring(node):
         return None
     if node.type in syntax.functions:
         return None if name_function(syntax, node) else Code("function")
@@ -72,7 +77,7 @@ def _read(syntax: Syntax, node: Node) -> Code | None:
     return Code(node.type, parts=tuple(parts))
 
 
-def _is_docstring(node: Node) -> bool:
+def is_docstring(node: Node) -> bool:
     if node.type == "expression_statement" and node.named_child_count == 1:
         return node.named_children[0].type == "string"
     return False
@@ -88,7 +93,15 @@ def _is_entry(syntax: Syntax, parent: Node, node: Node) -> bool:
     is_vector = parent.type == "token_tree" and parent.children[0].type == "["  # Rust's `vec![…]`
     if parent.type in _COLLECTIONS or is_vector or syntax.refine(node) in ("element", "map_entry"):
         return True
-    return parent.type in syntax.lists and _is_registration(node)
+    return parent.type in syntax.lists and (_is_registration(node) or _sets_field(parent, node))
+
+
+def _sets_field(body: Node, statement: Node) -> bool:
+    """Return whether a statement is a constructor's own, and gives a field its first value."""
+    function = body.parent
+    if function is None or not ("constructor" in function.type or name_of(function) in _CONSTRUCTORS):
+        return False
+    return statement.type in _STATEMENTS and _FIELD.match(statement.text or b"") is not None
 
 
 def _is_registration(statement: Node) -> bool:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import NamedTuple
 
-from codeconvoy.workers.meetings.comparison import has_news, read_code
+from codeconvoy.workers.meetings.comparison import has_news, is_docstring, read_code
 from codeconvoy.workers.merge.edits.renames import count_names, has_mostly_gone
 from codeconvoy.workers.merge.languages import detect_language, is_data, load_syntax
 from codeconvoy.workers.merge.languages.functions import Function, list_functions
@@ -19,6 +19,9 @@ from codeconvoy.workers.merge.object_store import Tree
 from codeconvoy.workers.merge.structural.files import MAX_BYTES
 from codeconvoy.workers.merge.three_way import TEXT_MODES, MergedFile
 from codeconvoy.workers.weakening.source_tests import belongs_to_tests
+
+MAX_DOCSTRING_LINES = 15
+"""A longer docstring is a manual, and is left out of the lines to read."""
 
 
 class SharedFunction(NamedTuple):
@@ -62,6 +65,9 @@ class Version:
         for path, text in self._files.items():
             if is_project_code(path) and name.encode() in text:
                 yield from ((path, one) for one in self._list_functions(path) if one.name == name)
+
+    def has(self, name: str) -> bool:
+        return bool(name) and any(self.find(name))
 
     def knows(self, path: str, function: Function, before: "Version", after: "Version") -> bool:
         """Return whether these files have a function, apart from trifles. The other two show the renames."""
@@ -109,7 +115,10 @@ def find_shared_functions(
         if not (_is_examined(file) or file.to_confirm):
             continue
         functions = list_functions(file.path, blank_other_side(file.content))
-        conflicting = _find_innermost(functions, list_marked_lines(file.content))
+        marked = list_marked_lines(file.content)
+        # Both sides may just have added their own functions at one place.
+        old = [one for one in functions if one.lines.start not in marked or ours.has(one.name)]
+        conflicting = _find_innermost(old, marked)
         found = [
             function
             for function in functions
@@ -118,14 +127,31 @@ def find_shared_functions(
         ]
         is_by_rule = bool(file.to_confirm)
         for name in file.to_confirm:
-            inside = [one for one in functions if name in (one.title, *one.owners[:1])]
+            inside = [one for one in functions if _is_inside(one, name)]
             if not (to_read := [one for one in inside if one in found or _is_merged(one, name, file)]):
                 shared.append(SharedFunction(file.path, name, name, (), is_by_rule))
             found += (one for one in to_read if one not in found)
         for name, title in dict.fromkeys((one.name, one.title) for one in found):
-            lines = tuple(one.lines for one in found if one.title == title)
+            lines = tuple(span for one in found if one.title == title for span in _list_code(one))
             shared.append(SharedFunction(file.path, name, title, lines, is_by_rule))
     return shared
+
+
+def _is_inside(function: Function, definition: str) -> bool:
+    """Return whether a function is, or is part of, a definition. One without a name has its first line."""
+    return any(f"{definition} ".startswith(f"{name} ") for name in (function.title, *function.owners[:1]))
+
+
+def _list_code(function: Function) -> tuple[range, ...]:
+    """Return the lines of a function without a long docstring, which can be most of it."""
+    body = function.node.child_by_field_name("body")
+    first = body.named_child(0) if body and body.named_child_count else None
+    if first is None or not is_docstring(first):
+        return (function.lines,)
+    start, end = first.start_point.row, first.end_point.row + 1
+    if end - start <= MAX_DOCSTRING_LINES:
+        return (function.lines,)
+    return range(function.lines.start, start), range(end, function.lines.stop)
 
 
 def _is_examined(file: MergedFile) -> bool:

@@ -138,7 +138,9 @@ class Agent:
                     follows_moves=may_follow_moves(self.task.terms),
                 )
             )
-        program: Any = SimpleNamespace(preset=presets()["claude-code"], starts_over=False, can_resume=True)
+        program: Any = SimpleNamespace(
+            preset=presets()["claude-code"], starts_over=False, can_resume=True, subscription=None
+        )
         sandbox = SimpleNamespace(
             home=session.parents[3],
             checkout_inside=str(directory),

@@ -43,7 +43,7 @@ def test_other_functions_are_not_quoted():
     assert quote_places([file]) == ""
 
 
-def test_of_a_long_function_only_its_name_and_the_changed_lines_are_quoted():
+def test_of_a_long_function_only_the_changed_lines_are_quoted():
     versions = ((b"mine()", b"theirs()"), (b"mine()", b"b()"), (b"a()", b"theirs()"))
     texts = (go(*steps, between=MAX_FUNCTION_LINES) for steps in versions)
     text = quote_places([MergedText("a.go", *texts, [range(2, MAX_FUNCTION_LINES + 6)])])

@@ -24,7 +24,7 @@ from codeconvoy.workers.coding.wording.first_message import (
     paragraphs,
     standing_rules,
 )
-from codeconvoy.workers.coding.wording.meetings import ask_to_fit
+from codeconvoy.workers.coding.wording.meetings import IF_INDEPENDENT, ask_to_fit
 from codeconvoy.workers.coding.wording.pull_request_form import SMALL_EDITS, revision_request
 from codeconvoy.workers.coding.wording.script_message import script_message
 from codeconvoy.workers.git.commit_text import default_message
@@ -91,6 +91,8 @@ class RoundOpening:
             request = messages.continuation_message(self._run.inbox.unread)
         elif self._state.work.was_overtaken:
             request = "" if resolve else messages.OVERTAKEN
+            if self._state.met and not (self._run.conflicts or stored.objection):
+                resolve = f"{resolve} {IF_INDEPENDENT}"
         elif (resolve or stored.objection) and self._follows_uncorrected(stored):
             request = ""  # the feedback is the same fault, in the words for the user
         else:

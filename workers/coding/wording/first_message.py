@@ -229,7 +229,7 @@ def _duration(seconds: float) -> str:
 
 def _installation_note(prepare: str) -> str:
     if not prepare:
-        return "Nothing was installed for the project: you have only the machine's own tools."
+        return "No install command was run: you have the repository's files and the machine's own tools."
     return f"The dependencies are installed. This has already run in your starting folder: {_code(prepare)}"
 
 

@@ -11,9 +11,10 @@ MAX_GOALS_CHARS = 6_000
 """The room for the other goals, which share it equally. It holds three issues of 300 words."""
 MAX_GOALS = 10
 _JOINT_TEST = (
-    "If the two features affect each other and the project has tests, add a test that uses both at once: "
-    "each side has tested only its own."
+    "If the two features affect each other and the project has tests, add a test that uses both at once, "
+    "even if the code is right: each side has tested only its own."
 )
+IF_INDEPENDENT = "If the features don't affect each other, end your turn at once: the check is run for you."
 
 
 def ask_to_fit(task: Task, shared: Sequence[SharedFunction], *, has_conflicts: bool = False) -> str:
@@ -30,8 +31,6 @@ def ask_to_fit(task: Task, shared: Sequence[SharedFunction], *, has_conflicts: b
     sentences.append("Follow an input that uses both features through this code, and through what it calls.")
     if not (task.path or (isinstance(task.work, EditWork) and task.work.writes)):  # it may edit tests
         sentences.append(_JOINT_TEST)
-    if not has_conflicts:
-        sentences.append("If nothing is needed, end your turn at once: the check is run for you.")
     return " ".join(sentences)
 
 

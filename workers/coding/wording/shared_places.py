@@ -89,7 +89,7 @@ def _find_places(file: MergedText) -> Iterator[_Place]:
         if len(span) <= MAX_FUNCTION_LINES:
             shown.update(span)
         else:
-            shown |= {span.start, *_with_context((mine | theirs).intersection(span))}
+            shown |= _with_context((mine | theirs).intersection(span))
     for first, text in conflicts.items():  # the agent has written its side, so both ends of it are enough
         own_lines = take_own_side(text.encode()).count(b"\n")
         if own_lines > MAX_OWN_LINES:

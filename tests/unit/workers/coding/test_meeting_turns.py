@@ -58,6 +58,7 @@ def test_the_message_shows_the_function_whose_lines_are_whose_and_the_other_goal
     assert agent.do_round(lambda root: None) is AnswerKind.LANDED
     assert "You and others have both changed `price` in shop.py" in agent.told
     assert "add a test that uses both at once" in agent.told
+    assert "end your turn at once" in agent.told
     assert "  >     if order.rate:\n" in agent.told
     assert "  +     return total - order.voucher\n" in agent.told
     assert "    A voucher lowers the price of every order." in agent.told
@@ -120,6 +121,7 @@ def test_a_running_agent_is_offered_the_change_and_then_needs_no_further_turn(ag
     output = sync(editing)
     assert "both changed `price` in shop.py" in output
     assert "A voucher lowers the price" in output
+    assert "end your turn" not in output
     proposed = asyncio.run(editing.complete(None))
     assert (proposed.snapshot, proposed.meetings) == (1, ())
 
@@ -147,3 +149,28 @@ def test_a_function_below_an_uneven_conflict_is_quoted_at_its_lines(agent):
     agent.do_round(lambda root: (root / "shop.py").write_bytes(BASE.replace(*RATE).replace(*VOUCHER)))
     assert "  +     return total - order.voucher\n\n" in agent.told
     assert "class Weight" not in agent.told
+
+
+def test_own_new_functions_in_a_conflict_are_not_called_shared(agent):
+    mine = BASE + b"\n\nLIMIT = 1\n\n\ndef mine():\n    return 1\n"
+    agent.interrupt_round(lambda root: (root / "shop.py").write_bytes(mine))
+    agent.world.edit({"shop.py": BASE + b"\n\nLIMIT = 2\n"})
+    agent.task = replace(agent.task, round=1, work=EditWork(feedback=("conflict",), was_overtaken=True))
+    agent.do_round(lambda root: (root / "shop.py").write_bytes(mine))
+    assert "Resolve the merge conflicts in shop.py" in agent.told
+    assert "both changed" not in agent.told
+
+
+def test_a_long_docstring_is_not_quoted(tmp_path):
+    base = BASE.replace(
+        b"order):\n", b'order):\n    """Price it.\n' + b"    Manual.\n" * 15 + b'    """\n', 1
+    )
+    agent = Agent(tmp_path, {"shop.py": base})
+    agent.task = replace(agent.task, path="", work=EditWork(), terms=Terms())
+    agent.interrupt_round(lambda root: (root / "shop.py").write_bytes(base.replace(*RATE)))
+    agent.world.edit({"shop.py": base.replace(*VOUCHER)})
+    agent.task = replace(agent.task, round=1, work=EditWork(feedback=("merged",), was_overtaken=True))
+    agent.do_round(lambda root: None)
+    assert "def price(order):" in agent.told
+    assert "total += line.cents" in agent.told
+    assert "Manual" not in agent.told

@@ -202,6 +202,31 @@ def test_only_the_innermost_function_counts(ours, theirs, titles):
     assert in_file("a.js", ROUTES, ours, theirs) == titles
 
 
+@pytest.mark.parametrize(
+    ("path", "frame", "field"),
+    [
+        ("a.py", "class A:\n    def __init__(self):\n%s", "self.b: int = 2"),
+        ("a.ts", "class A {\n    constructor() {\n%s}\n}\n", "this.b = 2;"),
+        ("A.java", "class A {\n    A() {\n%s}\n}\n", "this.b = 2;"),
+        ("a.rb", "class A\n    def initialize\n%send\nend\n", "@b = 2"),
+    ],
+)
+def test_a_new_field_in_a_constructor_is_no_change(path, frame, field):
+    text = frame % "".join(f"        {line}\n" for line in BODY.splitlines())
+    assert in_file(path, text, ["(1);", f"(1);\n        {field}"], ["last(2)", "last(4)"]) == []
+    assert len(in_file(path, text, ["(1);", "(1);\n        check(2);"], ["last(2)", "last(4)"])) == 1
+
+
+def test_a_new_field_in_another_method_is_a_change():
+    assert in_file("a.py", PRICE, ["    kinds = ", "    self.paid = 1\n    kinds = "], VOUCHER) == ["price"]
+
+
+def test_a_rule_and_the_comparison_name_an_assigned_function_once():
+    text = "module.exports = function (a) {\n  first(a);\n  return 1;\n};\n"
+    edits = (["  return", f"  {name}(a);\n  return"] for name in ("left", "right"))
+    assert in_file("a.js", text, *edits, by_rules=True) == ["module.exports"]
+
+
 def test_an_entry_of_a_rust_vector_is_no_change():
     text = f"fn price() {{\nlet a = vec![1, 2];\n{BODY}}}\n"
     assert in_file("a.rs", text, ["1, 2]", "1, 2, 3]"], ["last(2)", "last(4)"]) == []

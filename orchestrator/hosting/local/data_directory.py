@@ -32,7 +32,7 @@ _IGNORE_ALL = b"*\n"
 _EXCLUDED = f"/{DATA_NAME}/".encode()
 _SERVICE_FILE = re.compile(
     r"logs|(server|log4j2)\.properties|java\.options|.+\.(jsa|rdb)|dump\.unreadable"
-    r"|redis\.conf|(kafka|redis)\.(pid|log|log\.1)|projection\.(zip|unfinished)"
+    r"|password\.conf|(kafka|redis)\.(pid|log|log\.1)|projection\.(zip|unfinished)"
 )
 """The names of the files that a local Kafka and Redis write into their folders."""
 

@@ -385,7 +385,7 @@ class LocalRedis:
         self.data = data
         self._password = password
         self._port = ReservedPort()
-        self._config = data / "redis.conf"
+        self._config = data / "password.conf"
         self.address = f"127.0.0.1:{self._port.number}"
         self.url = redis_url(self.address, password)
         place = ["--port", str(self._port.number), "--bind", "127.0.0.1", "--dir", str(data)]

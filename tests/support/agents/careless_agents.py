@@ -231,7 +231,7 @@ class Story:
             else:
                 checkout, conflicts = await checkouts.reopen(sandbox.checkout, draft, newest, overlay, reader)
             preset = presets()["claude-code"]
-            program = SimpleNamespace(preset=preset, starts_over=False, can_resume=True)
+            program = SimpleNamespace(preset=preset, starts_over=False, can_resume=True, subscription=None)
             calls = SimpleNamespace(spent=None)
             run = ScriptedRun(
                 program=program,
@@ -249,6 +249,7 @@ class Story:
             tools = SimpleNamespace(
                 instructions="",
                 queued_base=None,
+                records=SimpleNamespace(proposal=AsyncMock(return_value=None)),
                 workspaces=self.log,
                 checkouts=checkouts,
                 agent_id=agent.name,

@@ -54,7 +54,7 @@ class Handover:
 
     def __init__(self, tools: Tools, state: RoundState) -> None:
         self._checkouts = tools.checkouts
-        self._records = tools.records
+        self._tools = tools
         self._state = state
         self._others = state.others
         self._run = state.run
@@ -113,7 +113,7 @@ class Handover:
         """Return what the other side was asked for, by its change. Only that tells how both work together."""
         goals = {}
         for change in dict.fromkeys(one.change for one in met if not one.change.commit):
-            record = await self._records.proposal(self._run.task.workspace, change.offset)
+            record = await self._tools.records.proposal(self._run.task.workspace, change.offset)
             if record and isinstance(record.payload, Proposed) and record.payload.terms.goal:
                 goals[change.number] = record.payload.terms.goal
         return goals

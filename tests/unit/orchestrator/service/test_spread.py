@@ -26,6 +26,7 @@ class Dispatched(JobWorld):
     def __init__(self, submissions, topics, tasks, headers=None):
         super().__init__()
         job = {"repository": "/repo", "workspace": "w", "goal": "work", "tasks": tasks, "preflight": False}
+        job["budget"] = 0  # else only as many goals start as the default budget is likely to pay
         job["pipeline"] = {"generate": [], "review": [], "test": []}
         _, (submitted,) = submissions.step(
             0, Record(topics.submissions, 0, 0, "", json.dumps(job).encode()), 0

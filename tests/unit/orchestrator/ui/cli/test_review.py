@@ -30,6 +30,7 @@ from codeconvoy.schemas.job_spec import AcceptSpec, TaskSpec
 from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork, ReleaseWork
+from tests.support.samples.submitted import submitted
 from tests.support.samples.summaries import last_screen
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
@@ -44,7 +45,8 @@ def console() -> Console:
 def partial_result(reason: str = "cancelled", warnings: tuple[str, ...] = ()) -> BranchInbox:
     """Return a result whose first goal is ready, and whose second has failed."""
     tasks = tuple(TaskSpec(role="codex", goal=goal) for goal in ("Add paging", "Rename \x1b[2J TAX"))
-    world = JobWorld(spec(files=(), tasks=tasks, pipeline=EDITS_ONLY))
+    job = spec(files=(), tasks=tasks, pipeline=EDITS_ONLY)
+    world = JobWorld(job, lambda job: replace(submitted(job), chooses_workspace=True))
     world.imports()
     paging, rename = world.waiting()
     world.answer(paging, result=Worked(warnings=warnings), changed=("a.py",))

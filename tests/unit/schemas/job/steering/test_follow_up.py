@@ -83,12 +83,12 @@ def choosing(job):
     return replace(submitted(job), chooses_workspace=True)
 
 
-@pytest.mark.parametrize(("owner", "earlier_workspace"), [("", "w"), ("ann", "")])
-def test_the_fleet_chooses_the_workspace_again_if_it_chose_for_any_attempt(owner, earlier_workspace):
+@pytest.mark.parametrize("owner", ["", "ann"])
+def test_the_fleet_chooses_the_workspace_again_if_it_chose_for_any_attempt(owner):
     first = replace(SteeredJob(goal("a"), submit=choosing).state, job_id="first")
     retry = SteeredJob(goal("a"), retry=Retry(job="first")).state
     planned = spec(owner=owner, retry=Retry(since=3))
     assert with_free_choice(retry, planned) == planned
     assert with_free_choice(retry, planned, [first]) == spec(
-        owner=owner, workspace="", retry=Retry(workspace=earlier_workspace)
+        owner=owner, workspace="", retry=Retry(workspace="w")
     )

@@ -119,7 +119,7 @@ def test_an_open_fleet_comes_back_closed_and_its_owner_needs_one_line_for_kcat(t
             passwords = connection["kafka_options"]["sasl.password"], re.split("[:@]", connection["redis"])[2]
             public = [log.read_text(), *listening_ports(processes).values()]
             assert not [text for text in public for password in passwords if password in text]
-            for name in ("fleet.json", "kcat.conf", "kafka/server.properties", "redis/redis.conf"):
+            for name in ("fleet.json", "kcat.conf", "kafka/server.properties", "redis/password.conf"):
                 assert (fleet.data / name).stat().st_mode & 0o077 == 0, name
         assert not (fleet.data / "kcat.conf").exists()
 

@@ -18,6 +18,8 @@ class Meeting(msgspec.Struct, frozen=True, kw_only=True):
     other_task_id: str
     """The other goal's task; empty if the other work is a commit of a person or of another pull request."""
     other_title: str
+    is_unpaid: bool = False
+    """The goal's agent would have read the function, but the budget had ended."""
 
 
 def join_meetings(*groups: Iterable[Meeting]) -> tuple[Meeting, ...]:

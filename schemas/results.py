@@ -225,6 +225,8 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The workspace was set to a new base alone, and its branch has not got that yet."""
     has_waiting_goals: bool = False
     """Kept goals are not carried, since their authors wait for the user. `left_out` names them."""
+    ref: str = ""
+    """The ref that the workspace follows. A job that names its workspace keeps `HEAD` as its own."""
 
 
 class PullRequestLink(_Result, frozen=True, kw_only=True):

@@ -8,7 +8,12 @@ from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.meetings import Meeting
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.meetings.shared_functions import SharedFunction, Version, has_changed, is_project_code
+from codeconvoy.workers.meetings.shared_functions import (
+    SharedFunction,
+    SourceFiles,
+    has_changed,
+    is_project_code,
+)
 from codeconvoy.workers.runtime.projection.protocol import Change
 
 
@@ -50,10 +55,10 @@ async def read_met_changes(
     return met
 
 
-async def _read_version(files: FileReader, workspace: str, paths: Iterable[str], number: int) -> Version:
+async def _read_version(files: FileReader, workspace: str, paths: Iterable[str], number: int) -> SourceFiles:
     versions = [await files.version(workspace, path, number) for path in paths]
     present = [file for file in versions if file.entry and file.entry.mode is not Mode.SUBMODULE]
-    return Version({file.path: file.content or b"" for file in await files.fill(workspace, present)})
+    return SourceFiles({file.path: file.content or b"" for file in await files.fill(workspace, present)})
 
 
 def list_meetings(met: Iterable[MetChange], task_id: str, commit_title: str = "") -> Iterator[Meeting]:

@@ -43,7 +43,7 @@ def is_project_code(path: str) -> bool:
     return bool(language) and not (is_data(language) or belongs_to_tests(path))
 
 
-class Version:
+class SourceFiles:
     """The files of one side, as far as either side has changed them. They are parsed on demand."""
 
     def __init__(self, files: Mapping[str, bytes]) -> None:
@@ -51,7 +51,7 @@ class Version:
         self._functions: dict[str, Sequence[Function]] = {}
 
     @classmethod
-    def read(cls, tree: Tree, read: Callable[[str], bytes]) -> "Version":
+    def read(cls, tree: Tree, read: Callable[[str], bytes]) -> "SourceFiles":
         """`read` returns the content of a blob."""
         sources = (path for path, entry in tree.items() if entry.mode in TEXT_MODES and detect_language(path))
         return cls({path: read(tree[path].blob) for path in sources})
@@ -69,7 +69,7 @@ class Version:
     def has(self, name: str) -> bool:
         return bool(name) and any(self.find(name))
 
-    def knows(self, path: str, function: Function, before: "Version", after: "Version") -> bool:
+    def knows(self, path: str, function: Function, before: "SourceFiles", after: "SourceFiles") -> bool:
         """Return whether these files have a function, apart from trifles. The other two show the renames."""
         if (function.node.text or b"") in self._files.get(path, b"") and not _has_decorators(function):
             return True
@@ -96,7 +96,7 @@ class Version:
 
 
 def find_shared_functions(
-    merged: Sequence[MergedFile], base: Version, ours: Version, theirs: Version
+    merged: Sequence[MergedFile], base: SourceFiles, ours: SourceFiles, theirs: SourceFiles
 ) -> list[SharedFunction]:
     """Return the functions in which both sides have met.
 
@@ -158,7 +158,7 @@ def _is_examined(file: MergedFile) -> bool:
     return is_project_code(file.path) and len(file.content) <= MAX_BYTES
 
 
-def has_changed(name: str, before: Version, after: Version) -> bool:
+def has_changed(name: str, before: SourceFiles, after: SourceFiles) -> bool:
     """Return whether one change has added a function of some name, or has edited it by more than trifles."""
     return not all(before.knows(path, function, before, after) for path, function in after.find(name))
 

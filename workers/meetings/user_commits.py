@@ -16,7 +16,7 @@ from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.trees import changed_files, entry_at
 from codeconvoy.workers.meetings.shared_functions import (
     SharedFunction,
-    Version,
+    SourceFiles,
     find_shared_functions,
     has_changed,
     is_project_code,
@@ -61,7 +61,7 @@ def _find_shared(repo: pygit2.Repository, base: str, result: str, head: str) -> 
         if len(entries) == len(Sides._fields):
             files[path] = Sides(*(read_blob(repo, entry.blob) for entry in entries))
     merged = [MergedFile(path, text, sides) for path, sides in files.items() if (text := merge_text(sides))]
-    versions = (Version({path: sides[side] or b"" for path, sides in files.items()}) for side in range(3))
+    versions = (SourceFiles({path: sides[side] or b"" for path, sides in files.items()}) for side in range(3))
     return find_shared_functions(merged, *versions)
 
 
@@ -73,6 +73,6 @@ def _read_edit(repo: pygit2.Repository, commit: pygit2.Commit, path: str) -> Cha
 
 def _edits(repo: pygit2.Repository, function: SharedFunction, files: Sequence[Changed]) -> bool:
     read = partial(read_blob, repo)
-    before = Version.read({path: old for path, old, new in files if old and old != new}, read)
-    after = Version.read({path: new for path, old, new in files if new and old != new}, read)
+    before = SourceFiles.read({path: old for path, old, new in files if old and old != new}, read)
+    after = SourceFiles.read({path: new for path, old, new in files if new and old != new}, read)
     return has_changed(function.name, before, after)

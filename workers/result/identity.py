@@ -207,7 +207,8 @@ class BranchFinder:
         if job.imported is None:
             return spec.repository, spec.ref
         path = existing_worktree(spec.repository, job.branch_identity)
-        return path, self.repository(path).present_ref(spec.ref, job.branch_identity, job.imported.commit)
+        ref = (job.imported.ref or spec.ref) if spec.ref == "HEAD" else spec.ref
+        return path, self.repository(path).present_ref(ref, job.branch_identity, job.imported.commit)
 
 
 def repository_name(repository: str, identity: BranchIdentity | None = None) -> str:

@@ -10,7 +10,7 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.git.rebase.operation import MergeTerms, NetChange, put_on_base
-from codeconvoy.workers.meetings.shared_functions import SharedFunction, Version, find_shared_functions
+from codeconvoy.workers.meetings.shared_functions import SharedFunction, SourceFiles, find_shared_functions
 from codeconvoy.workers.merge.history.folder_renames import FolderMoves, SideChanges, find_moves
 from codeconvoy.workers.merge.lines.kinds import split_lines
 from codeconvoy.workers.merge.lines.markers import (
@@ -173,7 +173,7 @@ def _find_shared(
     ]
     if not merged:
         return ()
-    return tuple(find_shared_functions(merged, *(Version.read(side, read) for side in trees)))
+    return tuple(find_shared_functions(merged, *(SourceFiles.read(side, read) for side in trees)))
 
 
 def _contents_by_blob(edits: Mapping[str, FileChange]) -> dict[str, bytes]:

@@ -29,7 +29,9 @@ from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox_
 from codeconvoy.orchestrator.views.results.job_result import JobChanges
 from codeconvoy.orchestrator.views.results.remote_results import fetch_quietly
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
+from codeconvoy.orchestrator.views.results.summary import list_unread_meetings
 from codeconvoy.orchestrator.views.results.whole_result import WholeResult, read_whole_result, whole_result_of
+from codeconvoy.orchestrator.views.titles import short_goal
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -102,7 +104,10 @@ async def prepare_whole(
     if whole.is_of_other_branch and last.plan.is_applied:
         await _check_received(fleet, last.changes, directory)
     running = (note for part in whole.parts if part not in parts for note in part.changes.notes)
-    return [*earlier, replace(last, notes=(*last.notes, *running, *whole.notes))]
+    inbox = last.changes.inbox
+    unread = list_unread_meetings(inbox.part_with(last.changes.latest)) if inbox else []
+    meetings = (f"In “{short_goal(point.goal.title)}”, {point.text}" for point in unread if point.goal)
+    return [*earlier, replace(last, notes=(*last.notes, *running, *whole.notes, *meetings))]
 
 
 def _check_no_displaced_goal(changes: JobChanges) -> None:

@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import asks_for_ci
 from codeconvoy.orchestrator.views.results import read_first
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
-from codeconvoy.orchestrator.views.results.read_first import Point
+from codeconvoy.orchestrator.views.results.read_first import Point, PointKind
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.schemas.budget import dollars
@@ -220,6 +220,9 @@ def summarize_job(view: JobView, inbox: BranchInbox | None, now: int) -> Summary
     others = [other for other in inbox.views if other.job.job_id != view.job.job_id] if inbox else []
     meetings = inbox.meetings if inbox else ()
     summary = summarize(goals_now(view, inbox), [view], now, others=others, meetings=meetings)
+    if inbox and view.job.purpose.is_update:  # it has merged the user's commits with the goals of other jobs
+        points = (*summary.points, *list_unread_meetings(inbox))
+        summary = replace(summary, points=read_first.rank_points(points))
     if (campaign := view.campaign) is not None and campaign.is_counted:
         return replace(summary, count=campaign.progress)
     return summary
@@ -243,6 +246,12 @@ def summarize_result(inbox: BranchInbox, now: int, earlier: Sequence[InboxGoal] 
     if any(ledger.unsettled for ledger in ledgers.values()):
         return replace(summary, check=None)  # the last verdict is on other files
     return summary
+
+
+def list_unread_meetings(inbox: BranchInbox) -> list[Point]:
+    """Return the meetings of a result's pending goals."""
+    points = (point for point in summarize_result(inbox, 0).points if point.kind is PointKind.MEETING)
+    return [point for point in points if point.goal and point.goal.result.is_pending]
 
 
 def with_branch(view: JobView, published: Published | None, gate: GateState) -> JobView:

@@ -69,6 +69,7 @@ from codeconvoy.workers.coding.wording.message_form import ONLY_CHANGES, WHOLE_R
 from codeconvoy.workers.coding.wording.messages import stacked_message, still_red_message
 from codeconvoy.workers.coding.wording.script_message import AFTER_SCRIPT, unchanged_summary
 from codeconvoy.workers.coding.wording.undo_notice import UndoNotice
+from codeconvoy.workers.meetings.other_side import list_meetings
 from codeconvoy.workers.merge.lines.markers import has_conflict, original_of
 from codeconvoy.workers.tasks.agent_work.concurrent_work import read_earlier_start
 from codeconvoy.workers.tasks.agent_work.proposals import proposal_of
@@ -305,7 +306,8 @@ class EditRound:
         except OverBudget:
             if (await self.checkout.collect()).edits != merged:
                 raise
-            self._state.met = met
+            unread = list_meetings(met, self.task.task_id)
+            self._state.meetings += tuple(msgspec.structs.replace(one, is_unpaid=True) for one in unread)
             self.run.has_started = False  # no turn has ended, so there is none to report on
             verdict = await self._judge_finished_turn(draft)
             if not isinstance(verdict, Reconciled):

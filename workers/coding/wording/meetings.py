@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from textwrap import indent
 
-from codeconvoy.schemas.tasks import EditWork, Task
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.coding.wording.messages import BOTH_SIDES, listed
 from codeconvoy.workers.meetings.shared_functions import SharedFunction
 
@@ -29,7 +29,7 @@ def ask_to_fit(task: Task, shared: Sequence[SharedFunction], *, has_conflicts: b
     if not has_conflicts:  # else the request to resolve those has this advice
         sentences.append(f"A program has merged both without understanding them. {BOTH_SIDES}")
     sentences.append("Follow an input that uses both features through this code, and through what it calls.")
-    if not (task.path or (isinstance(task.work, EditWork) and task.work.writes)):  # it may edit tests
+    if not (task.path or task.writes):  # it may edit tests
         sentences.append(_JOINT_TEST)
     return " ".join(sentences)
 

@@ -151,6 +151,7 @@ async def import_files(
         absent=selection.absent,
         skipped=tuple(SkippedFile(path=skip.path, reason=skip.reason) for skip in selection.skipped),
         start=start,
+        ref=view.base.ref,
         choice=reported_choice,
         has_gate=view.base.gate is not None,
         protected=linked,

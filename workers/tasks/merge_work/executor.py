@@ -25,7 +25,11 @@ from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.llm.usage import total
 from codeconvoy.workers.meetings.other_side import MetChange, list_meetings, read_met_changes
-from codeconvoy.workers.meetings.shared_functions import Version, find_shared_functions, may_share_functions
+from codeconvoy.workers.meetings.shared_functions import (
+    SourceFiles,
+    find_shared_functions,
+    may_share_functions,
+)
 from codeconvoy.workers.merge.lines.partial_merge import partial_merge
 from codeconvoy.workers.merge.moved_code.trees import may_follow_moves, may_miss_moves, merge_moved_code
 from codeconvoy.workers.merge.three_way import Clash, MergedFile, MergedTree, merge_by_structure, unite
@@ -113,7 +117,9 @@ class MergeTasks(Executor):
         if not merged.moved_code:  # else all files are read already
             sides = await read_all_sides(self._files, workspace, proposed, sides) or sides
         # With too many changed files, only the contents of the merged ones are known.
-        versions = (Version.read(tree, lambda blob: sides.contents.get(blob, b"")) for tree in sides.trees)
+        versions = (
+            SourceFiles.read(tree, lambda blob: sides.contents.get(blob, b"")) for tree in sides.trees
+        )
         shared = await asyncio.to_thread(find_shared_functions, merged.merged, *versions)
         since = await read_last_seen(self._files, workspace, proposed, {one.path for one in shared})
         changes = await self._files.workspaces.changes(workspace, since, sides.now.number)

@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.views.results.read_first import PointKind
 from codeconvoy.orchestrator.views.results.summary import summarize_job, summarize_result
 from tests.support.fakes.host_sandbox import run_checks_on_host
 from tests.support.samples.git_repos import commit, git, repository
-from tests.support.worlds.goal_jobs import goal_jobs
+from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
 
 pytestmark = pytest.mark.slow
 
@@ -21,6 +21,8 @@ MEETING = ("Vouchers", "price in a.py is also changed by the commit “Round”,
 @pytest.fixture
 def jobs(tmp_path, monkeypatch):
     def edit(task, request, files):
+        if request not in EDITS:
+            return {"notes.txt": request}
         return {"a.py": files["a.py"].replace(*EDITS[request])}
 
     run_checks_on_host(monkeypatch)
@@ -53,8 +55,9 @@ def test_a_commit_that_only_apply_will_merge(jobs):
 def test_a_commit_that_an_update_merges(jobs):
     job = jobs.run("Vouchers")
     commit(jobs.repo, {"a.py": MINE.encode()}, "Round")
-    jobs.update(job)
+    update = jobs.wait(read_job_view(jobs.fleet, jobs.update(job)))
     assert meetings(jobs) == [MEETING]
+    assert met(summarize_job(update, jobs.wait(read_inbox(jobs.fleet, jobs.repo)), 0)) == [MEETING]
     assert met(summarize_job(jobs.wait(read_job_view(jobs.fleet, job)), None, 0)) == [MEETING]
     assert len(jobs.rounds) == 1
 
@@ -68,3 +71,20 @@ def test_a_commit_onto_which_the_goal_is_carried(jobs):
     ((title, text),) = meetings(jobs)
     assert (title, text.startswith("price in a.py"), "Round" in text) == ("Vouchers", True, True)
     assert len(jobs.rounds) == 1
+
+
+def test_only_a_follow_up_that_names_the_function_settles_its_meeting(jobs):
+    goal_id = goal_ids(jobs.run("Vouchers"))["Vouchers"]
+    commit(jobs.repo, {"a.py": MINE.encode()}, "Round")
+    jobs.tell(goal_id, "Mention the prices in the notes")
+    assert meetings(jobs) == [MEETING]
+    jobs.tell(goal_id, "Check that price() works with my rounding")
+    assert meetings(jobs) == []
+
+
+def test_apply_names_the_meeting(jobs):
+    git(jobs.repo, "config", "user.name", "Ann")
+    git(jobs.repo, "config", "user.email", "ann@example.org")
+    jobs.run("Vouchers")
+    commit(jobs.repo, {"a.py": MINE.encode()}, "Round")
+    assert f"In “Vouchers”, {MEETING[1]}" in jobs.apply().notes

@@ -103,8 +103,8 @@ def test_a_refusal_holds_until_the_branch_or_the_result_changes(jobs):
 @pytest.mark.extended
 @pytest.mark.parametrize("goals", [("a",), ("a", "b")])
 def test_an_update_that_has_not_helped_is_not_advised_again(jobs, monkeypatch, goals):
-    def fails_only_here(jobs, spec, root, commit):
-        return check_with(jobs, replace(spec, check="[ ! -e a.call ]"), root, commit)
+    def fails_only_here(jobs, spec, root, commit, trust):
+        return check_with(jobs, replace(spec, check="[ ! -e a.call ]"), root, commit, trust)
 
     monkeypatch.setattr("codeconvoy.orchestrator.actions.applying.merge_check.passed_commits", lambda *_: ())
     job = jobs.run(*goals)

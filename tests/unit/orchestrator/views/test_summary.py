@@ -123,7 +123,8 @@ def test_a_meeting_and_all_caveats_come_before_a_refused_download():
     goals = {"Vouchers": {"result": result}, "Rates": caveats("a", "b")}
     points = summarize_result(with_meeting(result_of(goals)), 0).points
     assert [point.text for point in points] == [
-        "Cart.total in a.py is also changed by “Vouchers”, and nobody has read both",
+        "Cart.total in a.py is also changed by “Vouchers”, and nobody has read both: "
+        "this agent can't resume its conversation",
         "no hook",
         "a",
         "b",

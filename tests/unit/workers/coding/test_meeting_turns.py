@@ -96,6 +96,7 @@ def test_finished_work_lands_unread_if_the_turn_cannot_be_paid(agent):
     send_back(agent)
     assert agent.do_round(refuse) is AnswerKind.LANDED
     (meeting,) = agent.former.proposal.payload.meetings
+    assert meeting.is_unpaid
     assert (meeting.function, meeting.task_id, meeting.other_title) == (
         "price",
         agent.task.task_id,

@@ -4,7 +4,7 @@ import pytest
 
 from codeconvoy.workers.git.rebase.operation import MergeTerms, NetChange, put_on_base
 from codeconvoy.workers.meetings.shared_functions import (
-    Version,
+    SourceFiles,
     find_shared_functions,
     may_share_functions,
 )
@@ -22,7 +22,7 @@ def shared(base, ours, theirs, *, by_rules=False):
         tree = put_on_base(NetChange(old, new[second - 1]), new[first - 1], blobs.__getitem__, terms).tree
         assert tree.merged
         assert not tree.clashes
-        versions = (Version(sides[side]) for side in (0, first, second))
+        versions = (SourceFiles(sides[side]) for side in (0, first, second))
         found.append([one.title for one in find_shared_functions(tree.merged, *versions)])
         assert not found[-1] or tree.moved_code or any(map(may_share_functions, tree.merged))
     assert found[0] == found[1]

@@ -31,7 +31,9 @@ def require_guards(preset: Preset, copies: PersonalCopies, environment: Mapping[
             lost.append(f"the rules against reading in {copies.with_tilde(file)}")
     if lost:
         names = first_names(list(dict.fromkeys(lost)), _NAMES_SHOWN)
-        remedy = f"{personal.guards_remedy}, or work without: `export {SKIP_GUARDS}=true`"
+        remedy = (
+            f"{personal.guards_remedy}, or work without: `export {SKIP_GUARDS}=true`, before any `convoy up`"
+        )
         raise BadInput(preset.title, f"its agents would work without {names}", remedy)
 
 

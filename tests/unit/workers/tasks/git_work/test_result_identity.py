@@ -11,6 +11,7 @@ from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
 from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up, tell
 from codeconvoy.orchestrator.views.results.inbox import read_inbox, read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import read_job_changes
+from codeconvoy.orchestrator.views.results.user_branch import jobs_of_current_branch
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.job_facts import CancelRequested, JobStatus
 from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
@@ -288,6 +289,13 @@ def test_a_named_workspace_is_applied_only_by_id(repo, jobs):
     assert texts_of(repo, "feature").keys() == {"base", "b", "c"}
     jobs.apply(experiment.job_id)
     assert "a" in texts_of(repo, "feature")
+
+
+def test_a_named_workspace_is_not_meant_on_another_branch(repo, jobs):
+    experiment = jobs.run("a", workspace="sqlite")
+    assert jobs_of_current_branch([experiment], repo) == [experiment]
+    git(repo, "switch", "-c", "other")
+    assert jobs_of_current_branch([experiment], repo) == []
 
 
 @pytest.mark.parametrize("ending", ["retry", "again", "undo"])

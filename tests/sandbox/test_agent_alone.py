@@ -63,6 +63,8 @@ NAMED = {
     "codex": {"tracker": "MCP servers mark_tracker (commit them in .codex/config.toml, with only a token's"},
 }
 """The intended differences, with the words by which `convoy run` names each."""
+# These tools need a later turn or a screen.
+WITHHELD = {"claude-code": {"ScheduleWakeup", "ReportFindings"}, "codex": {"goals"}}
 
 
 def skill(name):
@@ -181,7 +183,8 @@ def test_the_model_gets_the_same_setup_and_each_difference_is_named(agents, plac
     in_fleet, printed = run_in_fleet(place, agent, f"{STEPS[agent]}{search}; git add --force .")
     assert marks_in(alone) == {*BROUGHT[agent], *NAMED[agent]}
     assert marks_in(in_fleet) == BROUGHT[agent]
-    assert [tool for tool in tools_in(alone) ^ tools_in(in_fleet) if "mcp" not in tool] == []
+    assert {tool for tool in tools_in(alone) - tools_in(in_fleet) if "mcp" not in tool} == WITHHELD[agent]
+    assert tools_in(in_fleet) <= tools_in(alone)
     assert [words for words in NAMED[agent].values() if words not in printed] == [], printed
     published = place.files(f"convoy/{agent}")
     assert published.keys() == {*COMMITTED, "seen.txt"}

@@ -23,7 +23,8 @@ from tests.support.processes.fleets import CORE, until
 from tests.support.worlds.hosted_fleet import HostedFleet
 
 ROLES = '[roles.agent]\nkind = "edit"\nprovider = "agent"\noptions = { argv = ["tool"] }\n'
-WORKS = "#!/bin/sh\necho done > new.txt\n"
+WORKS = '#!/bin/sh\n[ "$1" = --check ] || echo done > new.txt\n'
+"""As a check it writes nothing, since a file that the check writes does not land."""
 MODEL_ROLES = """
 [roles.agent]
 kind = "edit"
@@ -76,7 +77,7 @@ def host(fleet, folder, role, *programs, **options):
 
 @pytest.mark.parametrize(
     ("role", "other", "fields"),
-    [("agent", "runner", {}), ("runner", "agent", {"check": "tool 2>/dev/null || exit 3"})],
+    [("agent", "runner", {}), ("runner", "agent", {"check": "tool --check 2>/dev/null || exit 3"})],
 )
 def test_jobs_succeed_beside_a_broken_host_which_returns(
     redis_server, tmp_path, monkeypatch, role, other, fields

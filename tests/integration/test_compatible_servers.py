@@ -89,6 +89,8 @@ def roles_at(url: str) -> str:
         provider = "openai"
         model = "{name}"
         concurrency = {FILES}
+        price_in = 0
+        price_out = 0
         options = {{ base_url = "{url}/v1" }}
         """
         for name in SERVERS
@@ -141,6 +143,6 @@ def test_a_server_that_never_finishes_ends_the_job_with_its_cause(
     fleet: ProcessFleet, tmp_path: Path
 ) -> None:
     job, files = run(fleet, tmp_path, "half")
-    assert job["status"] == "failed", job
+    assert job["status"] == "failed", job["reason"]
     assert "unknown finish reason 'half_time'" in job["reason"]
     assert files == [CONTENT] * FILES

@@ -105,7 +105,7 @@ def test_three_agents_spend_over_half_of_five_dollars_side_by_side(place, agent,
     assert ended["status"] == "succeeded", ended
     assert not together.broken, ended
     assert min(billing.contexts.values()) > context
-    assert sum(billing.costs) >= 2.70
+    assert sum(billing.costs) > 2.50
     assert ended["spent"]["usd"] == pytest.approx(sum(billing.costs))
     assert ended["spent"]["assumed_usd"] == 0
 

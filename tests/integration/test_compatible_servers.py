@@ -89,9 +89,7 @@ def roles_at(url: str) -> str:
         provider = "openai"
         model = "{name}"
         concurrency = {FILES}
-        price_in = 0
-        price_out = 0
-        options = {{ base_url = "{url}/v1" }}
+        options = {{ base_url = "{url}/v1", price_in = 0, price_out = 0 }}
         """
         for name in SERVERS
     )

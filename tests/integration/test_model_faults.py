@@ -22,7 +22,7 @@ from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.schemas.events import ConflictResolved, Event, FileChanged
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
+from codeconvoy.schemas.job_spec import Budget, JobSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.topics import file_key
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS
 from tests.support.models.llm_server import (
@@ -266,6 +266,7 @@ class FleetWithModels:
             tasks=tuple(TaskSpec(role=api, path=path) for path, api in cases),
             pipeline=Pipeline(generate=(), review=(), test=()),
             max_rounds=ROUNDS,
+            budget=Budget(is_unlimited=True),
         )
         return self.fleet.ask(lambda parts: submit(parts, spec))
 

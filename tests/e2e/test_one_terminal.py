@@ -95,8 +95,8 @@ def test_a_user_answers_takes_over_hands_back_drops_a_goal_and_applies_what_was_
     start = git(shop.repo, "rev-parse", "main").strip()
     shell.run(f"convoy run --agent claude-code --model {MODEL} --check 'sh check.sh' '{PRICES}' '{REFUNDS}'")
     screen = shell.shows("In which currency?", "a answer", "sent back: the check fails")
-    job, board, headline = screen.splitlines()[:3]
-    assert job.startswith("Job ")
+    assert screen.startswith("Note: the job has the default budget of $20.00")
+    board, headline = screen.partition("\nJob ")[2].splitlines()[1:3]
     assert board.startswith("Board: http")
     assert "0 of 2 ready" in headline
 

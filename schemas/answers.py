@@ -99,3 +99,5 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """With `Terms.takes_turns`: the files in which others were quicker, or `CheckFailed.contested`."""
     has_lost_base: bool = False
     """The proposal is sent back only because one in its `stacked_on` has not landed."""
+    is_warm: bool = False
+    """See `Stamp.is_warm`."""

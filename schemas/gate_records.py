@@ -66,7 +66,7 @@ class GateSettings(_Record, frozen=True, kw_only=True):
     prepare_inputs: tuple[str, ...] = ()
     """Globs of the files on which the result of `prepare` depends; empty: they are not declared."""
     fresh_check: bool = False
-    """Each run installs and builds from scratch, and reuses nothing but downloads."""
+    """Verdicts install and build from scratch, and reuse nothing but downloads."""
     other_checks: tuple[DirectoryCheck, ...] = ()
     """The checks of the result's other directories. They count as named commands."""
 
@@ -107,6 +107,8 @@ class Stamp(_Record, frozen=True, kw_only=True):
     """The files in which the gate has merged the proposal with the changes before it."""
     is_fresh: bool = False
     """The batch has passed a run that reused nothing but downloads."""
+    is_warm: bool = False
+    """The batch has passed only with caches, so its job still owes a run from scratch."""
 
     @property
     def is_green(self) -> bool:
@@ -215,6 +217,8 @@ class CacheMisled(_Record, frozen=True, kw_only=True, tag_field="-type", tag="co
     """A change has failed with caches and passed from scratch. Its job shows no such failure any more."""
 
     job_id: str
+    is_for_result: bool = False
+    """Goals that have passed with caches have failed from scratch, and are carried into this workspace."""
 
 
 GateRecord = GateConfigured | HeadChecked | CheckBegun | CheckEnded | CheckProgress | CacheMisled

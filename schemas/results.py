@@ -289,6 +289,8 @@ class Published(_Result, frozen=True, kw_only=True, tag_field="-type", tag="code
     """The workspace's pull request; None if no job of the workspace has asked for one."""
     awaits_update: bool = False
     """The branch stays as it was, since some of its work is not yet carried onto its new base."""
+    is_warm: bool = False
+    """`GateState.is_warm_at` has held for `change`, so this commit must not be pushed."""
 
     @property
     def job_commit(self) -> str:

@@ -186,7 +186,8 @@ def _on_landed(step: Step, state: TaskState, fact: RoundAnswered) -> None:
             state, changed_tests=tuple(dict.fromkeys(state.changed_tests + tests))
         )
     if state.task.terms.is_gated and (changed or state.queued is not None):
-        step.change(gate=step.job.gate.updated(is_publish_due=True))
+        is_warm = step.job.gate.has_landed_warm or fact.answer.is_warm
+        step.change(gate=step.job.gate.updated(is_publish_due=True, has_landed_warm=is_warm))
         step.count(conflicts=fact.merged_by is not None and state.merge is None)  # the gate has merged it
     for strategy in (state.strategy, fact.merged_by):
         if strategy is not None:

@@ -52,6 +52,8 @@ def after_landing(gate: GateState, stamp: Stamp, head: int) -> GateState:
     """Return the gate after a stamped proposal has landed. `head` includes it."""
     successor = NextInBatch(batch=stamp.batch, position=stamp.position + 1, head=head)
     gate = replace(gate, next_in_batch=successor if stamp.position < stamp.size else None)
+    if stamp.is_warm and gate.first_warm is None:
+        gate = replace(gate, first_warm=head)
     if stamp.is_green:
         return _on_pass(gate, head, stamp.is_fresh)
     return gate
@@ -64,6 +66,8 @@ def after_check(
         return _on_pass(gate, head, is_fresh)
     if head < max(gate.green or 0, gate.red or 0):
         return gate
+    if head == gate.green and gate.is_warm_at(head):
+        gate = replace(gate, distrusts_caches=True)
     return replace(gate, red=head, red_output=last_lines(output, MAX_REASON_CHARS), red_cause=cause)
 
 
@@ -78,7 +82,11 @@ def on_record(workspace: Workspace, record: GateRecord, timestamp: int) -> Works
         return workspace
     if isinstance(record, GateConfigured):
         unchecked = replace(gate, red=None, red_output="", red_cause="")
+        if not record.settings.fresh_check:  # no run from scratch would ever come
+            unchecked = replace(unchecked, first_warm=None)
         return replace(workspace, base=replace(base, gate=record.settings), gate=unchecked)
+    if isinstance(record, CacheMisled) and record.is_for_result:
+        return replace(workspace, gate=replace(gate, distrusts_caches=True))
     if isinstance(record, CacheMisled):
         jobs = tuple(dict.fromkeys((*gate.misled_jobs, record.job_id)))
         return replace(workspace, gate=replace(gate, misled_jobs=jobs[-MAX_MISLED_JOBS:]))

@@ -506,7 +506,12 @@ def _land(
     weakened = proposed.weakened if changed else ()
     tests = proposed.changed_tests if changed else ()
     answer = Answer(
-        kind=AnswerKind.LANDED, change=number, stale=stale, weakened=weakened, changed_tests=tests
+        kind=AnswerKind.LANDED,
+        change=number,
+        stale=stale,
+        weakened=weakened,
+        changed_tests=tests,
+        is_warm=proposed.stamp is not None and proposed.stamp.is_warm,
     )
     settled, verdict = _settle(landed, record, known, answer)
     return settled, verdict._replace(changed=changed)

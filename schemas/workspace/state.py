@@ -215,6 +215,10 @@ class GateState(_State, frozen=True, kw_only=True):
     """The latest jobs that have stopped trusting the caches: see `CacheMisled`."""
     excused: int = 0
     """The last change whose snapshot has failed only as the user's branch does; 0: none."""
+    first_warm: int | None = None
+    """The first change that has landed after a run with caches, although verdicts are from scratch."""
+    distrusts_caches: bool = False
+    """A snapshot of the result has passed with caches, and has then failed."""
 
     @property
     def publishable(self) -> int | None:
@@ -222,6 +226,22 @@ class GateState(_State, frozen=True, kw_only=True):
         if self.green is None:
             return None
         return max(self.green, self.excused)
+
+    @property
+    def pushable(self) -> int | None:
+        """Like `publishable`, for a branch that leaves this machine."""
+        if self.publishable is not None and self.is_warm_at(self.publishable):
+            return max(self.fresh or 0, self.excused)
+        return self.publishable
+
+    def is_warm_at(self, change: int) -> bool:
+        """Return whether a snapshot may have work that has landed warm, and lacks a verdict from scratch."""
+        if self.first_warm is None or change < self.first_warm:
+            return False
+        return change not in (0, self.fresh, self.excused)
+
+    def trusts_caches(self, job_id: str) -> bool:
+        return not self.distrusts_caches and job_id not in self.misled_jobs
 
     def is_green_at(self, change: int) -> bool:
         """Return whether this change is `green`, and its snapshot has not failed the check since."""

@@ -436,6 +436,7 @@ class Gate(Shape):
     runs: int = "The number of finished runs of the check."
     flaky: int = "The number of times that the same files have failed and then passed."
     flaky_tests: list[str] = "The tests that failed the last such time, if the check writes a report."
+    is_warm: bool = "Whether `green` has passed only with caches, and still needs a run from scratch."
 
 
 class QueuedProposal(Shape, source=workspace_state.QueueEntry):

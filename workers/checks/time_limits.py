@@ -33,7 +33,7 @@ MAX_PAUSE_SECONDS = 45.0
 
 
 def is_much_cheaper(warm_seconds: float, scratch_seconds: float) -> bool:
-    """Return whether the gate should search with warm runs, although their passes land nothing."""
+    """Return whether the gate should guide a search from scratch by warm runs."""
     return ROUND_SECONDS + 2 * warm_seconds <= scratch_seconds
 
 

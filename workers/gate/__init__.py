@@ -2,6 +2,7 @@
 
 Begin with `gate`, which has the loop. `backlog` chooses proposals, and `stacking` merges them into a `stack`.
 `checker` runs the check on a prefix of that stack. From the `evidence` of these runs, `search` decides what
-to run next, what lands and who is blamed. Further rules are in `regressions` (test reports), `inspection`
-(weakened tests) and `quotas` (campaigns). `rejections` words the answer to an author.
+to run next, what lands and who is blamed. Further rules are in `warm` (landing after a run with caches),
+`regressions` (test reports), `inspection` (weakened tests) and `quotas` (campaigns). `rejections` words the
+answer to an author.
 """

@@ -86,7 +86,8 @@ class BatchRuns:
         if prefix in self._whole:
             return self._whole[prefix]
         known = self.memory.runs_on(prefix)
-        whole = [run for run in known if run.is_verdict and not run.is_cut_short]
+        ended = (run for run in known if not run.is_cut_short)
+        whole = [run for run in ended if run.is_verdict or (run.is_warm and run.has_passed)]
         # A pass that is known only from the log has no output, and no report.
         if whole and (whole[-1].output or not self.settings.check_report):
             run = whole[-1]
@@ -97,7 +98,7 @@ class BatchRuns:
             run = await self._run(request, 0)
             if whole and not run.has_passed:
                 run = await self._run(request, 1)
-            if run.has_passed:  # the next batch may be stacked on the same head
+            if run.has_passed and not prefix:  # the next batch may be stacked on the same head
                 known.append(run)
         self._whole[prefix] = run
         return run

@@ -53,7 +53,7 @@ class CheckRequest:
     is_fresh: bool = False
     """Reuse nothing but downloads."""
     is_warm: bool = False
-    """The run only guides the search, and uses caches although verdicts may not."""
+    """The run uses caches although verdicts may not."""
     job_id: str = ""
     """The job for which the head is checked. A prefix is checked for the job of its last proposal."""
     report: Report | None = None

@@ -37,7 +37,7 @@ class CheckRun(CommandOutcome):
 
     @property
     def is_verdict(self) -> bool:
-        """Whether the run may land or blame a change. The others only guide the search."""
+        """Whether the run may land or blame any change. The others guide the search, or land warm."""
         return not (self.tests or self.is_warm)
 
 
@@ -95,6 +95,10 @@ class Evidence:
     can_recheck: bool = False
     prefers_warm: bool = False
     """A run with caches is much cheaper than a verdict, and the job still trusts them."""
+    may_land_warm: bool = False
+    """See `warm.may_land_warm`."""
+    is_head_warm: bool = False
+    """The head has landed warm, so it may be the cause of a failure from scratch."""
     needs_check: bool = False
     """The first proposal has a merge that must never land unchecked."""
     deleted: Mapping[int, Collection[str]] = field(default_factory=dict)

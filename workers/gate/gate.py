@@ -32,6 +32,7 @@ from codeconvoy.schemas.gate_records import (
 from codeconvoy.schemas.job.branch.carrying import is_stacking
 from codeconvoy.schemas.job.branch.gate import tasks_on_the_way
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.results import Checked, Effect
 from codeconvoy.schemas.tasks import CheckWork, Task
@@ -60,6 +61,7 @@ from codeconvoy.workers.gate.rejections import rejection_of
 from codeconvoy.workers.gate.search import LandBatch, Postpone, RunChecks, SendBack, next_move
 from codeconvoy.workers.gate.stack import Stack
 from codeconvoy.workers.gate.stacking import stack_queue
+from codeconvoy.workers.gate.warm import is_head_warm, may_land_warm
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.relocation import (
@@ -269,11 +271,14 @@ class Gate:
         return may_get_more and waited_in_vain < patience
 
     async def _is_stacking(self, chosen: Sequence[QueueEntry]) -> bool:
-        job_id = chosen[-1].job_id
-        with suppress(TornState):  # a job that is so busy has other agents, which are waited for too
-            job = await self._jobs.job(job_id) if self._jobs and job_id else None
-            return job is not None and is_stacking(job, {entry.task_id for entry in chosen})
-        return False
+        job = await self._job(chosen[-1].job_id)  # a busy job has other agents, which are waited for too
+        return job is not None and is_stacking(job, {entry.task_id for entry in chosen})
+
+    async def _job(self, job_id: str) -> JobState | None:
+        """Return a job; None if there is none, or it is too busy to be read."""
+        with suppress(TornState):
+            return await self._jobs.job(job_id) if self._jobs and job_id else None
+        return None
 
     async def _is_joined(self, head: WorkspaceView, memory: CheckMemory) -> bool:
         """Return whether a second change has come so soon that a single one's first run should restart."""
@@ -435,11 +440,10 @@ class Gate:
 
     async def _recall_durations(self, head: WorkspaceView, job_id: str, memory: CheckMemory) -> None:
         """Take over what another runner has measured, or a hanging change would get the whole time limit."""
-        with suppress(TornState):  # the job is busy
-            job = await self._jobs.job(job_id) if self._jobs and job_id else None
-            checked = preflight_of(job) if job else None
-            if checked and (checked.passed or checked.is_red):
-                memory.measure_preflight(checked)
+        job = await self._job(job_id)
+        checked = preflight_of(job) if job else None
+        if checked and (checked.passed or checked.is_red):
+            memory.measure_preflight(checked)
         if head.gate.usual_seconds > memory.latest:
             memory.measure(head.gate.usual_seconds)
 
@@ -495,11 +499,12 @@ class Gate:
 
     async def _land(self, stack: Stack, memory: CheckMemory, size: int, basis: Basis) -> None:
         """Land a batch, unless a proposal has to go back first because it weakens tests."""
-        is_fresh = any(
-            run.has_passed and run.provenance.is_fresh and run.is_verdict for run in memory.runs_on(size)
-        )
-        stack = replace(stack, is_fresh=is_fresh)
+        passes = [run for run in memory.runs_on(size) if run.has_passed and not run.tests]
+        is_fresh = any(run.provenance.is_fresh for run in passes)
+        is_warm = basis is Basis.PASSED and not is_fresh and any(run.is_warm for run in passes)
+        stack = replace(stack, is_fresh=is_fresh, is_warm=is_warm)
         if basis is Basis.PASSED:
+            memory.backlog.note_pass()
             await self._note_wrong_caches(stack, memory, size)
             if size == 1:  # in a batch, another change may have added the program
                 note_success(_change_step(stack))
@@ -553,7 +558,7 @@ class Gate:
         # One of the working agents may be about to repair the head.
         if Doubt.HEAD in standing.expired and await self._working_tasks(first.entry.job_id) != []:
             standing = replace(standing, expired=set(standing.expired) - {Doubt.HEAD})
-        may_be_warm = _settings(head).fresh_check and first.entry.job_id not in gate.misled_jobs
+        may_be_warm = _settings(head).fresh_check and gate.trusts_caches(first.entry.job_id)
         newest = await self._workspaces.view(head.name) or head  # a run of this step may have been flaky
         return Evidence(
             runs=[memory.runs_on(prefix) for prefix in range(len(stack.items) + 1)],
@@ -567,6 +572,8 @@ class Gate:
             # `recheck` can't run the tests of another directory.
             can_recheck=bool(_settings(head).recheck) and not _settings(head).other_checks,
             prefers_warm=may_be_warm and is_much_cheaper(memory.warm, memory.latest),
+            may_land_warm=may_land_warm(replace(stack, head=newest), await self._job(first.entry.job_id)),
+            is_head_warm=is_head_warm(head),
             needs_check=first.proposed.needs_check,
             added={
                 prefix: [path for path, before, _ in item.changed if before is None]
@@ -583,12 +590,10 @@ class Gate:
         gate = head.gate
         if gate.green is None:
             return head.base.has_passed
-        if gate.green == head.changes or self._jobs is None or not job_id:
+        if gate.green == head.changes:
             return False
-        with suppress(TornState):  # the job is busy, and the next move reads it again
-            job = await self._jobs.job(job_id)
-            return job is not None and job.purpose.is_update
-        return False
+        job = await self._job(job_id)  # if it is busy, the next move reads it again
+        return job is not None and job.purpose.is_update
 
     async def _run_while_current(self, stack: Stack, memory: CheckMemory, move: RunChecks) -> bool:
         """Run checks side by side. Stop them and return False if their proposals can't land, or must wait."""
@@ -633,10 +638,10 @@ class Gate:
             return ended
 
         async def run_and_inspect(prefix: int) -> None:
-            is_verdict = not (move.tests or move.is_warm)
+            is_guide = bool(move.tests) or (move.is_warm and prefix < len(stack.items))
             is_first_try = prefix == max(move.prefixes) and not memory.runs_on(prefix)
             is_head_sound = stack.head.gate.red is None and 0 not in move.prefixes
-            is_likely_to_land = is_verdict and is_first_try and is_head_sound
+            is_likely_to_land = is_first_try and is_head_sound and not is_guide
             if self._snapshots is not None and is_likely_to_land:
                 inspection = Inspection(self._snapshots, self._checks, stack, memory, step)
                 await inspection.run_old_tests_beside(run(prefix), prefix)

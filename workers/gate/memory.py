@@ -8,7 +8,7 @@ rejection.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import msgspec
 
@@ -96,7 +96,8 @@ class CheckMemory:
         whole = [run for run in self.runs[tree] if run.is_verdict]
         has_passed = bool(whole) and whole[-1].has_passed
         if gate.is_green_at(self.head) and not has_passed:
-            self.runs[tree] = [CheckRun(CheckOutcome.PASSED)]
+            warm = (run for run in self.runs[tree] if run.is_warm and run.has_passed)  # it has a report
+            self.runs[tree] = [replace(next(warm, CheckRun(CheckOutcome.PASSED)), is_warm=False, order=0)]
         elif gate.red == self.head and has_passed:
             self.runs[tree] = []
 

@@ -8,6 +8,9 @@
 5. On a red head, a change that breaks no further test of the report lands. Without a report, nothing else
    lands if the workspace has ever passed. If it has not, changes land one at a time. Goals that were carried
    or updated keep their pass, but on a red branch of the user, the named commands that pass can judge them.
+6. If the stack may land warm, runs with caches come first, and a prefix that passes one lands. A failure that
+   its agent can't get for free is judged from scratch. So is a head that has landed warm, before any blame.
+7. If such a head fails, the queue goes on to land warm. Its job's last check then has all goals carried.
 """
 
 from dataclasses import dataclass, field, replace
@@ -81,14 +84,15 @@ _RUN_ALONE = RunChecks((1,))
 
 
 def next_move(evidence: Evidence) -> Move:
-    size = evidence.prefixes[-1]
     judged = [prefix for prefix in evidence.prefixes if evidence.verdicts(prefix)]
     if passed := [prefix for prefix in judged if evidence.verdicts(prefix)[-1].has_passed]:
         return LandBatch(passed[-1])
-    if not judged and evidence.first.may_collide:
-        return _RUN_ALONE
+    if move := _search_warm(evidence):
+        return move
     if not judged:
-        return RunChecks((*_spread(0, size, evidence.width - 1), size))
+        return _first_runs(evidence)
+    if evidence.is_head_warm and evidence.is_green and not evidence.head.order:  # it has only the log's pass
+        return _RUN_HEAD
     if evidence.is_green:
         return _find_culprit(evidence, judged[0])
     if judged[0] > 1 and _is_red_without_report(evidence):
@@ -98,6 +102,51 @@ def next_move(evidence: Evidence) -> Move:
     if evidence.has_red_report:
         return _land_no_worse(evidence, judged) or _find_culprit(evidence, judged[0])
     return _go_one_at_a_time(evidence)
+
+
+def _first_runs(evidence: Evidence) -> RunChecks:
+    size = evidence.prefixes[-1]
+    if evidence.first.may_collide:
+        return _RUN_ALONE
+    return RunChecks((*_spread(0, size, evidence.width - 1), size))
+
+
+# Landing warm -------------------------------------------------------------------------------------
+
+
+def _search_warm(evidence: Evidence) -> Move | None:
+    """Return the next move of a search with caches; None if runs from scratch have to decide."""
+    if not _is_warm_search_open(evidence):
+        return None
+    latest = {
+        prefix: run
+        for prefix in evidence.prefixes
+        for run in evidence.runs_on(prefix)
+        if run.is_warm and (run.has_passed or run.order >= evidence.first.since)
+    }
+    if not latest:
+        return replace(_first_runs(evidence), is_warm=True)
+    if passed := [prefix for prefix, run in latest.items() if run.has_passed]:
+        return LandBatch(max(passed))
+    failing = min(latest)
+    run = latest[failing]
+    if run.status is not CheckOutcome.FAILED or run.may_lack_tool:
+        return None
+    if failing > 1:
+        return RunChecks(_spread(0, failing, evidence.width), is_warm=True)
+    if _may_show_early(evidence):
+        return SendBack(run, Doubt.EARLY, Regressions(failed=run.failed_tests))
+    return None
+
+
+def _is_warm_search_open(evidence: Evidence) -> bool:
+    """Return whether warm runs may land. A failed verdict ends that, unless a warm head then fails too."""
+    failures = [run for prefix in evidence.prefixes for run in evidence.verdicts(prefix)]
+    if evidence.first.is_slow:
+        return False
+    if not evidence.verdicts(0) or evidence.head.has_passed:
+        return evidence.may_land_warm and not failures
+    return evidence.is_head_warm and all(run.order < evidence.head.order for run in failures)
 
 
 # A red head ---------------------------------------------------------------------------------------
@@ -272,7 +321,8 @@ def _prove_blame(evidence: Evidence) -> Move:
 def _may_show_early(evidence: Evidence) -> bool:
     if evidence.first.has_unread_message:  # its agent gets another turn in any case
         return True
-    return bool(evidence.is_green) and Doubt.EARLY in evidence.first.free and not evidence.is_flaky
+    has_passed = evidence.is_green or evidence.is_head_warm
+    return has_passed and Doubt.EARLY in evidence.first.free and not evidence.is_flaky
 
 
 def _show_early(evidence: Evidence) -> Move | None:

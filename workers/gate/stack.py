@@ -64,6 +64,8 @@ class Stack(Workspaces):
     """The contents that the stacked proposals bring, by blob id."""
     is_fresh: bool = False
     """The prefix that is about to land has passed a run without caches."""
+    is_warm: bool = False
+    """See `Stamp.is_warm`."""
 
     @classmethod
     def on(cls, below: Workspaces, head: WorkspaceView) -> "Stack":
@@ -119,6 +121,7 @@ class Stack(Workspaces):
                     basis=basis,
                     merged=item.merged,
                     is_fresh=self.is_fresh,
+                    is_warm=self.is_warm,
                 )
             )
             for n, item in enumerate(items, 1)

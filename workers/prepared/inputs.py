@@ -14,11 +14,16 @@ from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 _PATHS_SHOWN = 3
 
 
+def input_globs(command: str, declared: Sequence[str], directory: str) -> tuple[str, ...]:
+    """Return the globs of the files that a command depends on; none: it may depend on every file."""
+    return tuple(from_directory(glob, directory) for glob in declared) or default_inputs(command)
+
+
 def select_inputs(
     command: str, declared: Sequence[str], directory: str, tree: SnapshotTree
 ) -> dict[str, str]:
     """Return the `versions` of the files that a command depends on. `declared` counts from `directory`."""
-    globs = tuple(from_directory(glob, directory) for glob in declared) or default_inputs(command)
+    globs = input_globs(command, declared, directory)
     selected = tree.files.select(_matcher(globs)) if globs else tree.files
     return versions(tree, selected) | dict.fromkeys(tree.missing, "missing")
 

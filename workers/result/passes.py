@@ -31,10 +31,13 @@ def awaits_verdict(
     """Return whether a job has to check the kept work with the ref.
 
     An update always does. Other jobs do if the work has passed, and only commits of the ref have come since.
+    After its own work, each job also checks what has landed warm.
     """
     if all(change.commit for change in changes):
         return False
     if work.is_update and has_check and not work.is_again:
+        return True
+    if work.is_again and view.gate.is_warm_at(view.changes):
         return True
     if view.gate.green is None:
         later = changes[-1:] if view.base.has_passed else ()

@@ -94,7 +94,7 @@ async def publish(
     work = PublishWork(pull_request=pull_request, skips_ref=skips_ref)
     seconds = TASK_SECONDS if pull_request else 0  # a push and a rate limit take their time
     _, published = await run_task(fleet, workspace, work, change, seconds, group=group)
-    if published.kind is AnswerKind.LANDED and await _check_head(fleet, workspace):
+    if published.kind is AnswerKind.LANDED and await _check_head(fleet, workspace, pull_request):
         _, published = await run_task(fleet, workspace, work, change, seconds, group=group)
     if published.kind is not AnswerKind.LANDED:
         whole = published.refusal  # the answer's own reason may be cut
@@ -115,10 +115,12 @@ async def publish(
     return PublishOutcome()
 
 
-async def _check_head(fleet: Fleet, workspace: str) -> bool:
+async def _check_head(fleet: Fleet, workspace: str, pull_request: PullRequestSpec | None) -> bool:
     """Run the check if the gate keeps the head from the branch. Return whether that was needed."""
     view = await fleet.workspaces().view(workspace)
-    if view is None or view.base.gate is None or view.gate.publishable in (None, view.changes):
+    if view is None or view.base.gate is None:
+        return False
+    if (view.gate.pushable if pull_request else view.publishable) in (None, view.changes):
         return False
     work = CheckWork(
         command=view.base.check, prepare=view.base.gate.prepare, is_fresh=view.base.gate.fresh_check

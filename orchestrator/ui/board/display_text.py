@@ -34,7 +34,8 @@ def redacted_lines(text: str, redact: Redact) -> list[str]:
 
 def spoken(state: str) -> str:
     """Return the word for a state on a page. To a user, "landed" would sound like "on my branch"."""
-    words = {"landed": "ready", "landing": "being checked", "green": "check passes", **DROP_LABELS}
+    checks = {"landing": "being checked", "green": "check passes", "warm": "check passes with caches"}
+    words = {"landed": "ready", **checks, **DROP_LABELS}
     return words.get(state, state).replace("_", " ")
 
 

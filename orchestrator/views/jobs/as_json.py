@@ -220,6 +220,7 @@ def gate_json(gate: GateState | None) -> dict[str, Any] | None:
         "runs": gate.runs,
         "flaky": gate.flaky,
         "flaky_tests": gate.flaky_tests,
+        "is_warm": gate.is_warm_at(gate.green or 0),
     }
 
 

@@ -49,6 +49,7 @@ class CheckVerdict(Enum):
     FAILED = "failed", "check fails", "Has not passed the check"
     UNKNOWN = "waiting", "check not run yet", "Not checked in this form yet"
     NO_CHECK = "waiting", "no check", "No check has tested this result"
+    WARM = "waiting", "check passes with caches", "Not checked from scratch yet"
     PASSED = "passed", "check passes", "Passes the check"
 
     def __init__(self, style: str, phrase: str, headline: str) -> None:
@@ -299,7 +300,7 @@ def _judge_check(view: JobView, views: Sequence[JobView]) -> CheckVerdict | None
     if (checked := last_check(view.job)) and checked.snapshot == published.change:
         return CheckVerdict.PASSED if checked.passed else CheckVerdict.FAILED
     if gate is not None and gate.is_green_at(published.change):
-        return CheckVerdict.PASSED
+        return CheckVerdict.WARM if gate.is_warm_at(published.change) else CheckVerdict.PASSED
     if any(other.job.has_gate or (other.job.spec and other.job.spec.check) for other in views):
         return CheckVerdict.UNKNOWN
     return CheckVerdict.NO_CHECK

@@ -39,22 +39,28 @@ def start_wave(step: Step) -> None:
     """Dispatch the next changes. The later changes of a goal that could not be carried are left out."""
     following = step.job.following
     pending = [change for change in following.pending if _is_left(step, change)]
-    wave = list(_first_wave(pending))
+    wave = list(_first_wave(step, pending))
     task_ids = tuple(_start(step, change) for change in wave) or following.wave
     step.change(following=following.updated(pending=tuple(pending[len(wave) :]), wave=task_ids))
 
 
-def _first_wave(pending: Sequence[CarriedChange]) -> Iterator[CarriedChange]:
+def _first_wave(step: Step, pending: Sequence[CarriedChange]) -> Iterator[CarriedChange]:
     paths: set[str] = set()
     goals: set[str] = set()
     for change in pending[:MAX_WAVE]:
         if change.goal_key in goals or not paths.isdisjoint(change.paths):
             return
-        if change.is_first != pending[0].is_first:
+        if change.is_first != pending[0].is_first or not goals.isdisjoint(_needs_of(step, change)):
             return
         paths.update(change.paths)
         goals.add(change.goal_key)
         yield change
+
+
+def _needs_of(step: Step, change: CarriedChange) -> tuple[str, ...]:
+    """Return the goals that must be carried first. After warm landings, one of them may need a repair."""
+    goal = step.tasks.get(change.goal_key)
+    return goal.needs if goal is not None and step.job.gate.has_landed_warm else ()
 
 
 def stack_next(step: Step, task_id: str) -> None:
@@ -88,9 +94,9 @@ def _can_stack(step: Step, change: CarriedChange) -> bool:
     wave = [step.tasks[task_id].task.carried for task_id in step.job.following.wave]
     if not change.may_stack or len(wave) >= MAX_WAVE or _interrupted(step, change.goal_key):
         return False
+    apart = (change.goal_key, *_needs_of(step, change))
     return _is_left(step, change) and all(
-        other.goal_key != change.goal_key and other.is_first == change.is_first
-        for other in filter(None, wave)
+        other.goal_key not in apart and other.is_first == change.is_first for other in filter(None, wave)
     )
 
 

@@ -34,7 +34,8 @@ def start_check(step: Step) -> bool:
         has_command = has_check or (spec.prepare and job.switches.has_fresh_check and not spec.plan_only)
         # A person's commit, which accepts or fixes the last problems, may be all that a retry has to publish.
         may_publish = has_changes or (job.switches.guides_campaign and spec.purpose.is_retry)
-        is_due = job.ends_as is None and not checks and bool(has_command or (job.has_gate and may_publish))
+        owes_check = job.ends_as is None or (job.gate.has_landed_warm and not job.is_cancel_requested)
+        is_due = owes_check and not checks and bool(has_command or (job.has_gate and may_publish))
     if is_due:
         work = CheckWork(
             command=spec.check,

@@ -202,6 +202,8 @@ def on_imported(step: Step, state: TaskState, result: Imported) -> None:
     if isinstance(state.task.work, ImportWork) and state.task.work.is_again:
         if result.choice is not None or result.has_open_reset or not state.task.work.only_if_merged:
             _on_imported_again(step, result)
+        elif result.needs_check and not result.commit:
+            step.change(following=step.job.following.updated(needs_check=True))  # only for warm work
         return
     step.change(since=step.job.since or state.change)
     _enter_chosen(step, result)

@@ -6,7 +6,8 @@
        │                carry the changes  │
        └───────────────────────────────────┘
 
-The git worker decides in each import whether the work moves to another workspace.
+The git worker decides in each import whether the work moves to another workspace. Work that has landed warm
+takes the same way as new commits, unless the last batch has passed from scratch.
 
 While agents work, their workers report each new commit. It lands like another agent's change if it merges
 and passes the check. Otherwise it waits for the import after the work.
@@ -104,13 +105,15 @@ def _may_have_moved(step: Step) -> bool:
 
     A campaign never does, because its counts belong to its workspace. A job with a pull request must not get
     the user's unpushed commits, so it only asks whether that was merged, or was pushed to during an update.
+    The answer also shows whether work that has landed warm still needs its check.
     """
     following = step.job.following
     spec = step.spec
     has_worked = step.tally.changes > following.seen_changes
     imported = step.job.imported
     may_move = spec.pull_request is None or (imported is not None and imported.has_pull_request)
-    return has_worked and following.imports < MAX_IMPORTS and not spec.until and may_move
+    has_question = may_move or step.job.gate.has_landed_warm
+    return has_worked and following.imports < MAX_IMPORTS and not spec.until and has_question
 
 
 def _start_check(step: Step) -> None:

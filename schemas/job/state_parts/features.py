@@ -130,6 +130,8 @@ class GateUse(Part, frozen=True, kw_only=True):
     """The id of the latest task that publishes while the job runs."""
     is_publish_due: bool = False
     """A change has landed through the gate since that task was dispatched."""
+    has_landed_warm: bool = False
+    """A change of the job has landed after a run with caches."""
 
 
 class Following(Part, frozen=True, kw_only=True):

@@ -25,7 +25,7 @@ class LoggedCacheTrust(CacheTrust):
             view = await self.writer.workspaces.view(self.task.workspace)
         except Unavailable:
             return True
-        return view is None or self.task.job_id not in view.gate.misled_jobs
+        return view is None or view.gate.trusts_caches(self.task.job_id)
 
     @override
     async def distrust(self) -> None:

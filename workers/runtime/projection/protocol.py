@@ -123,6 +123,11 @@ class WorkspaceView:
         """Whether all work in it gets pushed, since it has a pull request or is to get one."""
         return self.base.is_for_forge or self.has_pull_request
 
+    @property
+    def publishable(self) -> int | None:
+        """The last change that its branch may get; None: any. A pull request's never holds a warm tip."""
+        return self.gate.pushable if self.is_for_forge else self.gate.publishable
+
 
 class Workspaces(Protocol):
     """Reads workspaces. Every call may raise Unavailable."""

@@ -279,6 +279,8 @@ async def _continue(
     view, tip = await read_branch(access, name, source)
     ledger = await record_ledger(access, view, source, tip)
     if work.check_failure and name == task.workspace:
+        if view.gate.green == view.changes and view.gate.is_warm_at(view.changes):
+            return f"{view.base.branch} passes the check with caches, but not from scratch"
         return f"{view.base.branch} fails the check with the new commits of {asked.ref}"
     task = _moved(task, name)
     if work.branch and tip is not None and not contains(source.repo, source.commit, tip):

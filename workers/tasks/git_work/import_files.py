@@ -100,7 +100,9 @@ async def import_files(
         Unavailable: the repository can't be read, or the workspace does not open in time.
     """
     if work.only_if_merged and not await has_changed_meanwhile(access, task, work, environment or {}):
-        return Proposed(snapshot=0, result=Imported(commit="", files=()), role=GIT_ROLE)
+        own = await access.view(task.workspace)
+        unread = Imported(commit="", files=(), needs_check=own.gate.is_warm_at(own.changes))
+        return Proposed(snapshot=0, result=unread, role=GIT_ROLE)
     continued = task.workspace if work.is_again or _is_for_plan(task) else work.earlier_workspace
     included = ""
     earlier = await access.follow(continued) if continued else None

@@ -43,7 +43,7 @@ def last_publishable(view: WorkspaceView, lineage: Lineage, number: int, pushed:
 
     `number` is the last change on the branch. `pushed` is its tip, if a person has put it there.
     """
-    last = view.gate.publishable
+    last = view.publishable
     if last is None or last == view.changes:
         return view.changes
     passed = [change for change in lineage.after(number) if change.number <= last]
@@ -278,6 +278,7 @@ async def _publish(
         is_unchecked=view.base.gate is not None
         and (gate.green is None or gate.green < gate.excused == number),
         pull_request=pull_request,
+        is_warm=gate.is_warm_at(number),
     )
 
 

@@ -190,6 +190,9 @@ class _Update:
                     raise _missed_merge(pull)
                 self.link = replace(self.link, note="it was merged, and no work is left to propose")
                 return
+        if self._published.is_warm and tip != await remote.pushed(self._view):
+            reason = f"{self._published.branch} has not passed the check from scratch"
+            raise BadInput("branch", reason, "To check and repair it, run `convoy update`")
         pushed, printed = await remote.push(self._view, tip)
         settings = replace(
             self.link.settings, remote=remote.wanted.remote, fork=remote.wanted.fork, base=remote.target.base

@@ -101,6 +101,7 @@ async def show(visit: Visit) -> PageView:
         # Changes that are too close to be distinguished share a dot.
         "dots": {round(2 * axis.x(at)): (number, at) for number, at in landed_at.items()}.values(),
         "green": green,
+        "green_state": "warm" if gate is not None and gate.is_warm_at(green) else "green",
         "green_at": max((at for number, at in landed_at.items() if number <= green), default=None),
         "shared": _shared_files(view, changes),
         "max_shared": MAX_SHARED_FILES,

@@ -33,6 +33,8 @@ def gate_lines(job: JobState, gate: GateState | None, now: int) -> Iterator[str]
     if gate is None:
         return
     verdict = "check not passed yet" if gate.green is None else f"check passes at change {gate.green}"
+    if gate.green is not None and gate.is_warm_at(gate.green):
+        verdict += ", with caches"
     yield f"{len(gate.queue)} queued, {verdict}"
     for run in distinct_runs(gate):
         commands = f": {plain(', '.join(run.commands))}" if run.commands else ""

@@ -66,7 +66,9 @@ def headline(view: JobView, goals: Sequence[GoalView], now: int, width: int) -> 
     if gate is not None and gate.red is not None:
         parts.append(Text("check fails", "red"))
     elif gate is not None and gate.green is not None and is_going_well:
-        parts.append(Text("local check passes" if asks_for_ci(job) else "check passes", "green"))
+        passes = "local check passes" if asks_for_ci(job) else "check passes"
+        is_warm = gate.is_warm_at(gate.green)
+        parts.append(Text(f"{passes} with caches", "yellow") if is_warm else Text(passes, "green"))
     parts += (Text(part) for part in (spending(view), clock(view.elapsed_seconds(now))) if part)
     rest = Text(" · ").join(parts)
     branch = one_line(view.branch)

@@ -10,6 +10,7 @@ import msgspec
 
 from codeconvoy.schemas.carried import NO_CHANGE, CarriedChange
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.gate_records import CacheMisled
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import TaskSpec
@@ -52,6 +53,10 @@ from codeconvoy.workers.tasks.proposal_writer import wait_for
 MAX_PLAN_BYTES = 500_000
 """The room for the list in a record of the job's log."""
 _PROJECTION_SECONDS = 10.0
+_FAILS_FROM_SCRATCH = (
+    "Make your change install and pass the check in a fresh clone. The merged work has passed only with an "
+    "earlier install and its caches, which your copy may have too."
+)
 _LINE_NUMBER = re.compile(r'\.\w+(?::\[?|\(|", line )\d')
 
 
@@ -108,6 +113,7 @@ async def add_carry_plan(
     if not (view.base.carried_by or is_mended or may_lack_own):
         return msgspec.structs.replace(result, needs_check=needs_check)
     await _wait_for_opener(access, task, view)
+    await _inherit_distrust(access, task, view)
     jobs = await read_jobs(access, task, view.name)
     kept = await read_kept_changes(access, view, source, jobs, is_continued=True)
     left = without(kept.lacking, files_in_flight(jobs, view.name))
@@ -137,6 +143,14 @@ async def add_carry_plan(
         left_out=(*result.left_out, *map(_describe_waiting, waiting.values())),
         has_waiting_goals=bool(waiting),
     )
+
+
+async def _inherit_distrust(access: WorkspaceAccess, task: Task, view: WorkspaceView) -> None:
+    """Keep a result from landing warm in its new workspace, if caches have misled it in the last one."""
+    former = await access.workspaces.view(view.base.follows) if view.base.carried_by else None
+    if former is not None and former.gate.distrusts_caches and not view.gate.distrusts_caches:
+        misled = CacheMisled(job_id=task.job_id, is_for_result=True)
+        await access.record(access.writer.ownerless(view.name, "", misled))
 
 
 def _find_waiting(
@@ -222,9 +236,11 @@ class _Planner:
         commits = name_new_commits(
             self.source.repo, self.source.commit, [kept.ledger.view.base.commit, *known], kept.paths
         )
+        has_moved = self.source.commit not in (kept.ledger.view.base.commit, *known)
         if choice:
-            has_moved = self.source.commit not in (kept.ledger.view.base.commit, *known)
             cause = f"{choice}\n\n{cause}" if has_moved else choice
+        elif kept.ledger.view.gate.distrusts_caches and not has_moved:
+            cause = _FAILS_FROM_SCRATCH
         if resolution := resolution_of(kept, self.lacking):
             cause += "\n\nYour change includes a person's resolution of an earlier conflict. Keep it."
         goal = change.message or change.summary

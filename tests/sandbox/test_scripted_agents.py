@@ -493,3 +493,14 @@ def test_a_job_without_a_check_runs_that_of_a_shared_branch_with_its_settings(pl
     second = run("if [ -e ~/tried ]; then echo sound; else touch ~/tried; echo broken; fi > docs/usage.md")
     assert second["status"] == "succeeded", second["reason"]
     assert place.files("shared")["docs/usage.md"] == b"sound\n"
+
+
+def test_dependent_steps_install_from_scratch_once(place: Place) -> None:
+    steps = [
+        {**sed(f"echo {name} > {name}.txt"), "id": name, "needs": list(needs)}
+        for name, needs in (("a", ""), ("b", "a"), ("c", "b"))
+    ]
+    install = {"prepare": "cp calc.py ~/installed", "prepare_inputs": ["calc.py"]}
+    job = place.fleet.run_job(place.job(*steps, check="test -e ~/installed", **install))
+    assert job["status"] == "succeeded", job["reason"]
+    assert ["from scratch" in run["reason"] for run in job["prepare_runs"]] == [False, True]

@@ -73,6 +73,7 @@ def server(jobs, tmp_path, monkeypatch):
     with github_stub(tmp_path) as forge:
         for name, value in {**forge.environment, "no_proxy": "127.0.0.1"}.items():
             monkeypatch.setenv(name, value)
+        forge.log_git_in(monkeypatch, tmp_path)
         bare = forge.root / "acme" / "shop.git"
         git(tmp_path, "clone", "--bare", str(jobs.repo), str(bare))
         git(jobs.repo, "remote", "add", "origin", f"{forge.url}/acme/shop.git")
@@ -167,12 +168,20 @@ def test_a_pull_request_gets_only_the_repaired_goal(jobs, server):
     assert gate_of(jobs, jobs.finish(more)).first_warm is None
 
 
-def test_a_repository_at_a_url_gets_no_warm_tip(jobs, installs):
-    bare = jobs.repo.with_suffix(".git")
-    git(jobs.repo, "clone", "--bare", ".", str(bare))
-    job = jobs.finish(replace(steps(jobs, "lib", "b"), repository=f"file://{bare}"))
+@pytest.mark.node
+def test_an_open_pull_request_is_repaired_on_its_own_branch(jobs, server):
+    first = jobs.finish(steps(jobs, "a", pull_request=PullRequestSpec()))
+    job = jobs.finish(steps(jobs, "lib", "b", pull_request=PullRequestSpec(), workspace=first.spec.workspace))
     assert job.status is JobStatus.SUCCEEDED, job.reason
-    assert pushed_libs(bare) == {"good\n", "mended\n"}
+    assert texts_of(server, first.published.branch).items() >= {"a": "new\n", "lib": "mended\n"}.items()
+
+
+@pytest.mark.node
+def test_a_repository_at_a_url_gets_no_warm_tip(jobs, server):
+    url = git(jobs.repo, "remote", "get-url", "origin").strip()
+    job = jobs.finish(replace(steps(jobs, "lib", "b"), repository=url))
+    assert job.status is JobStatus.SUCCEEDED, job.reason
+    assert pushed_libs(server) == {"good\n", "mended\n"}
 
 
 def test_a_job_without_money_still_has_its_run_from_scratch(jobs, installs):

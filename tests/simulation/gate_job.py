@@ -13,9 +13,10 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.branch_identity import BranchIdentity
 from codeconvoy.schemas.gate_records import CheckFailed, GateConfigured, GateSettings
 from codeconvoy.schemas.job.state import RUNNER_ROLE, TaskStatus
-from codeconvoy.schemas.job.state_parts.features import Following
+from codeconvoy.schemas.job.state_parts.features import Following, Switches
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import Edit, FilesClaimed, FilesReleased, Proposed, Terms
@@ -95,6 +96,12 @@ class GateJob(GateWorld):
         self.log.add(self.record(GateConfigured(settings=settings), ""))
         self._fold = self.log.add
         self.log.add = self._observe
+
+    def on_local_branch(self) -> "GateJob":
+        """Let batches land warm, which those of a repository at a URL never do."""
+        base = replace(self.log.workspace.base, identity=BranchIdentity(main_worktree="/sim"))
+        self.log.workspace = replace(self.log.workspace, base=base)
+        return self
 
     def play(self) -> "GateJob":
         self.loop.run_until_complete(self._play())
@@ -193,8 +200,14 @@ class GateJob(GateWorld):
         preflight = SimpleNamespace(status=TaskStatus.DONE, result=self._preflight)
         tasks[ids.task_id(job_id, "preflight", RUNNER_ROLE, "")] = preflight
         spec = JobSpec(repository="")
+        switches = Switches(follows_ref=True, has_fresh_check=True)
         return SimpleNamespace(
-            job_id=job_id, spec=spec, purpose=spec.purpose, tasks=tasks, following=Following()
+            job_id=job_id,
+            spec=spec,
+            purpose=spec.purpose,
+            tasks=tasks,
+            following=Following(),
+            switches=switches,
         )
 
     async def run(self, request: CheckRequest) -> CheckRun:
@@ -241,6 +254,8 @@ class GateJob(GateWorld):
     def _judge_batch(self, before: Tree, was_green: bool) -> None:
         project = self.project
         faults = faults_of(self._tree)
+        if self.state.is_warm_at(self.snapshot):  # the job's last run finds these
+            faults = frozenset(path for path in faults if self._tree[path] is not Trait.STALE_PASS)
         new = faults - faults_of(before)
         if faults and self.state.green == self.snapshot:
             self.problems.append(f"{sorted(faults)} are published")
@@ -251,7 +266,7 @@ class GateJob(GateWorld):
         if project.outage or project.flakiness:  # these can make a red base look worse than it is
             return
         red_commands = set(map(project.command_of, failing_tests(before)))
-        broken = failing_tests(self._tree) - failing_tests(before)
+        broken = (failing_tests(self._tree) - failing_tests(before)) & (faults | {"base"})
         if any(project.has_report or project.command_of(test) not in red_commands for test in broken):
             self.problems.append(f"{sorted(new)} have broken what passed on a red base")
 

@@ -2,6 +2,7 @@
 
 The check may be flaky, and an outage may fail all of its runs for a while. Each line of a file is a test.
 `broken N` fails, and so do `left N` and `right N` if a tree has both, and `migration N` if it is there twice.
+`stale N` fails only from scratch.
 """
 
 import asyncio
@@ -21,6 +22,7 @@ from codeconvoy.schemas.proposals import Edit, ProposalRecord, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.roles import CODING_AGENT
 from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.checks.runs.outcome import Provenance
 from codeconvoy.workers.gate.checker import CheckRequest
 from codeconvoy.workers.gate.evidence import CheckRun
 from codeconvoy.workers.gate.gate import Gate
@@ -39,6 +41,7 @@ from tests.simulation.world import CODEC, Engines
 from tests.support.worlds.gate_world import report_of, runner_with
 
 OUTAGE = "outage"
+STALE = "stale"
 
 
 def gated_plan_of(seed: int, *, stormy: bool = False) -> Plan:
@@ -69,7 +72,7 @@ def failing_tests(contents: Iterable[bytes]) -> frozenset[str]:
     lines = Counter(line for content in contents for line in content.decode().splitlines())
     clashing = {line for line in lines if line.startswith("left") and line.replace("left", "right") in lines}
     clashing |= {line for line, count in lines.items() if line.startswith("migration") and count > 1}
-    return frozenset(clashing | {line for line in lines if line.startswith("broken")})
+    return frozenset(clashing | {line for line in lines if line.startswith(("broken", STALE))})
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +94,8 @@ class SimulatedGatedFleet(SimulatedFleet):
 
     check_seconds = 0.0
     """The time that each run of the check takes at least."""
+    reads_jobs = False
+    """Only a gate that knows its jobs waits for further changes, or lands warm."""
 
     def __init__(self, plan: Plan, loop: SimulationLoop, engines: Engines) -> None:
         super().__init__(plan, loop, engines)
@@ -137,7 +142,8 @@ class SimulatedGatedFleet(SimulatedFleet):
         if process.kind != "runner":
             return executor
         checks = RecordedChecks(StubChecker(self, handlers.workspaces), handlers.writer)
-        gate = Gate(handlers.files, handlers.records, checks, self.random.choice((1, 1, 3)))
+        jobs = handlers._fleet.jobs() if self.reads_jobs else None
+        gate = Gate(handlers.files, handlers.records, checks, self.random.choice((1, 1, 3)), jobs=jobs)
         return runner_with(gate, handlers.workspaces, executor)
 
 
@@ -203,6 +209,7 @@ class StubChecker:
         begun = clock()
         await asyncio.sleep(fleet.check_seconds + random.random() * 3)
         failed = failing_tests(blobs[entry.blob] for entry in tree.values())
+        failed = frozenset(test for test in failed if request.is_fresh or not test.startswith(STALE))
         failed |= {OUTAGE} if fleet.outage[0] <= clock() < fleet.outage[1] else set()
         failed |= {"flaky"} if random.random() < fleet.flakiness else set()
         failed &= frozenset(request.tests or failed)
@@ -225,4 +232,5 @@ class StubChecker:
             report,
             arguments={test: test for test in failed},
             seconds=fleet.check_seconds,
+            provenance=Provenance(is_fresh=request.is_fresh),
         )

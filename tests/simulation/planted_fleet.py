@@ -149,6 +149,11 @@ PLANTED_IN_FLEET: Mapping[str, FleetBug] = {
         ["_gate"],
         world="gate",
     ),
+    "a warm pass counts as one from scratch": FleetBug(
+        {"codeconvoy.schemas.workspace.state.GateState.is_warm_at": lambda gate, change: False},
+        ["_warm"],
+        world="warm",
+    ),
     "approval survives any merge": FleetBug(
         {f"{_RULES}.must_hold": lambda workspace, proposed: proposed.terms.hold and bool(proposed.edits)},
         ["_approved"],

@@ -18,6 +18,7 @@ from tests.simulation.gated_fleet import SimulatedGatedFleet, gated_plan_of
 from tests.simulation.loop import SimulationLoop, Stuck
 from tests.simulation.plans import plan_of, with_reviews
 from tests.simulation.process import Killed, SimProcess
+from tests.simulation.warm_fleet import WarmFleet, warm_plan_of, warm_problems
 from tests.simulation.world import Engines, SimulatedWorld
 
 MAX_STEPS = 300_000
@@ -140,6 +141,11 @@ def _crowd(goals: int, seed: int, loop: SimulationLoop, engines: Engines, stormy
     return fleet, partial(crowd_problems, fleet)
 
 
+def _warm(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
+    fleet = WarmFleet(warm_plan_of(seed, stormy=stormy), loop, engines)
+    return fleet, partial(warm_problems, fleet)
+
+
 def _engines(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
     world = SimulatedEngines(engine_plan_of(seed, stormy=stormy), loop, engines)
     return world, partial(engine_problems, world)
@@ -158,6 +164,7 @@ def _at_point(
 WORLDS: Mapping[str, Callable[[int, SimulationLoop, Engines, bool], Checked]] = {
     "fleet": _fleet,
     "gate": _gate,
+    "warm": _warm,
     "reviews": _reviews,
     "crowd": partial(_crowd, 0),
     "hundred": partial(_crowd, 100),

@@ -12,6 +12,7 @@ from itertools import pairwise
 from random import Random
 
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.branch_identity import BranchIdentity
 from codeconvoy.schemas.errors import AgentError, GitUnavailable, Unavailable
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.job.reviews.test_paths import test_path_for
@@ -147,6 +148,8 @@ class StubGit:
     access: WorkspaceAccess
     repository: Repository
     branch: Branch
+    identity: BranchIdentity | None = None
+    """None: the repository is at a URL."""
 
     async def close(self) -> None:
         """See `Executor`."""
@@ -205,6 +208,7 @@ class StubGit:
                 part=part,
                 parts=len(files),
                 gate=work.gate,
+                identity=self.identity,
             )
             await self.access.writer.append(self.access.writer.ownerless(name, f"open {part}", opened))
 

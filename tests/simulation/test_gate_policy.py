@@ -18,8 +18,12 @@ SEEDS_OF_A_TEST = 20
 
 @pytest.mark.seeded
 @pytest.mark.parametrize("first", rotated(seeds(SEEDS)[::SEEDS_OF_A_TEST], 1))
-def test_nothing_red_lands_and_nobody_innocent_is_blamed(first: int) -> None:
-    problems = {seed: troubled_job(seed).play().problems for seed in range(first, first + SEEDS_OF_A_TEST)}
+@pytest.mark.parametrize("lands_warm", [False, True])
+def test_nothing_red_lands_and_nobody_innocent_is_blamed(first: int, lands_warm: bool) -> None:
+    jobs = {seed: troubled_job(seed) for seed in range(first, first + SEEDS_OF_A_TEST)}
+    problems = {
+        seed: (job.on_local_branch() if lands_warm else job).play().problems for seed, job in jobs.items()
+    }
     assert {seed: found for seed, found in problems.items() if found} == {}
 
 

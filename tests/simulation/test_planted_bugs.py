@@ -41,6 +41,7 @@ FOUND_AT: Mapping[str, int] = {
     "batch lands out of order": 0,
     "green inside a batch": 0,
     "blame without checking the head": 2,
+    "a warm pass counts as one from scratch": 1,
     "approval survives any merge": 2,
     "quorum of one": 2,
     "outputs lost": 0,

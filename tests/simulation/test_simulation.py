@@ -22,6 +22,7 @@ from pathlib import Path
 import pytest
 
 from codeconvoy.orchestrator.job_file.loading import check
+from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.roles import Role, RoleKind
 from tests.simulation.faults import STRIKES
 from tests.simulation.plans import EDITORS, plan_of
@@ -32,6 +33,7 @@ from tests.support.seeds import seeds
 ENGINE_SEEDS = 1_000
 FLEET_SEEDS = 150
 GATE_SEEDS = 60
+WARM_SEEDS = 60
 REVIEW_SEEDS = 50
 CROWD_SEEDS = 40
 ROOT = Path(__file__).parents[2]
@@ -56,6 +58,20 @@ def test_fleet(seed: int) -> None:
 def test_gate(seed: int) -> None:
     verdict = simulate("gate", seed)
     assert not verdict.problems, verdict.report()
+
+
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", rotated(seeds(WARM_SEEDS), 1))
+def test_warm_landings(seed: int) -> None:
+    verdict = simulate("warm", seed)
+    assert not verdict.problems, verdict.report()
+
+
+@pytest.mark.extended
+def test_warm_landings_meet_each_end_of_a_job() -> None:
+    verdicts = [simulate("warm", seed) for seed in range(12)]
+    assert [verdict.report() for verdict in verdicts if verdict.problems] == []
+    assert {end for verdict in verdicts for end in verdict.ends} >= {str(s) for s in JobStatus if s.ended}
 
 
 @pytest.mark.seeded

@@ -1,4 +1,4 @@
-"""Warm runs find a culprit and show its failure early. Only a run from scratch lands, or costs a round."""
+"""Warm runs find a culprit, and land while more goals are to come. Only a run from scratch costs a round."""
 
 from random import Random
 

@@ -37,6 +37,8 @@ def test_a_queued_proposal_is_shown_while_it_is_checked_and_after_a_cancel():
         "checking 1 change (Add a cache), for 3 s",
         "the check has failed and then passed on the same files, 1 time: test_retry",
     ]
+    warm = GateState(green=2, first_warm=1)
+    assert list(gate_lines(world.state, warm, 0)) == ["0 queued, check passes at change 2, with caches"]
     assert [len(list(gate_changes(world.state, before, gate))) for before in (NEW_GATE, gate)] == [2, 0]
     assert queue_places(gate) == {task: "1 of 2 at the gate, being checked", "b": "2 of 2 at the gate"}
     world.cancel()

@@ -30,9 +30,15 @@ from codeconvoy.orchestrator.hosting.container.image import build_context, image
 from codeconvoy.orchestrator.hosting.container.installer import TOOLS, WantedTools
 from codeconvoy.orchestrator.hosting.container.plain_commands import reaches_container
 from codeconvoy.orchestrator.hosting.container.tools import find_project_packages, provide_tools
-from codeconvoy.orchestrator.hosting.container.user_files import UserFiles, find_user_files
+from codeconvoy.orchestrator.hosting.container.user_files import (
+    HOME,
+    UserFiles,
+    find_user_files,
+    store_instructions,
+)
 from codeconvoy.schemas.advice import PREFIX_VARIABLE
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.coding.programs.personal.copies import OF_HOST
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.git.command import read_config
 from codeconvoy.workers.git.identity import choose_identity
@@ -131,7 +137,9 @@ def run_in_container(arguments: Sequence[str], settings: Settings, note: Callabl
         top = find_outer_root(top)
     arguments = list(_with_real_paths(arguments, top))
     git = {entry.key: entry.value for entry in read_config(None, directory=top)}
-    plan = plan_container(top, git_directory, find_user_files(settings, os.environ, git), os.environ, git)
+    files = find_user_files(settings, os.environ, git)
+    files.sources[HOME / OF_HOST] = settings.cache.resolve() / f"{name_container(top)}-instructions"
+    plan = plan_container(top, git_directory, files, os.environ, git)
     engine = find_engine()
     if arguments == ["down"]:
         return _stop(engine, plan, note)
@@ -139,6 +147,7 @@ def run_in_container(arguments: Sequence[str], settings: Settings, note: Callabl
     if signs and not settings.git_signing_key and arguments[0] in _COMMITTING:
         note("Warning: commit.gpgSign is set, but commits from the container are not signed.")
     with _only_starter(settings.cache / f"{plan.name}.lock", note):
+        store_instructions(files.sources[HOME / OF_HOST], top, os.environ)
         _start(engine, plan, top, settings, note, needs_tools=arguments[0] in _NEEDING_TOOLS)
     if engine.memory_warning and arguments[0] in _STARTING_AGENTS:
         note(engine.memory_warning)

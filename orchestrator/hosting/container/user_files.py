@@ -12,8 +12,11 @@ from hashlib import sha256
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import msgspec
+
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.coding.programs.personal.copies import PersonalCopies
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.presets.presets import of_all_presets, presets
 from codeconvoy.workers.sandbox.toolchains.shared_files import split_entry
@@ -103,6 +106,22 @@ def find_user_files(settings: Settings, environment: Mapping[str, str], git: Map
     lists = {"CONVOY_SANDBOX_FILES": shared, "CONVOY_SANDBOX_PATHS": list(settings.sandbox_paths)}
     files.variables |= {name: ":".join(entries) for name, entries in lists.items() if entries}
     return files
+
+
+def store_instructions(folder: Path, clone: Path, environment: Mapping[str, str]) -> None:
+    """Copy the instructions that a local fleet would find. A mounted file misses an edit that replaces it."""
+    folder.mkdir(mode=0o700, exist_ok=True)
+    for preset in presets().values():
+        if preset.personal:
+            try:
+                copies = PersonalCopies(preset.personal, preset.login, environment, str(clone))
+                content = msgspec.json.encode(copies.instructions())
+            except BadInput as error:  # it must stop only this program's agents
+                content = msgspec.json.encode((error.field, error.reason, error.remedy))
+            file = folder / preset.personal.directory
+            file.parent.mkdir(parents=True, exist_ok=True)
+            (folder / "partial").write_bytes(content)
+            (folder / "partial").replace(file)  # a worker may be reading it
 
 
 def _real(path: str | Path) -> Path:

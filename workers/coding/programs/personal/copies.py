@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from typing import Any, NamedTuple
 
+import msgspec
 import tomli_w
 
 from codeconvoy.schemas.errors import BadInput
@@ -36,6 +37,8 @@ HOME = PurePosixPath("~")
 CHECKOUT = PurePosixPath("/checkout")
 _OUTSIDE = HOME / "imported"
 """The place of imported files that are neither in the user's home nor in their clone."""
+OF_HOST = ".convoy-instructions"
+"""The folder of a container's home with each program's `instructions` on the host, or the error there."""
 
 
 class Copy(NamedTuple):
@@ -70,6 +73,7 @@ class PersonalCopies:
         self._committed = CommittedFiles(self._clone, self._home)
         self._room = MAX_PERSONAL_BYTES
         self._importing = deque[tuple[Path, PurePosixPath]]()
+        self._followed = set[tuple[Path, PurePosixPath]]()
         self._copy_home()
         self.variables = self._chosen_variables(environment, *(one.get("env") for one in self.settings))
         if self._clone:
@@ -80,6 +84,17 @@ class PersonalCopies:
                 self._copy_memory(worktree)
             self.files |= {HOME / path: Copy(text.encode()) for path, text in personal.files.items()}
         self._follow_imports()
+        if (stored := self._home / OF_HOST / personal.directory).is_file():
+            of_host = msgspec.json.decode(stored.read_bytes(), type=dict[str, Copy] | tuple[str, str, str])
+            if isinstance(of_host, tuple):
+                raise BadInput(*of_host)
+            self.files |= {PurePosixPath(place): copy for place, copy in of_host.items()}
+
+    def instructions(self) -> dict[str, Copy]:
+        """Return the instructions with their imports. The project's may be symlinks that leave the clone."""
+        places = {place for _, place in self._followed}
+        places.update(place for place in self.files if place.is_relative_to(CHECKOUT) and place.match("*.md"))
+        return {str(place): copy for place, copy in self.files.items() if place in places}
 
     def below(self, root: PurePosixPath) -> dict[str, Copy]:
         files = self.files.items()
@@ -183,13 +198,12 @@ class PersonalCopies:
         return {name: str(table[name]) for table in filter(None, tables) for name in names if name in table}
 
     def _follow_imports(self) -> None:
-        seen = set[tuple[Path, PurePosixPath]]()
         wanted_by_repository: list[Path] = []
         while self._importing:
             file, place = self._importing.popleft()
-            if (file, place) in seen:
+            if (file, place) in self._followed:
                 continue
-            seen.add((file, place))
+            self._followed.add((file, place))
             text = os.fsdecode(file.read_bytes())
             targets = {path: target for path in find_imports(text) if (target := self._locate(path, file))}
             if self._committed.holds(real_path(file)):

@@ -18,6 +18,7 @@ from codeconvoy.orchestrator.hosting.container.user_files import HOME, UserFiles
 from codeconvoy.orchestrator.ui.board.listening import listening
 from codeconvoy.schemas.advice import PREFIX_VARIABLE
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.coding.programs.personal.copies import OF_HOST
 from tests.support.fakes.other_systems import PRETEND
 from tests.support.pages import ROOT
 from tests.support.waits import WAIT_SECONDS
@@ -92,6 +93,7 @@ def calls(machine, command):
 
 @pytest.mark.extended
 def test_commands_share_a_container_until_it_is_stopped(machine):
+    (machine / "CLAUDE.md").write_text("Use cents")
     for key in ("sk-first", "sk-second"):
         stdout, _, status = run(machine, "run", "--goal=$(id) 'x'", ANTHROPIC_API_KEY=key)
         assert (stdout, status) == (f"run|--goal=$(id) 'x'|{key}|command\tme@example.com\n", 7)
@@ -100,6 +102,8 @@ def test_commands_share_a_container_until_it_is_stopped(machine):
     assert f"{tools}:ro" in started
     assert f"--volume={machine}/my shop:{machine}/my shop" in started
     assert {one.split(":")[0] for one in started if "--publish" in one} == {"--publish=127.0.0.1"}
+    [copies] = (one.partition("=")[2].split(":")[0] for one in started if f"{HOME / OF_HOST}:ro" in one)
+    assert "parent-" in Path(copies, ".claude").read_text()
     assert "--env=ANTHROPIC_API_KEY" in calls(machine, "exec")[0]
     assert "sk-" not in (machine / "calls").read_text()
 

@@ -54,15 +54,17 @@ def attachment_warning(role: Role, attachments: Sequence[Attachment]) -> str:
 def unseen_work_warnings(spec: JobSpec, source: Source | None) -> Iterator[str]:
     """Warn of each pull request that a goal names, and of each branch with commits that the job lacks."""
     goal = "" if spec.all_attachments or spec.purpose.is_continuation else goal_of(spec)
-    unseen = _PULL_REQUEST.findall(goal)
+    for name in dict.fromkeys((*_PULL_REQUEST.findall(goal), *find_unseen_branches(goal, source))):
+        yield f"agents don't get {name!r}. If they need it, check it out, or give its diff with --attach"
+
+
+def find_unseen_branches(goal: str, source: Source | None) -> Iterator[str]:
     for word in dict.fromkeys(re.findall(r"\w[\w./-]{0,200}\w", goal, re.ASCII)):
         # A plain word such as "docs" is rarely meant as a branch, and a job sees its own result.
         if source and (not word.isalpha() or "branch" in goal.lower()) and not word.startswith("convoy/"):
             tip = ref_tip(source, word) or ref_tip(source, f"origin/{word}")
             if tip and not contains(source.repo, source.commit, tip):
-                unseen.append(word)
-    for name in dict.fromkeys(unseen):
-        yield f"agents don't get {name!r}. If they need it, check it out, or give its diff with --attach"
+                yield word
 
 
 def opens_files(role: Role) -> bool:

@@ -24,7 +24,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.ticket_records import IssueReading
 from codeconvoy.workers.git.forge.api import ForgeRefusal
 from codeconvoy.workers.git.forge.protocol import Forge, ForgeComment, ForgeIssue
-from codeconvoy.workers.git.forge.relations import find_parent
+from codeconvoy.workers.git.forge.relations import find_other_work, find_parent
 
 _PARENT = "parent"
 
@@ -163,6 +163,9 @@ class IssueReader:
         self._texts.append(text)
         self._room -= len(f"{text}\n\n".encode())
         await self._uploads.add(page, text, doubt)
+        for name in find_other_work(text) if page is self._issue else ():
+            if name not in (f"#{page.number}", page.parent):  # it stays missing, like a file
+                self._uploads.missing.append(f"{name}: other issues and pull requests are not read")
 
 
 def issue_text(issue: ForgeIssue) -> str:

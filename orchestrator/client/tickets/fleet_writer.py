@@ -1,5 +1,6 @@
 """Steers the tickets of a group with the same actions as `convoy retry`, `tell` and `cancel`."""
 
+import asyncio
 import dataclasses
 import uuid
 from collections.abc import Sequence
@@ -13,7 +14,7 @@ from codeconvoy.orchestrator.actions.continuing.tell import add_rule, add_rules,
 from codeconvoy.orchestrator.actions.groups.one_target import drop_target, retry_target
 from codeconvoy.orchestrator.actions.pull_requests.issue_reader import IssueNews
 from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
-from codeconvoy.orchestrator.actions.pull_requests.posts import list_left_out
+from codeconvoy.orchestrator.actions.pull_requests.posts import list_left_out, with_left_out
 from codeconvoy.orchestrator.actions.pull_requests.wishes import await_report, current_records, request_report
 from codeconvoy.orchestrator.actions.submit import submit
 from codeconvoy.orchestrator.actions.tickets.dependencies import split_name
@@ -24,7 +25,7 @@ from codeconvoy.orchestrator.fleet.client_records import write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
-from codeconvoy.orchestrator.job_file.attachment_checks import opens_files
+from codeconvoy.orchestrator.job_file.attachment_checks import find_unseen_branches, opens_files
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -47,6 +48,7 @@ from codeconvoy.schemas.ticket.life import (
 )
 from codeconvoy.schemas.ticket.seen import IssueCommand, TicketRecord
 from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
+from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.runtime.bus.protocol import Reader
 
 _SPARE_RULE_BYTES = 2_000
@@ -71,7 +73,12 @@ class FleetTicketWriter(TicketWriter):
 
     @override
     async def start(self, issue: TicketIssue, goal: IssueGoal) -> None:
-        progress = self._note_unopened(issue, issue.progress, goal.files)
+        base = self.plan.previews[split_name(issue.name)[0]].spec
+        source = await asyncio.to_thread(open_source, base.repository, base.ref, self.settings.cache)
+        names = await asyncio.to_thread(list, find_unseen_branches(goal.text, source))
+        branches = [f"the commits of {name}: they are not merged" for name in names]
+        goal = dataclasses.replace(goal, text=with_left_out(goal.text, branches))
+        progress = self._note_unopened(issue, _with_missing(issue.progress, branches), goal.files)
         spec = self.plan.job_of(replace(issue, progress=progress), goal)
         if group := (await self.log.read(())).group:  # a user may have changed its budget meanwhile
             spec = replace(spec, group=group.spec)
@@ -172,9 +179,7 @@ class FleetTicketWriter(TicketWriter):
         tasks = self.plan.previews[split_name(issue.name)[0]].tasks
         if all(opens_files(role) for task in tasks if (role := self.fleet.roles.get(task.role))):
             return progress
-        unopened = (f"the file {file.name}: this agent can't open files" for file in files)
-        missing = list_left_out((*unopened, *progress.reading.missing_files))
-        return replace(progress, reading=replace(progress.reading, missing_files=missing))
+        return _with_missing(progress, [f"the file {one.name}: this agent can't open files" for one in files])
 
     async def _continue(self, record: TicketRecord, turn: _Turn, cause: IssueProgress) -> None:
         continuation, news = turn
@@ -203,6 +208,11 @@ class FleetTicketWriter(TicketWriter):
 
 def list_authors(job: JobState) -> list[TaskState]:
     return [state for state in job.tasks.values() if kind_of(state.task.work).takes_messages]
+
+
+def _with_missing(progress: IssueProgress, parts: Sequence[str]) -> IssueProgress:
+    missing = list_left_out((*parts, *progress.reading.missing_files))
+    return replace(progress, reading=replace(progress.reading, missing_files=missing))
 
 
 def _text_of(command: IssueCommand) -> str:

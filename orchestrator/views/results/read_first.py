@@ -241,6 +241,9 @@ def list_job_points(view: JobView) -> Iterator[Point]:
         files = counted(len(skipped), "file")
         text = f"{files}, such as {skipped[0].path}: {skipped[0].reason}"
         yield Point(PointKind.SKIPPED, text, public_text=f"the agents did not get {files}")
+    if (spec := view.job.spec) and spec.issue:
+        for part in spec.issue.progress.joined(view.job.membership.progress).reading.missing_files:
+            yield Point(PointKind.SKIPPED, f"the agent did not get {part}")
     if view.dropped_output:
         from codeconvoy.workers.snapshots.ignored import is_run_cache  # slow to import
 

@@ -1,4 +1,4 @@
-"""Finds the blockers and the parent that an issue's Markdown names. Pure.
+"""Finds the blockers, the parent and the other work that an issue's Markdown names. Pure.
 
 1. A field is a label with its entries: the rest of `Blocked by: …`, the list below such a line, or the
    section below such a heading, as an issue form writes it. Each reference in an entry counts.
@@ -82,6 +82,14 @@ def find_parent(markdown: str) -> str:
     lines = _parse(markdown)
     entries = (*_read_fields(lines, _PARENT), *_read_sentences(lines, _PARENT))
     return next((entry for entry in entries if re.fullmatch(_REFERENCE, entry)), "")
+
+
+def find_other_work(markdown: str) -> list[str]:
+    """Return the references to issues and pull requests, besides the blockers and the parent."""
+    related = re.findall(_ISSUE, " ".join((*find_blockers(markdown), find_parent(markdown))))
+    prose = "\n".join(_split_sentences(_parse(markdown)))
+    found = re.findall(rf"(?i){_ISSUE}|\b(?:[PM]R|pull request) ?\d+\b", prose)
+    return [name for name in found if name not in related]
 
 
 def _read_fields(lines: Sequence[_Line], label: str) -> Iterator[str]:

@@ -3,27 +3,29 @@
 import dataclasses
 import os
 from contextlib import nullcontext
-from unittest.mock import AsyncMock, MagicMock, Mock
+from unittest.mock import AsyncMock, MagicMock, Mock, patch
 
 import pytest
 
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
+from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.orchestrator.actions.submit import Preview
 from codeconvoy.orchestrator.actions.tickets.news import NewsSource
 from codeconvoy.orchestrator.client.tickets.fleet_log import FleetTickets
+from codeconvoy.orchestrator.client.tickets.fleet_writer import FleetTicketWriter
 from codeconvoy.orchestrator.client.tickets.plan import TicketPlan
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.upkeep.pull_requests.fleet_work import FleetPullWork
 from codeconvoy.schemas.comment_commands import Verb
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.job_facts import JobAdmitted
-from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, PullRequestSpec
+from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, JobSpec, PullRequestSpec
 from codeconvoy.schemas.ticket.life import ResumeTicket, TellAgent
 from codeconvoy.schemas.ticket.seen import IssueCommand
 from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
 from codeconvoy.workers.agents.contract import Edits, FileEdit
-from tests.support.samples.git_repos import git, repository
+from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.github_stub import github_stub
 from tests.support.worlds.daily_jobs import daily_jobs
 from tests.support.worlds.ticket_world import HOST, URL, WRITER, Tracker
@@ -106,3 +108,20 @@ def test_the_first_turn_a_retry_a_fix_and_a_message_each_get_what_is_new(jobs):
     record, source = comment("Figs")
     jobs.wait(steer("apply", record, TellAgent(IssueCommand(99, WRITER, Verb.TELL, "see above")), source))
     check_turn("Apples", "Pears", "Plums", "Figs")
+
+
+def test_an_unmerged_branch_of_an_issue_is_named_to_its_agent_and_recorded(jobs):
+    git(jobs.repo, "switch", "--quiet", "--create", "feature/cart")
+    commit(jobs.repo, {"a.txt": b"b"})
+    git(jobs.repo, "switch", "--quiet", "main")
+    spec = JobSpec(repository=str(jobs.repo), ref="main", owner="ann", pull_request=PullRequestSpec())
+    plan = TicketPlan("ann", GROUP, HOST, {"acme/shop": Preview(spec, "", (), (), (), ())})
+    log = Mock(read=AsyncMock(return_value=Mock(group=None)))
+    writer = FleetTicketWriter(Mock(), plan, load_settings(), print, log, Mock(), Mock())
+    goal = IssueGoal(1, WRITER, "Port feature/cart to the main branch", "")
+    with patch.object(FleetTicketWriter, "_submit") as submit:
+        jobs.wait(writer.start(TicketIssue(name=NAME, event=1), goal))
+    started = submit.call_args.args[0]
+    missing = "the commits of feature/cart: they are not merged"
+    assert started.goal.endswith(f"\n* {missing}")
+    assert started.issue.progress.reading.missing_files == (missing,)

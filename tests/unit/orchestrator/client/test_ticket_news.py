@@ -165,3 +165,19 @@ def test_files_and_their_list_stay_within_the_limits_of_a_message(world):
     asyncio.run(uploads.add(None, " ".join(links)))
     assert len(uploads.files) == MAX_ATTACHMENTS - 1
     assert 0 < len(with_left_out("", uploads.missing).encode()) < LEFT_OUT_BYTES
+
+
+def test_other_work_that_trusted_texts_name_is_listed_as_missing(world):
+    parent = world.shop.file("Cents", by="")
+    news = start(world, f"Finish #40 and PR 41, not `#42 x`.\n\nPart of #{parent}")
+    names = [part.partition(":")[0] for part in news.reading.missing_files]
+    assert names == ["#40", "PR 41"]
+    assert "#40: other issues and pull requests are not read" in news.text
+
+
+def test_other_work_in_a_comment_counts_only_if_its_author_is_trusted(world):
+    start(world)
+    world.shop.say(1, "Take acme/fork#7", OUTSIDER)
+    world.shop.say(1, "Take https://forge.invalid/acme/shop/pulls/8")
+    (missing,) = turn(world).reading.missing_files
+    assert missing.startswith("https://forge.invalid/acme/shop/pulls/8: ")

@@ -45,6 +45,7 @@ from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.results import Checked, Overlap, Published, SkippedFile, Worked
 from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.schemas.ticket_records import IssueProgress, IssueReading, TicketIssue
 from codeconvoy.schemas.workspace.state import NEW_GATE
 from tests.support.fakes.host_sandbox import run_checks_on_host
 from tests.support.samples.git_repos import repository
@@ -116,6 +117,17 @@ def with_meeting(inbox, *, is_commit=False):
         path="a.py", function="Cart.total", task_id=second, other_task_id=other, other_title="Fix"
     )
     return dataclasses.replace(inbox, views=[dataclasses.replace(view, meetings=[meeting])])
+
+
+def test_what_a_tickets_agent_lacks_of_its_issue_is_to_be_read_first():
+    (view,) = result_of({"Cart": {}}).views
+    reading = IssueReading(missing_files=("the branch cart: it is not merged",))
+    issue = TicketIssue(name="acme/shop#1", event=1, progress=IssueProgress(reading=reading))
+    job = replace(view.job, spec=replace(view.job.spec, issue=issue))
+    (point,) = read_first.list_job_points(JobView(job))
+    assert point.text == "the agent did not get the branch cart: it is not merged"
+    assert point.kind.is_warning
+    assert not point.public_text, "a pull request shows the same text"
 
 
 def test_a_meeting_and_all_caveats_come_before_a_refused_download():

@@ -78,6 +78,7 @@ SERVERS: Mapping[str, Any] = {
     "refusing": OneAtATime(drops=False),
     "dropping": OneAtATime(drops=True),
     "half": half,
+    "dear": half,
 }
 
 
@@ -89,7 +90,7 @@ def roles_at(url: str) -> str:
         provider = "openai"
         model = "{name}"
         concurrency = {FILES}
-        options = {{ base_url = "{url}/v1", price_in = 0, price_out = 0 }}
+        options = {{ base_url = "{url}/v1", price_in = 0, price_out = {1_000 if name == "dear" else 0} }}
         """
         for name in SERVERS
     )
@@ -144,3 +145,11 @@ def test_a_server_that_never_finishes_ends_the_job_with_its_cause(
     assert job["status"] == "failed", job["reason"]
     assert "unknown finish reason 'half_time'" in job["reason"]
     assert files == [CONTENT] * FILES
+
+
+def test_unfinished_replies_that_use_up_the_default_budget_are_named(
+    fleet: ProcessFleet, tmp_path: Path
+) -> None:
+    job, _ = run(fleet, tmp_path, "dear")
+    assert job["status"] == "budget_exhausted", job["reason"]
+    assert "unknown finish reason 'half_time'" in job["reason"]

@@ -117,8 +117,8 @@ class Meter(Protocol):
         """
         ...
 
-    def count(self, spent: Amounts, assumption: str = "") -> None:
-        """Add the cost of a request. `assumption` is the reason if that cost is not known exactly."""
+    def count(self, spent: Amounts, assumption: str = "", failure: str = "") -> None:
+        """Add a request's cost. `assumption` is the reason if that is not exact, and `failure` its error."""
         ...
 
 

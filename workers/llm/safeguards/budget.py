@@ -209,6 +209,8 @@ class Budgets:
         self._source = source
         self._refused = LRUCache[str, int](MAX_WAITING_TASKS)
         """The money that the next call of each waiting task needs."""
+        self.paid_failures = LRUCache[str, str](MAX_WAITING_TASKS)
+        """The error of each job's last paid call here, if that has failed. Such calls can use up a budget."""
 
     async def with_ceilings(self, origin: Origin) -> Origin:
         """Return an origin with the limits that people may change while its job runs."""
@@ -239,7 +241,12 @@ class Budgets:
             Unavailable: other calls hold it just now, or a scope's state is not known.
         """
         day = day_of(self._source.now())
-        return await self._hold_all(origin, day, scopes_of(origin, day), worst, need, may_pause)
+        try:
+            return await self._hold_all(origin, day, scopes_of(origin, day), worst, need, may_pause)
+        except OverBudget as error:
+            if cause := self.paid_failures.get(origin.job_id):
+                error.reason = f"the last model call has failed ({cause}), and {error.reason}"
+            raise
 
     async def _hold_all(
         self,
@@ -480,7 +487,9 @@ class BudgetMeter(Meter):
         return msgspec.structs.replace(both, ms=min(both.ms, self._held.worst.ms))
 
     @override
-    def count(self, spent: Amounts, assumption: str = "") -> None:
+    def count(self, spent: Amounts, assumption: str = "", failure: str = "") -> None:
+        if spent.tokens:
+            self._budgets.paid_failures[self._held.origin.job_id] = failure
         if assumption and spent.nano_usd:
             self.assumed += (Assumed(nano_usd=spent.nano_usd, reason=assumption),)
         self.spent = self._with(spent)

@@ -38,7 +38,7 @@ class CallCost(Meter):
         pass
 
     @override
-    def count(self, spent: Amounts, assumption: str = "") -> None:
+    def count(self, spent: Amounts, assumption: str = "", failure: str = "") -> None:
         self.spent += spent
         if assumption and spent.nano_usd:
             self.assumed += (Assumed(nano_usd=spent.nano_usd, reason=assumption),)

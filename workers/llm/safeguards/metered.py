@@ -89,6 +89,7 @@ class MeteredProvider(ProviderWrapper):
             await meter.begin(lambda later: cost(None, later))
         began = self._clock()
         billed = None
+        failure = ""
         try:
             reply = await self._provider.call(replace(request, meter=None, partial=partial))
             if not reply.usage_estimated:
@@ -96,6 +97,7 @@ class MeteredProvider(ProviderWrapper):
                 self._recent.append(ReplySize(billed.out, self._clock() - began))
         except BaseException as error:
             billed = Tokens(0, 0, 0) if _is_free(error, partial) else reported_tokens(partial)
+            failure = str(error) or "it was stopped before its reply had ended"
             raise
         finally:
             spent = cost(billed)
@@ -106,7 +108,7 @@ class MeteredProvider(ProviderWrapper):
             else:
                 assumption = ""
             if meter is not None:
-                meter.count(spent, assumption)
+                meter.count(spent, assumption, failure)
             self._spent["assumed" if assumption else "told"].inc(spent.usd)
         reply = replace(reply, usage=msgspec.structs.replace(reply.usage, cost_usd=spent.usd))
         if request.on_reply:

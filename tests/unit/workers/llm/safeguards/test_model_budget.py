@@ -560,3 +560,20 @@ def test_what_can_not_be_written_afterwards_is_estimated_and_the_reply_is_kept()
         assert paid.log.ledgers["job"].total.nano_usd == BROKEN.nano_usd + SPENT
 
     virtually(go)
+
+
+@pytest.mark.parametrize("has_recovered", [False, True])
+def test_a_budget_that_failed_calls_have_used_up_names_their_error(has_recovered: bool) -> None:
+    async def go() -> str:
+        paid = Paid(Model([CallFailed(Failure.TIMEOUT, "no end of the reply") for _ in range(ATTEMPTS)]))
+        with pytest.raises(CallFailed):
+            await paid.call()
+        if has_recovered:
+            await paid.call()
+        with pytest.raises(OverBudget) as refused:
+            await paid.call(Budget(usd=BROKEN.usd))
+        return refused.value.reason
+
+    reason = virtually(go)
+    assert "the budget is used up" in reason
+    assert ("no end of the reply" in reason) != has_recovered

@@ -82,7 +82,7 @@ def test_an_edit_reaches_no_new_host_and_the_refusal_is_named(tmp_path, web):
     [warning] = installs.warnings
     assert web.requests == []
     assert web.url in warning
-    assert "CONVOY_SANDBOX_MIRRORS, or allow the web with --internet" in warning
+    assert "add it to CONVOY_SANDBOX_MIRRORS" in warning
 
 
 def test_a_failed_install_names_the_host_and_the_setting_allows_it(tmp_path, web):

@@ -51,6 +51,13 @@ def choose_address(resolved: Sequence[_Address], refused: Collection[_Address]) 
     return next((str(address) for address in resolved if is_public(address) and address not in refused), None)
 
 
+def may_be_public(host: str, port: int) -> bool:
+    """Return whether `permitted_address` could allow a server, as far as that is known without a look-up."""
+    with contextlib.suppress(ValueError):  # it is a name
+        return port in WEB_PORTS and is_public(ipaddress.ip_address(host))
+    return port in WEB_PORTS and host.rstrip(".").rpartition(".")[2] != "localhost"
+
+
 def is_public(address: _Address) -> bool:
     """Return whether an address belongs to the internet, and to no network behind a router or gateway."""
     if isinstance(address, ipaddress.IPv6Address):

@@ -15,6 +15,7 @@ from urllib.parse import unquote, urljoin, urlsplit
 
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin
+from codeconvoy.workers.sandbox.addresses import may_be_public
 from codeconvoy.workers.sandbox.toolchains.web_access import REGISTRIES, WebAccess
 
 _MAX_REDIRECTS = 1_000
@@ -33,6 +34,7 @@ _LANGUAGE_FILES = {
 _NOT_OF_PROJECT = re.compile(r"\.git|\.?venv|node_modules|site-packages|vendor|target")
 """Matches the folders of installed packages, which often bring files in other languages along."""
 _ALLOW = "Add it to CONVOY_SANDBOX_MIRRORS, or allow the web with --internet"
+_ALLOW_PRIVATE = "If it is a mirror, add it to CONVOY_SANDBOX_MIRRORS. Else run it as one of the `services`"
 
 
 class FailedRequest(NamedTuple):
@@ -143,4 +145,5 @@ def _is_query(target: str) -> bool:
 
 
 def _no_registry(origin: WebOrigin) -> FailedRequest:
-    return FailedRequest(f"'{origin}' was refused: it is not a known package registry", _ALLOW)
+    remedy = _ALLOW if may_be_public(origin.host, origin.port) else _ALLOW_PRIVATE
+    return FailedRequest(f"'{origin}' was refused: it is not a known package registry", remedy)

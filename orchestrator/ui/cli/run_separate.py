@@ -21,8 +21,10 @@ from codeconvoy.orchestrator.client.separate_goals import (
     in_group,
     plan_tickets,
 )
+from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.fleet.wording import counted, short_line
+from codeconvoy.orchestrator.job_file.loading import paid_roles
 from codeconvoy.orchestrator.ui.cli.common import Output, print_json, print_note, stdout
 from codeconvoy.orchestrator.ui.cli.connecting import stored_fleet, with_fleet
 from codeconvoy.orchestrator.ui.cli.goal_checks import check_goals, check_quotes
@@ -39,6 +41,8 @@ from codeconvoy.orchestrator.ui.cli.run_options import RunOptions
 from codeconvoy.orchestrator.ui.cli.starting_point import project_defaults
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import aligned
 from codeconvoy.schemas.attachments import joined
+from codeconvoy.schemas.budget import Ceilings, dollars
+from codeconvoy.schemas.default_budget import with_default_budget
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import SEPARATE, goal_of, options_of
 from codeconvoy.schemas.group.record import target_of
@@ -80,7 +84,9 @@ def run_separate(arguments: Sequence[str], options: RunOptions) -> None:
         if known and (difference := check_repeat(known, planned, stated)):
             print_note("\n  ".join(("The command has changed, for its unfinished goals:", *difference)))
         at_once = min(max(len(specs), planner.group.max_targets), GOALS_AT_ONCE)
-        usual = GroupSpec(name=name, usd=specs[0].budget.usd, max_targets=at_once)
+        paid = [role for spec in specs for role in paid_roles(spec, roles_of(control.settings))]
+        total = with_default_budget(replace(specs[0], group=None), paid, Ceilings()).budget.usd
+        usual = GroupSpec(name=name, usd=total, max_targets=at_once)
         group = replace(known.spec if known else usual, **limits)
         jobs = _own_jobs(planned, earlier, group)
         if not (jobs or known):
@@ -91,7 +97,8 @@ def run_separate(arguments: Sequence[str], options: RunOptions) -> None:
             _show_plan(jobs, name, options.output)
             return
         if known is None:
-            print_note(f"Starting {counted(len(jobs), 'goal')} from {specs[0].ref}")
+            budget = f", with a budget of {dollars(group.usd)} in total" if group.usd else ""
+            print_note(f"Starting {counted(len(jobs), 'goal')} from {specs[0].ref}{budget}")
         command = PlannedCommand(jobs, limits, stated, is_repeat=known is not None)
         command.run(control, commands, is_detached=options.is_detached)
 

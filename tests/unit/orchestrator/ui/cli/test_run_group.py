@@ -2,6 +2,7 @@
 
 import shlex
 import shutil
+from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
@@ -13,6 +14,7 @@ from codeconvoy.orchestrator.client.group_targets import TargetPlanner, TargetTr
 from codeconvoy.orchestrator.client.target_lists import list_targets
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.ui.cli import make_app
+from codeconvoy.orchestrator.ui.cli.run_group import PlannedCommand
 from codeconvoy.schemas.errors import BadInput, Unreachable
 from codeconvoy.schemas.job_spec import GroupSpec
 from tests.support.samples.git_repos import commit, git, repository
@@ -259,3 +261,24 @@ def test_separate_goals_refuse_what_they_cannot_follow(arguments, field):
     with pytest.raises(BadInput) as raised:
         CliRunner().invoke(make_app(), ["run", "--separate", *shlex.split(arguments)], catch_exceptions=False)
     assert raised.value.field == field
+
+
+@pytest.mark.extended
+@pytest.mark.node
+@pytest.mark.sandbox
+@pytest.mark.parametrize(
+    ("settings", "options", "total"),
+    [(b"", "", 20), (b"budget = 7", "", 7), (b"budget = 0", "", 0), (b"", "--budget 50", 50)],
+)
+def test_separate_goals_share_one_budget(hosted, monkeypatch, tmp_path, settings, options, total):
+    _, clone = hosted("shop", {"convoy.toml": b'check = "true"\nagent = "claude-code"\n' + settings})
+    monkeypatch.chdir(clone)
+    (tmp_path / "claude").symlink_to(shutil.which("true"))
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    monkeypatch.setenv("ANTHROPIC_API_KEY", "made-up")
+    monkeypatch.setenv("CONVOY_DATA", str(tmp_path / "data"))
+    arguments = ["run", "--pr", "--separate", "Fix the typo", "Add the tax", *options.split()]
+    with patch.object(PlannedCommand, "run", autospec=True) as run:
+        result = CliRunner().invoke(make_app(), arguments, catch_exceptions=False)
+    assert [job.spec.group.usd for job in run.call_args.args[0].jobs.values()] == [total, total]
+    assert (f"with a budget of ${total}.00 in total" in " ".join(result.output.split())) == bool(total)

@@ -6,6 +6,7 @@ import msgspec
 
 MAX_MEETINGS = 200
 """The most meetings that one change records."""
+_MORE = " (like further functions, which are not listed)"
 
 
 class Meeting(msgspec.Struct, frozen=True, kw_only=True):
@@ -23,4 +24,8 @@ class Meeting(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def join_meetings(*groups: Iterable[Meeting]) -> tuple[Meeting, ...]:
-    return tuple(dict.fromkeys(meeting for group in groups for meeting in group))[:MAX_MEETINGS]
+    meetings = list(dict.fromkeys(meeting for group in groups for meeting in group))
+    if len(meetings) > MAX_MEETINGS:  # the first has the notice, since a summary shows only a few
+        function = meetings[0].function.removesuffix(_MORE) + _MORE
+        meetings[0] = msgspec.structs.replace(meetings[0], function=function)
+    return tuple(meetings[:MAX_MEETINGS])

@@ -53,7 +53,6 @@ class Handover:
     """Explains the last move of an agent's checkout."""
 
     def __init__(self, tools: Tools, state: RoundState) -> None:
-        self._checkouts = tools.checkouts
         self._tools = tools
         self._state = state
         self._others = state.others
@@ -82,7 +81,7 @@ class Handover:
         if conflicts or moved.to_confirm:
             edits |= await self._label_markers(edits, {*conflicts, *(one.path for one in moved.to_confirm)})
         met = await read_met_changes(
-            self._checkouts.files, self._run.task.workspace, merged, moved.to_confirm
+            self._tools.checkouts.files, self._run.task.workspace, merged, moved.to_confirm
         )
         goals = await self._read_goals(met)
         changes: OtherChanges = {
@@ -192,7 +191,7 @@ class Handover:
             if path in read and (path in edited or not is_secondary(path))
         ]
         named.sort(key=lambda file: (is_secondary(file[1]), file[1] not in edited))
-        files = self._checkouts.files
+        files = self._tools.checkouts.files
         described = dict(changes)
         with suppress(BadInput, Unavailable):  # the checkout has moved, so the agent must get the names
             for number, path in named[:MAX_DIFFS]:

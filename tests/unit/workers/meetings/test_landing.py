@@ -4,7 +4,7 @@ import pytest
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job_spec import DEFAULT_STRATEGIES
-from codeconvoy.schemas.meetings import Meeting
+from codeconvoy.schemas.meetings import MAX_MEETINGS, Meeting, join_meetings
 from codeconvoy.schemas.proposals import Proposed
 from tests.support.worlds.gate_world import GateWorld
 
@@ -92,3 +92,11 @@ def test_a_rename_is_recognised_by_its_definition_in_another_file():
     propose(world, "bottom", edited, confirms_merges=True)
     world.drain()
     assert (world.answer("bottom").kind, meetings(world)) == (AnswerKind.LANDED, ())
+
+
+def test_meetings_beyond_the_limit_leave_one_notice():
+    *fitting, last = (meeting("a", "b", "Do b", f"{number}.py") for number in range(MAX_MEETINGS + 1))
+    assert join_meetings(fitting, fitting) == tuple(fitting)
+    first, *others = join_meetings(join_meetings(fitting, [last]), [last])
+    assert first.function == "price (like further functions, which are not listed)"
+    assert others == fitting[1:]

@@ -1,8 +1,19 @@
-"""Lets a write finish although its task is cancelled."""
+"""Lets a write finish although its task is cancelled, and ends a thread with its task."""
 
 import asyncio
+import threading
 from collections.abc import Coroutine
+from contextvars import ContextVar
 from typing import Any
+
+CANCELLED = ContextVar[threading.Event]("cancelled")
+"""Is set once the work was cancelled. asyncio can't stop the work's threads, but they inherit this."""
+
+
+def raise_if_cancelled() -> None:
+    """End a long computation in a thread, if the work that has started it was cancelled."""
+    if (cancelled := CANCELLED.get(None)) and cancelled.is_set():
+        raise asyncio.CancelledError
 
 
 async def run_to_end(work: Coroutine[Any, Any, None], seconds: float) -> None:

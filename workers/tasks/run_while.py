@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import threading
 from collections.abc import Awaitable, Callable, Coroutine
 from contextvars import ContextVar, copy_context
 from dataclasses import dataclass
@@ -11,6 +12,7 @@ from tenacity import AsyncRetrying, retry_if_exception_type, retry_if_not_except
 
 from codeconvoy.schemas.errors import AgentError, CacheEmptied, Unavailable
 from codeconvoy.workers.backoff import sleep_unless, until_tick
+from codeconvoy.workers.cancellation import CANCELLED
 
 LOOK_SECONDS = 1.0
 """The interval between two calls of `is_wanted`, unless the hint is set sooner."""
@@ -55,6 +57,8 @@ async def run_while(
     reprieve = _Reprieve()
     context = copy_context()
     context.run(_reprieve.set, reprieve)
+    cancelled = threading.Event()
+    context.run(CANCELLED.set, cancelled)
     running = asyncio.create_task(work, context=context)
     outage = 0.0
     running.add_done_callback(lambda _: hint.set())
@@ -83,6 +87,7 @@ async def run_while(
         if not running.done():
             running.cancel()
             await asyncio.wait({running})
+            cancelled.set()  # only now, since the work may need a merge to store its draft
 
 
 def _has_failed(work: "asyncio.Future[Any]") -> bool:

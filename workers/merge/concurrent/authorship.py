@@ -61,7 +61,10 @@ def _split_move(
     entry = move.entry
     for older, author in list(zip(earlier, source[1:], strict=False))[::-1][:MAX_CHANGES]:
         files = {source[-2].path: Sides(last, left, older), move.path: Sides(before, after, before)}
-        sides = rewrite_sides(files)[0].get(move.path)
+        try:
+            sides = rewrite_sides(files)[0].get(move.path)
+        except TimeoutError:  # the remaining lines count as the mover's
+            break
         content = merge_text(sides, "theirs") if sides else after
         if content is not None and blob_id(content) != entry.blob:
             edits.insert(0, FileVersion(move.path, entry, author.change, moved_from=author.path))

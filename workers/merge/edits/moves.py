@@ -8,10 +8,12 @@ it is enough that lines leave one file and arrive in another. So only the search
 """
 
 import re
-from collections import Counter
+import time
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Set
 from typing import NamedTuple
 
+from codeconvoy.workers.cancellation import raise_if_cancelled
 from codeconvoy.workers.merge.edits.blocks import (
     MAX_GAP,
     MIN_LINES,
@@ -30,6 +32,10 @@ Files = Mapping[str, Lines]
 _BACKUP = re.compile(r"~|[._ -](?:bak|backup|old|orig|original|copy)(?:\.\w+)?$")
 _MAX_STAYING = 0.25
 """A block is a copy if a larger share of its anchors is still in the source."""
+_MAX_HOLDERS = 8
+"""A line that is added to more files, such as a licence or a usual import, does not show where code went."""
+MAX_SECONDS = 30
+"""Limit on the CPU time of one search. Renaming a package of 400 files takes less than a tenth of it."""
 
 
 class MovedBlock(NamedTuple):
@@ -42,13 +48,15 @@ class MovedBlock(NamedTuple):
 
 
 def find_moved_blocks(base: Files, mover: Files, sources: Iterable[str]) -> list[MovedBlock]:
-    """Return the blocks that have moved out of some files, or within them. No two overlap."""
-    added = {
-        path: index_added_lines(base.get(path, ()), lines)
-        for path, lines in mover.items()
-        if lines != base.get(path) and (path in base or not _BACKUP.search(path))
-    }
-    blocks = [block for source in sources for block in _trace_source(source, base[source], mover, added)]
+    """Return the blocks that have moved out of some files, or within them. No two overlap.
+
+    Raises:
+        TimeoutError: the search has used up `MAX_SECONDS`.
+    """
+    if not (sources := list(sources)):
+        return []
+    search = _Search(base, mover)
+    blocks = [block for source in sources for block in search.trace(source)]
     old = Counter((block.source, number) for block in blocks for number in block.old)
     new = Counter((block.target, number) for block in blocks for number in block.new)
     return sorted(
@@ -82,29 +90,55 @@ def drop_backups(added: Mapping[str, Set[bytes]], older: Set[bytes], stayed: Set
     return sorted(kept)
 
 
-def _trace_source(
-    source: str, old: Lines, mover: Files, added: Mapping[str, Mapping[bytes, int]]
-) -> Iterator[MovedBlock]:
-    unique = index_lines(old, range(len(old)))
-    removed = find_removed(old, mover.get(source, ()))
-    staying = set(unique.values()) - removed
-    anchors = {
-        target: _without_copies(old, mover[target], found, staying)
-        for target, index in added.items()
-        if (found := find_anchors(unique, index))
-    }
-    places = Counter(number for found in anchors.values() for number, _ in found)
-    blocks = []
-    for target, found in anchors.items():
-        own = {number for number, _ in found if places[number] == 1}
-        grown = grow_blocks(old, mover[target], found, staying | (places.keys() - own))
-        blocks += [MovedBlock(source, block.old, target, block.new) for block in grown]
-    old_left = removed - places.keys() - {number for block in blocks for number in block.old}
-    new_left = {target: set(added[target].values()) for target in anchors}
-    for block in blocks:
-        new_left[block.target].difference_update(block.new)
-    for block in blocks:
-        yield _with_rewritten_ends(block, old, old_left, mover[block.target], new_left[block.target])
+class _Search:
+    """Looks for the lines that have left a file among those that the mover has added anywhere."""
+
+    def __init__(self, base: Files, mover: Files) -> None:
+        self._deadline = time.thread_time() + MAX_SECONDS
+        self._base = base
+        self._mover = mover
+        self._added = {
+            path: index_added_lines(base.get(path, ()), lines)
+            for path, lines in mover.items()
+            if lines != base.get(path) and (path in base or not _BACKUP.search(path))
+        }
+        self._holders = defaultdict[bytes, list[str]](list)
+        for path, index in self._added.items():
+            for text in index:
+                self._holders[text].append(path)
+
+    def trace(self, source: str) -> Iterator[MovedBlock]:
+        old = self._base[source]
+        unique = index_lines(old, range(len(old)))
+        removed = find_removed(old, self._mover.get(source, ()))
+        staying = set(unique.values()) - removed
+        holders = [self._holders[text] for text, number in unique.items() if number in removed]
+        targets = {path for paths in holders if len(paths) <= _MAX_HOLDERS for path in paths}
+        if not targets:
+            return
+        # Two other holders of a common line suffice to show that a block has no single new place.
+        rivals = {path for paths in holders for path in paths[:2]}
+        anchors = {path: self._find_anchors(old, unique, path, staying) for path in targets | rivals}
+        places = Counter(number for found in anchors.values() for number, _ in found)
+        shared = {number for number, count in places.items() if count > 1}
+        blocks = []
+        for target in sorted(targets):
+            own = {number for number, _ in anchors[target]} - shared
+            grown = grow_blocks(old, self._mover[target], anchors[target], staying | (places.keys() - own))
+            blocks += [MovedBlock(source, block.old, target, block.new) for block in grown]
+        old_left = removed - places.keys() - {number for block in blocks for number in block.old}
+        new_left = {block.target: set(self._added[block.target].values()) for block in blocks}
+        for block in blocks:
+            new_left[block.target].difference_update(block.new)
+        for block in blocks:
+            new = self._mover[block.target]
+            yield _with_rewritten_ends(block, old, old_left, new, new_left[block.target])
+
+    def _find_anchors(self, old: Lines, unique: Mapping[bytes, int], path: str, staying: Set[int]) -> Anchors:
+        raise_if_cancelled()
+        if time.thread_time() >= self._deadline:
+            raise TimeoutError(f"the search for moved code took more than {MAX_SECONDS} s")
+        return _without_copies(old, self._mover[path], find_anchors(unique, self._added[path]), staying)
 
 
 def _with_rewritten_ends(

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Sequence
 from difflib import SequenceMatcher
+from functools import lru_cache
 from io import BytesIO
 
 Lines = Sequence[bytes]
@@ -88,4 +89,12 @@ def widen_to_definitions(lines: Lines, span: range) -> range:
 
 def is_similar(one: bytes, other: bytes) -> bool:
     one, other = (line.strip()[:_COMPARED_BYTES] for line in (one, other))
-    return one == other or SequenceMatcher(None, one, other, autojunk=False).ratio() >= _MIN_SIMILARITY
+    return one == other or _are_alike(one, other)
+
+
+@lru_cache(maxsize=10_000)  # many files of a project have the same lines
+def _are_alike(one: bytes, other: bytes) -> bool:
+    matcher = SequenceMatcher(None, one, other, autojunk=False)
+    # The first two are cheap upper bounds of the third, as in `difflib.get_close_matches`.
+    ratios = (matcher.real_quick_ratio, matcher.quick_ratio, matcher.ratio)
+    return all(ratio() >= _MIN_SIMILARITY for ratio in ratios)

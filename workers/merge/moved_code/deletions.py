@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
 from codeconvoy.workers.merge.edits.moves import Files, find_moved_blocks
-from codeconvoy.workers.merge.lines.kinds import is_blank
+from codeconvoy.workers.merge.lines.kinds import Lines, is_blank
 from codeconvoy.workers.merge.lines.line_diff import diff_lines
 from codeconvoy.workers.merge.moved_code.following import read_version
 from codeconvoy.workers.merge.sides import Sides
@@ -29,20 +29,25 @@ def _find_deleted(base: Files, mover: Files, editor: Files) -> Iterator[tuple[st
     """Yield the new file and the name of each moved function that the editor has deleted."""
     from codeconvoy.workers.merge.languages.functions import list_functions  # needs a parser
 
-    for source, old in base.items():
-        new = editor.get(source, old)
-        if old in (new, mover.get(source)):
-            continue
-        # A hunk with new lines may be a rename or a rewrite.
-        hunks = (hunk for hunk in diff_lines(old, new) if all(is_blank(new, at) for at in hunk.new))
-        deleted = {at for hunk in hunks for at in hunk.old}
-        if not deleted:
-            continue
-        deleted.difference_update(*(block.old for block in find_moved_blocks(base, editor, [source])))
-        blocks = [block for block in find_moved_blocks(base, mover, [source]) if block.target != source]
-        targets = {at: block.target for block in blocks for at in block.old if at in deleted}
-        kept = {function.name for function in list_functions(source, b"".join(new))}
-        for function in list_functions(source, b"".join(old)):
+    edited = [path for path, old in base.items() if old not in (editor.get(path, old), mover.get(path))]
+    deleted = {path: lines for path in edited if (lines := _find_deleted_lines(base[path], editor[path]))}
+    for block in find_moved_blocks(base, editor, deleted):
+        deleted[block.source].difference_update(block.old)
+    targets = defaultdict[str, dict[int, str]](dict)
+    for block in find_moved_blocks(base, mover, deleted):
+        if block.target != block.source:
+            targets[block.source] |= dict.fromkeys(
+                deleted[block.source].intersection(block.old), block.target
+            )
+    for source, moved in targets.items():
+        kept = {function.name for function in list_functions(source, b"".join(editor[source]))}
+        for function in list_functions(source, b"".join(base[source])):
             is_deleted = function.name and function.name not in kept and not function.is_nested
-            if is_deleted and function.lines.start in targets:
-                yield targets[function.lines.start], function.name
+            if is_deleted and function.lines.start in moved:
+                yield moved[function.lines.start], function.name
+
+
+def _find_deleted_lines(old: Lines, new: Lines) -> set[int]:
+    # A hunk with new lines may be a rename or a rewrite.
+    hunks = (hunk for hunk in diff_lines(old, new) if all(is_blank(new, at) for at in hunk.new))
+    return {at for hunk in hunks for at in hunk.old}

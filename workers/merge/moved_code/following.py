@@ -100,7 +100,7 @@ def _repeat_moves(
 
 def _plan_transfers(base: Files, mover: Files, editor: Files, flaws: dict[str, str]) -> Iterator[_Transfer]:
     sources = [path for path, old in base.items() if old not in (mover.get(path), editor.get(path, old))]
-    if not sources or not (moved := find_moved_blocks(base, mover, sources)):
+    if not (moved := find_moved_blocks(base, mover, sources)):
         return
     rivals = find_moved_blocks(base, editor, {block.source for block in moved})
     for source, group in groupby(moved, key=lambda block: block.source):

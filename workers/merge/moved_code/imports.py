@@ -114,7 +114,8 @@ def find_missing(path: str, source: Lines, edited: Lines, moved: Lines = (), bas
 
 def describe_missing(source: str, names: Set[str], files: Files) -> str:
     """Name what a file lacks. One of the `files` may define it, and may be the wrong place for it."""
-    homes = {name: path for path, lines in files.items() for name in names & find_defined(path, lines)}
+    to_parse = [path for path, lines in files.items() if any(name in _decode(lines) for name in names)]
+    homes = {name: path for path in to_parse for name in names & find_defined(path, files[path])}
     flaws = [f"{name} is used here, but defined in {path}" for name, path in sorted(homes.items())]
     if imported := sorted(names - homes.keys()):
         flaws.append(f"the import of {', '.join(imported)} is missing")

@@ -1,6 +1,8 @@
 """Merges three trees by the rule `moves`."""
 
+import logging
 from collections.abc import Callable, Collection
+from contextlib import suppress
 from dataclasses import replace
 
 from codeconvoy.schemas.events import Entry, Strategy
@@ -33,6 +35,8 @@ Trees = tuple[Tree, Tree, Tree]
 """The base, ours and theirs."""
 Read = Callable[[str], bytes]
 """Returns the content of a blob."""
+
+logger = logging.getLogger(__name__)
 
 
 def may_follow_moves(terms: Terms) -> bool:
@@ -68,11 +72,15 @@ def merge_moved_code(trees: Trees, read: Read, *, follows_deletions: bool = Fals
     if len(paths) > MAX_FILES:
         return None
     given = read_texts(trees, paths, read)
-    rewritten, flaws = rewrite_sides(given)
-    if not rewritten:
+    try:
+        rewritten, flaws = rewrite_sides(given)
+        if not rewritten:
+            return None
+        if not follows_deletions:
+            flaws |= describe_deletions(given)
+    except TimeoutError as late:
+        logger.warning("merging without following moved code: %s", late)
         return None
-    if not follows_deletions:
-        flaws |= describe_deletions(given)
     contents = {blob_id(text): text for sides in rewritten.values() for text in sides if text is not None}
     base, ours, theirs = map(dict, trees)
     for path, sides in rewritten.items():
@@ -103,7 +111,8 @@ def find_successors(base: Tree, side: Tree, read: Read) -> dict[str, tuple[str, 
     if 1 < len(paths) <= MAX_FILES:
         texts = read_texts((base, side, side), paths, read)
         before, after = (read_version(texts, index) for index in range(2))
-        pairs |= {(block.source, block.target) for block in find_moved_blocks(before, after, before)}
+        with suppress(TimeoutError):
+            pairs |= {(block.source, block.target) for block in find_moved_blocks(before, after, before)}
     successors: dict[str, tuple[str, ...]] = {}
     for old, new in sorted(pair for pair in pairs if pair[0] != pair[1]):
         successors[old] = (*successors.get(old, ()), new)

@@ -89,6 +89,15 @@ PROJECTS: Mapping[str, Project] = {
         """sed -i 's/"usage: "/"use: "/' src/main/java/org/apache/commons/cli/HelpFormatter.java""",
         "target\n",
     ),
+    "node": Project(
+        "split2 4.2.0, by Matteo Collina (ISC)",
+        f'npm pack -s split2@4.2.0; {_UNPACK}; cd "$TO"; npm install -s --package-lock-only',
+        "npm ci",
+        "npm test",
+        "echo '// A note.' >> bench.js",
+        "sed -i 's/maximum buffer reached/full/' index.js",
+        "node_modules\n.nyc_output\ncoverage\n",
+    ),
     "python": Project(
         "parso 0.8.4, by David Halter (MIT)",
         f"python3 -m pip download -q --no-deps --no-binary parso parso==0.8.4; {_UNPACK}",

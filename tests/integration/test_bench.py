@@ -14,7 +14,7 @@ from tests.support.waits import WAIT_SECONDS
 _NEEDS = {"board": pytest.mark.browser, "bytecode": pytest.mark.uv, "features": pytest.mark.agents}
 _LEFT_OUT = {
     *PROJECTS,
-    *(f"{name}-sound" for name in PROJECTS),
+    *(f"{name}-{kind}" for name in PROJECTS for kind in ("sound", "steps")),
     "commands",
     "django",
     "django-migrations",

@@ -85,7 +85,7 @@ def run_separate(arguments: Sequence[str], options: RunOptions) -> None:
             print_note("\n  ".join(("The command has changed, for its unfinished goals:", *difference)))
         at_once = min(max(len(specs), planner.group.max_targets), GOALS_AT_ONCE)
         paid = [role for spec in specs for role in paid_roles(spec, roles_of(control.settings))]
-        total = with_default_budget(replace(specs[0], group=None), paid, Ceilings()).budget.usd
+        total = with_default_budget(specs[0], paid, Ceilings()).budget.usd
         usual = GroupSpec(name=name, usd=total, max_targets=at_once)
         group = replace(known.spec if known else usual, **limits)
         jobs = _own_jobs(planned, earlier, group)

@@ -99,4 +99,4 @@ def test_meetings_beyond_the_limit_leave_one_notice():
     assert join_meetings(fitting, fitting) == tuple(fitting)
     first, *others = join_meetings(join_meetings(fitting, [last]), [last])
     assert first.function == "price (like further functions, which are not listed)"
-    assert others == fitting[1:]
+    assert (first.path, others) == ("0.py", fitting[1:])

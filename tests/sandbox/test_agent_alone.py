@@ -232,3 +232,15 @@ def test_a_committed_server_gets_its_token_and_one_that_fails_is_named(place, tm
     assert "tracker" in marks_in(place.server.asked[-1].body)
     assert "mark_tracker" not in printed
     assert "failed in the sandbox: in_home. List their folders in CONVOY_SANDBOX_PATHS" in printed
+
+
+def test_a_server_that_codex_cannot_start_is_named(place, tmp_path):
+    servers = {
+        "tracker": {"command": "python3", "args": ["tracker.py"]},
+        "in_home": {"command": "/home/tracker"},
+    }
+    files = {".codex/config.toml": tomli_w.dumps({"mcp_servers": servers}).encode(), "tracker.py": MCP_SERVER}
+    repository(tmp_path / "repo", files)
+    job = Place(place.fleet, place.server, tmp_path).job({"role": "codex", "goal": "RUN date > seen"})
+    done = place.fleet.convoy("run", place.fleet.job_file(job)).good()
+    assert "failed in the sandbox: in_home. List their" in " ".join(f"{done.err} {done.out}".split())

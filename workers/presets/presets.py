@@ -172,6 +172,8 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """The option that limits the program's own tools to a list, and that list."""
     all_sessions: str = ""
     """A glob for the files with the calls of the program and its subagents, relative to its home."""
+    failed_server: str = ""
+    """A regular expression that finds the name of a failed MCP server in stderr, if no event has it."""
 
     @property
     def listens(self) -> bool:

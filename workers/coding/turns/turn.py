@@ -8,6 +8,7 @@ forgotten server or a build that it waits for, so it gets one notice before the 
 """
 
 import asyncio
+import re
 import signal
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
@@ -15,7 +16,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from codeconvoy.workers.backoff import until_tick
-from codeconvoy.workers.coding.programs.printed_events import Progress, progress_after
+from codeconvoy.workers.coding.programs.printed_events import MAX_STEP_CHARS, Progress, progress_after
 from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.first_message import paragraphs
@@ -114,8 +115,15 @@ class AgentTurn:
                 task.cancel()
             await asyncio.gather(*watchers, reading, return_exceptions=True)
             await self.session.kill()
+            self._note_failed_servers()
         errors = self.session.errors().decode("utf-8", "replace")
         return Ended(self.progress, exit_code, errors, self.session.timed_out)
+
+    def _note_failed_servers(self) -> None:
+        if pattern := self.preset.failed_server:
+            names = re.findall(pattern, self.session.errors().decode("utf-8", "replace"))
+            servers = " ".join(sorted({*self.progress.failed_servers.split(), *names}))
+            self.progress = msgspec.structs.replace(self.progress, failed_servers=servers[:MAX_STEP_CHARS])
 
     async def _read(self) -> None:
         async for line in self.session.lines():
@@ -184,6 +192,7 @@ class AgentTurn:
         while True:
             await self._rest(min(PAUSE_FACTOR * took, MAX_LOOK_SECONDS))
             looked_at = clock()
+            self._note_failed_servers()  # only the end of stderr is kept
             await self._deliver_messages()
             took = clock() - looked_at
             has_ended = self.progress.has_ended

@@ -82,6 +82,8 @@ class ManagedCopy:
                 self.left_out.append(name)
             elif not _USED_BY_WORKER.fullmatch(name):
                 kept[name] = _without_nested_credentials(value, name, self.left_out)
+        for _, hook in guarding_hooks(kept):  # else one that lacks a file here would let everything pass
+            hook["onFailure"] = "block"
         self.has_hooks = self.has_hooks or bool(kept.get("hooks") or kept.get("policyHelpers"))
         return kept
 
@@ -125,8 +127,6 @@ def _copy_for_claude(program: AgentProgram) -> ManagedCopy:
 
     def keep(settings: Mapping[str, Any]) -> dict[str, Any]:
         kept = copy.keep(settings, _CLAUDE_CANNOT_APPLY, variables)
-        for _, hook in guarding_hooks(kept):  # else one that lacks a file here would let everything pass
-            hook["onFailure"] = "block"
         if program.login and "allowedProviders" in settings:  # with a login, it chooses its server itself
             kept["allowedProviders"] = settings["allowedProviders"]
         return kept
@@ -172,9 +172,13 @@ def _copy_for_codex() -> ManagedCopy:
         copy.files["requirements.toml"] = (tomli_w.dumps(kept).encode(), 0o644)
     defaults = read_settings(root / "managed_config.toml", dict[str, Any])
     _refuse_denied_reads(defaults, root / "managed_config.toml")
-    copy.left_out += (
-        f"{name} of managed_config.toml" for name in defaults if not _USED_BY_WORKER.fullmatch(name)
-    )
+    others = (name for name in defaults if name != "hooks" and not _USED_BY_WORKER.fullmatch(name))
+    copy.left_out += (f"{name} of managed_config.toml" for name in others)
+    for name in ("config.toml", "managed_config.toml", "hooks.json"):
+        if hooks := read_settings(root / name, dict[str, Any]).get("hooks"):
+            kept = copy.keep({"hooks": hooks}, ())
+            text = json.dumps(kept) if name.endswith(".json") else tomli_w.dumps(kept)
+            copy.files[name] = (text.encode(), 0o644)
     copy.add_files(root, (root / name for name in ("rules", "skills", "hooks")))
     return copy
 

@@ -4,6 +4,7 @@ import json
 import tomllib
 
 import pytest
+import tomli_w
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.coding.programs import claude_settings, codex_accounts
@@ -150,3 +151,14 @@ def test_a_managed_guard_that_fails_blocks_its_tool(configure, etc):
     copied = json.loads(copy_for(configure("claude-code")).files["managed-settings.json"][0])["hooks"]
     assert copied["PreToolUse"][0]["hooks"][0]["onFailure"] == "block"
     assert copied["Stop"] == hooks
+
+
+@pytest.mark.parametrize("file", ["requirements.toml", "config.toml", "managed_config.toml", "hooks.json"])
+def test_a_managed_guard_of_codex_is_copied_and_blocks_if_it_fails(configure, etc, file):
+    hook = {"type": "command", "command": "/opt/guard"}
+    write, read = (json.dumps, json.loads) if file.endswith(".json") else (tomli_w.dumps, tomllib.loads)
+    (etc / file).write_text(write({"hooks": {"PreToolUse": [{"hooks": [hook]}]}}))
+    copy = copy_for(configure("codex"))
+    copied = read(copy.files[file][0].decode())
+    assert copied == {"hooks": {"PreToolUse": [{"hooks": [hook | {"onFailure": "block"}]}]}}
+    assert copy.left_out == []

@@ -86,6 +86,9 @@ def find_ignored(work: CheckoutFiles, collected: Collected, step_paths: Collecti
         found = {file.path: file for path in collected.ignored for file in search.find_at(path)}
         for path in search.find_among_output(frozenset(collected.ignored), step_paths):
             found.setdefault(path, IgnoredFile(path, is_work=False, may_be_output=True))
+        # The program itself may have written a file of the check or of `prepare`, whatever its name is.
+        for path in set(collected.ignored).intersection(work.known.generated):
+            found.setdefault(path, IgnoredFile(path, is_work=False, may_be_output=True))
         return sorted(found.values())
 
 

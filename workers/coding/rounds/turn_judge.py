@@ -84,7 +84,7 @@ class TurnJudge:
         turn = ended
         assessment, ended = self._take_assessment(turn)
         await self._pictures.take((ended.progress.answer, *ended.progress.last_texts))
-        await leave_out_rewrites(self._state, ended.progress)
+        await leave_out_rewrites(self._state, ended.progress, assessment)
         collected = await self._checkout.collect()
         said = ended.progress.last_messages
         if self._run.has_started and turn is not self._reported:

@@ -205,7 +205,7 @@ def _created_note(writes: CheckWrites) -> str:
     if not writes.created:
         return ""
     paths = first_names(writes.created, _WRITES_SHOWN)
-    return f"Git ignores these files here, since the check creates them: {paths}"
+    return f"The check creates {paths}, so git ignores them here. `git add --force` any that your task needs."
 
 
 def _rewrites_note(writes: CheckWrites) -> str:
@@ -214,7 +214,7 @@ def _rewrites_note(writes: CheckWrites) -> str:
     paths = first_names(sorted(writes.rewritten), _WRITES_SHOWN)
     return (
         f"Even without your edits, the check rewrites {paths}. A file that has only that rewrite is left out "
-        f'of your change. If your task needs it, write "{KEEPS_REWRITES}" in your summary.'
+        f'of your change. If your task needs it, add exactly this caveat: "{KEEPS_REWRITES}"'
     )
 
 

@@ -1,6 +1,7 @@
 """What the check writes without any edit is no agent's work, and no edit of an agent is lost with it."""
 
 import asyncio
+import json
 
 import pytest
 from msgspec.structs import replace
@@ -67,18 +68,39 @@ def test_a_file_with_any_other_content_lands_whole_and_is_named(tmp_path):
 @pytest.mark.parametrize(
     "signs",
     [
-        {"goal": "Set x to 2, renew schema.rb, and delete old.py"},
-        {"messages": (UserMessage(number=1, text="Renew db/schema.rb too, and delete old.py"),)},
-        {"summary": f"## Summary\nSet x. {KEEPS_REWRITES.lower()}."},
-        {"report": AgentReport(did=KEEPS_REWRITES)},
+        {"summary": json.dumps({"outcome": "done", "caveats": [KEEPS_REWRITES]})},
+        {"report": AgentReport(caveats=(KEEPS_REWRITES,))},
     ],
 )
-def test_a_rewrite_that_the_user_or_the_agent_wants_lands(tmp_path, signs):
+def test_a_rewrite_that_the_agent_asks_for_lands(tmp_path, signs):
     assert play(tmp_path, f"{EDIT}; {CHECK}", **signs) == ({"a.py", *REWRITTEN}, [])
 
 
-def test_a_rewrite_that_is_the_whole_work_lands(tmp_path):
-    assert play(tmp_path, CHECK) == (REWRITTEN, [])
+@pytest.mark.parametrize(
+    "words",
+    [
+        {"goal": "Set x to 2, but leave schema.rb and old.py alone"},
+        {"messages": (UserMessage(number=1, text="Don't touch db/schema.rb"),)},
+        {"summary": f"## Summary\nSet x. It never {KEEPS_REWRITES.lower()}."},
+        {"summary": '{"outcome": "done"}', "report": AgentReport(caveats=(KEEPS_REWRITES,))},
+    ],
+)
+def test_no_other_words_keep_a_rewrite(tmp_path, words):
+    assert play(tmp_path, f"{EDIT}; {CHECK}", **words)[0] == {"a.py"}
+
+
+def test_a_rewrite_that_is_the_whole_work_lands_and_is_named(tmp_path):
+    edited, (warning,) = play(tmp_path, CHECK)
+    assert edited == REWRITTEN
+    assert warning.endswith("so the change may include that")
+
+
+@pytest.mark.parametrize(("script", "kept"), [("echo mine > run.log", ["run.log"]), ("true", [])])
+def test_a_file_that_the_check_creates_too_is_kept_for_the_user_whatever_its_name(tmp_path, script, kept):
+    checkout = Agent(tmp_path).begin(lambda root: None).checkout
+    checkout.ignore(["run.log"])
+    as_agent(checkout, script)
+    assert [file.path for file in checkout.find_ignored(asyncio.run(checkout.collect()))] == kept
 
 
 def test_the_rewrite_of_a_failing_check_may_be_its_repair_so_it_lands_and_is_named(tmp_path):
@@ -94,7 +116,7 @@ def test_a_new_file_of_the_check_lands_if_the_agent_forces_it(tmp_path):
 def test_an_agent_is_told_how_to_keep_these_files(tmp_path):
     task = Agent(tmp_path).task
     told = first_message(task, task.work, Briefing(check_writes=WRITES))
-    assert "since the check creates them: results.csv" in told
+    assert "The check creates results.csv, so git ignores them here. `git add --force`" in told
     assert "the check rewrites db/schema.rb, old.py." in told
     assert KEEPS_REWRITES in told
     assert "rewrites" not in first_message(

@@ -1,7 +1,6 @@
 """The services and hooks that `convoy init` proposes."""
 
 import asyncio
-import os
 
 from codeconvoy.orchestrator.actions.project.hooks import detect_hooks
 from codeconvoy.orchestrator.actions.project.services import detect_services
@@ -12,7 +11,7 @@ from codeconvoy.workers.checks.hooks.managers import MANAGERS
 from codeconvoy.workers.checks.preflight.preflight import CHECK_SECONDS
 from codeconvoy.workers.checks.runs.outcome import Prerequisite
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
-from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults
+from codeconvoy.workers.project_settings.defaults import JobDefaults
 from codeconvoy.workers.sandbox.services.ready_made import preset_of
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
@@ -33,11 +32,6 @@ def with_services_and_hooks(
         hooks = chosen.hooks
     elif hooks := detect_hooks(files):
         notes.append(f"Detected: the pre-commit hook of {hooks!r}")
-    elif tree.clone and os.access(f"{tree.clone}/.git/hooks/pre-commit", os.X_OK):
-        notes.append(
-            "Warning: .git/hooks/pre-commit is not part of the repository, so it does not run on the work of "
-            f"agents. Commit it as a script, and set `hooks` in {FILE_NAME} to its path"
-        )
     for note in notes:
         stderr().print(plain(note))
     if trial is not None:

@@ -4,8 +4,8 @@ import asyncio
 import os
 import posixpath
 import re
-from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 import msgspec
@@ -104,6 +104,10 @@ class HookRunner:
     commands: SnapshotCommands
     seconds: float
     """The time limit of one run."""
+    files: Mapping[str, bytes] = field(default_factory=dict)
+    """The programs that the command needs in the checkout, and that the repository lacks."""
+    require: Callable[[str], None] = lambda problem: None
+    """Raises an error if no change may land without these hooks."""
 
     async def run(self, before: SnapshotTree, after: SnapshotTree) -> HookResult:
         """Run the hooks on the change between two trees. Only what the change causes is a refusal.
@@ -173,20 +177,20 @@ class HookRunner:
 
     async def describe(self, tree: SnapshotTree) -> str:
         """Try the hooks on one file of each type, and return a line for the user on whether they run."""
-        if problem := await self._find_problem(tree):
+        if problem := await self.find_problem(tree):
             suspect_worker(HOOKS_STEP, problem, partial(self._runs_again, tree))
             return f"Warning: {self.warning(problem)}"
         note_success(HOOKS_STEP)
         return f"Hooks: {self.hooks!r} runs on each agent's changed files"
 
-    async def _find_problem(self, tree: SnapshotTree) -> str:
+    async def find_problem(self, tree: SnapshotTree) -> str:
         before = tree.changed(dict.fromkeys(_samples(tree.committed.keys() & tree.files.keys())))
         result = await self._replace_missing(before, tree, await self._run(before, tree))
         problem = result.problem or _describe_missing(result.missing)
         return problem or (result.refusal and await self._problem_without_change(tree))
 
     async def _runs_again(self, tree: SnapshotTree) -> bool:
-        return not await replace(self, commands=self.commands.for_self_test())._find_problem(tree)
+        return not await replace(self, commands=self.commands.for_self_test()).find_problem(tree)
 
     def warning(self, problem: str) -> str:
         return f"the hooks can't run, so changes land without {self.hooks!r}, or a part of it: {problem}"
@@ -267,6 +271,9 @@ class HookRunner:
             async with commands.open(after, self.seconds, prepared, tools) as project:
                 sandbox = project.sandbox
                 await sandbox.in_thread(write_stand_ins, sandbox, stand_ins, as_formatters)
+                with Directory(sandbox.checkout) as checkout:
+                    for path, content in self.files.items():
+                        await sandbox.in_thread(partial(checkout.write, path, content, mode=Mode.EXECUTABLE))
                 command = manager.command
                 if stand_ins:
                     files = await asyncio.to_thread(_read_definitions, after)

@@ -13,7 +13,7 @@ import jmespath
 GUARDING_EVENTS = ("PreToolUse", "PermissionRequest", "UserPromptSubmit")
 """The events whose hooks can stop a tool or a prompt. Both programs use these names."""
 _DENIED_READS = "[sandbox.filesystem.denyRead, permissions.filesystem.deny_read][]"
-_IN_HOME = re.compile(r"~/|\$\{?HOME\b|(?<![\w.}\"])/(?:home|Users)/")
+IN_HOME = re.compile(r"~/|\$\{?HOME\b|(?<![\w.}\"])/(?:home|Users)/")
 
 
 def guarding_hooks(settings: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
@@ -26,7 +26,7 @@ def guarding_hooks(settings: Mapping[str, Any]) -> Iterator[tuple[str, dict[str,
 
 def needs_home(hook: Mapping[str, Any]) -> bool:
     """Return whether a hook names a file of the user's home, which a sandbox lacks."""
-    return bool(_IN_HOME.search(f"{hook.get('command')} {hook.get('args')}"))
+    return bool(IN_HOME.search(f"{hook.get('command')} {hook.get('args')}"))
 
 
 def denied_reads(settings: Mapping[str, Any]) -> list[str]:

@@ -31,6 +31,8 @@ class AgentHooks:
     """Passes a warning on to the job."""
     protect: Sequence[str] = ()
     """The job's `protect`."""
+    own: HookRunner | None = None
+    """The user's own pre-commit hook, which runs after the job's."""
 
     async def apply(
         self, checkout: Checkout, collected: Collected
@@ -40,15 +42,25 @@ class AgentHooks:
         Returns:
             The edits as the hooks have left them, the files that the hooks have changed, and their refusal.
         """
-        if not (self.runner.hooks and collected.edits):
-            return collected, (), None
+        changed = dict[str, FileChange]()
+        refusal = None
+        for runner in (self.runner, self.own):
+            if runner and runner.hooks and collected.edits and not refusal:
+                collected, edits, refusal = await self._apply(runner, checkout, collected)
+                changed |= {edit.path: edit for edit in edits}
+        return collected, tuple(changed.values()), refusal
+
+    async def _apply(
+        self, runner: HookRunner, checkout: Checkout, collected: Collected
+    ) -> tuple[Collected, Sequence[FileChange], Objection | None]:
         tree = checkout.tree
-        result = await self.runner.run(tree, with_edits(tree, collected.edits))
+        result = await runner.run(tree, with_edits(tree, collected.edits))
         if result.refusal or result.problem:  # the finished turn moves as a draft
             reason = result.problem or result.cause
             suspect_tools("the hooks after a turn", reason, is_unstarted=result.may_lack_tool)
         if result.problem:
-            self.report(self.runner.warning(result.problem))
+            runner.require(result.problem)
+            self.report(runner.warning(result.problem))
         changed = await asyncio.to_thread(self._select, result.edits, checkout.secrets)
         edits = {edit.path: edit for edit in (*collected.edits, *changed)}
         collected = replace(

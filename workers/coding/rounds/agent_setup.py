@@ -32,11 +32,15 @@ from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import passes_again
 from codeconvoy.workers.coding.programs.personal.copies import CHECKOUT, PersonalCopies
+from codeconvoy.workers.coding.programs.personal.filters import shareable_files
+from codeconvoy.workers.coding.programs.personal.git_hooks import find_own_hook
+from codeconvoy.workers.coding.programs.personal.lost_guards import refuse_without
 from codeconvoy.workers.coding.programs.program import AgentProgram, internet_refusal
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.coding.rounds.agent_check import JobChecks
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.rounds.briefing import briefing_of, read_jobs
+from codeconvoy.workers.coding.rounds.guard_trial import find_broken_guards
 from codeconvoy.workers.coding.rounds.personal_files import dropped_edits, lend_files
 from codeconvoy.workers.coding.rounds.stacked_drafts import stack_checkouts
 from codeconvoy.workers.coding.turns.activities import RedisActivities
@@ -79,6 +83,7 @@ PREPARE_STEP = "prepare"
 SERVICES_STEP = "the start of the services"
 MAX_MEASURED = 256
 """The number of jobs for which a worker remembers the durations of the check."""
+_OWN_HOOKS = ".git/own-hooks"  # in .git/hooks, git itself would start the other hooks of the folder
 
 logger = logging.getLogger(__name__)
 
@@ -109,7 +114,7 @@ class Tools:
     job_checks: LRUCache[str, JobChecks] = field(default_factory=lambda: LRUCache(MAX_MEASURED))
     """What is known of each job's check, by the job's id."""
     tried_hooks: LRUCache[str, None] = field(default_factory=lambda: LRUCache(MAX_MEASURED))
-    """The ids of the jobs whose hooks were tried on this worker."""
+    """The trials of hooks that this worker has made, by keys that begin with a job's id."""
     queued_base: QueuedBase | None = None
     """Set in the copy for one stacked rework, whose `workspaces` and `checkouts` then show it."""
 
@@ -141,6 +146,7 @@ class AgentRuns:
             trust=Trust(has_internet=task.internet),
             warn=self.warnings.append,
         )
+        self._own_hook: HookRunner | None = None
 
     def stack_on(self, base: QueuedBase) -> None:
         """Open all further runs on top of queued proposals."""
@@ -151,7 +157,7 @@ class AgentRuns:
         """Return the job's hooks, for a task that may edit the paths which `may_write` accepts."""
         task = self.task
         runner = HookRunner(task.hooks, self.commands, task.deadline_seconds / HOOKS_SHARE)
-        return AgentHooks(runner, may_write, self.warnings.append, task.terms.protect)
+        return AgentHooks(runner, may_write, self.warnings.append, task.terms.protect, self._own_hook)
 
     @asynccontextmanager
     async def open(
@@ -172,6 +178,8 @@ class AgentRuns:
         prepared = await self._prepare_or_relocate(tree)
         servers = prepared.manifest.servers if prepared else ()
         await self._try_hooks(tree)
+        self._own_hook = await asyncio.to_thread(self._read_own_hook, tree.clone)
+        await self._try_guards(tree)
         warm = await tools.preparations.warm_start(task.prepare, tree, prepared, directory=task.directory)
         prepared = warm.files
         limits = agent_limits(program, task.deadline_seconds)
@@ -377,6 +385,38 @@ class AgentRuns:
             await HookRunner(task.hooks, self.commands, task.deadline_seconds / HOOKS_SHARE).describe(tree)
             # If the trial has moved this task, the job's next task needs one too.
             self.tools.tried_hooks[task.job_id] = None
+
+    def _read_own_hook(self, clone: str) -> HookRunner | None:
+        user = self.tools.user
+        kind = kind_of(self.task.work)
+        is_personal = clone and user.is_personal and self.tools.program.is_personal
+        if not (is_personal and (kind.is_authored or kind.extends_held)):
+            return None
+        if (hook := find_own_hook(Path(clone), self.task.hooks, user.environment)) is None:
+            return None
+        # The folder itself may have a name that `shareable_files` leaves out, such as ~/.githooks.
+        paths = [path for entry in hook.parent.iterdir() for path in shareable_files(entry)]
+        files = {f"{_OWN_HOOKS}/{path.relative_to(hook.parent)}": path.read_bytes() for path in paths}
+        seconds = self.task.deadline_seconds / HOOKS_SHARE
+        require = partial(self._require, "your pre-commit hook")
+        return HookRunner(f"{_OWN_HOOKS}/{hook.name}", self.commands, seconds, files, require)
+
+    async def _try_guards(self, tree: SnapshotTree) -> None:
+        """Refuse a task before its agent is paid, if a guard can't run in a sandbox."""
+        personal = self.tools.program.preset.personal
+        key = f"{self.task.job_id} {self.task.role} {bool(self._own_hook)}"
+        if key in self.tools.tried_hooks:
+            return
+        if self._own_hook and (problem := await self._own_hook.find_problem(tree)):
+            self._own_hook.require(problem)
+        if personal and personal.runs_committed_hooks:
+            async for guard, problem in find_broken_guards(self.commands, tree):
+                self._require(guard, problem)
+        self.tools.tried_hooks[key] = None
+
+    def _require(self, guard: str, problem: str) -> None:
+        remedy = "Install what it needs with `prepare`, or list that in CONVOY_SANDBOX_PATHS"
+        refuse_without([f"{guard} ({problem})"], "hooks", remedy, self.tools.user.environment)
 
     async def _prepare_or_relocate(self, tree: SnapshotTree) -> Prepared | None:
         try:

@@ -69,6 +69,7 @@ def test_a_rule_of_codex_that_asks_forbids_its_command(tmp_path):
             "safety",
         ),
         ("claude-code", {SETTINGS: '{"sandbox": {"filesystem": {"denyRead": ["./keys"]}}}'}, {}, "reading"),
+        ("claude-code", {}, {SETTINGS: hook(type="http")}, f"~/shop/{SETTINGS}"),
         ("codex", {".codex/hooks.json": hook()}, {}, "~/.codex/hooks.json"),
         ("codex", {}, {".codex/hooks.json": hook()}, "~/shop/.codex/hooks.json"),
         ("codex", {".codex/config.toml": PROFILE}, {}, "against reading in ~/.codex/config.toml"),

@@ -21,7 +21,7 @@ TESTS = AddTestsWork(held=HeldProposal(proposal=0, snapshot=0), writes=(), test_
 @pytest.mark.parametrize("work", [EditWork(), TESTS], ids=["author", "tester"])
 def test_the_hooks_are_tried_until_a_task_stays(monkeypatch, work):
     trial = AsyncMock(side_effect=["tool: not found", "tool: not found", ""])
-    monkeypatch.setattr(HookRunner, "_find_problem", trial)
+    monkeypatch.setattr(HookRunner, "find_problem", trial)
     task = replace(a_task(work), hooks="tool")
     runs = SimpleNamespace(task=task, commands=None, tools=SimpleNamespace(tried_hooks={}))
 

@@ -1,6 +1,6 @@
 """Refuses an agent that would lack a guard which the same program has in its user's terminal."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -19,22 +19,25 @@ _NAMES_SHOWN = 3
 def require_guards(preset: Preset, copies: PersonalCopies, environment: Mapping[str, str]) -> None:
     """Raise `BadInput` if a guard stays behind, unless the user has decided to work without."""
     personal = preset.personal
-    if personal is None or is_on(environment.get(SKIP_GUARDS, "")):
+    if personal is None:
         return
     lost: list[str] = []
     for file, settings in _read_files(copies):
         is_loaded = personal.runs_committed_hooks and copies.is_committed(file)
         for event, hook in guarding_hooks(settings):
-            if needs_home(hook) or not is_loaded:
+            if needs_home(hook) or hook.get("type") == "http" or not is_loaded:
                 lost.append(f"the {event} hook in {copies.with_tilde(file)}")
         if denied_reads(settings):
             lost.append(f"the rules against reading in {copies.with_tilde(file)}")
-    if lost:
+    refuse_without(lost, preset.title, personal.guards_remedy, environment)
+
+
+def refuse_without(lost: Sequence[str], subject: str, remedy: str, environment: Mapping[str, str]) -> None:
+    """Raise `BadInput` if any guards are lost, unless the user has decided to work without."""
+    if lost and not is_on(environment.get(SKIP_GUARDS, "")):
         names = first_names(list(dict.fromkeys(lost)), _NAMES_SHOWN)
-        remedy = (
-            f"{personal.guards_remedy}, or work without: `export {SKIP_GUARDS}=true`, before any `convoy up`"
-        )
-        raise BadInput(preset.title, f"its agents would work without {names}", remedy)
+        remedy += f", or work without: `export {SKIP_GUARDS}=true`, before any `convoy up`"
+        raise BadInput(subject, f"agents would work without {names}", remedy)
 
 
 def _read_files(copies: PersonalCopies) -> Iterator[tuple[Path, Mapping[str, Any]]]:

@@ -1,0 +1,102 @@
+"""A hook that guards the user's own work guards that of agents too, or no agent starts."""
+
+import json
+import re
+
+import pytest
+
+from tests.support.agents.agent_roles import KEYS, SED_ROLE, sed
+from tests.support.models.agent_model import editor
+from tests.support.models.llm_server import ModelServer
+from tests.support.processes.agent_jobs import KEY, Place
+from tests.support.processes.fleets import CORE
+from tests.support.samples.git_repos import repository
+from tests.support.worlds.hosted_fleet import HostedFleet
+
+pytestmark = pytest.mark.journey
+
+ROLE = """
+[roles.guarded]
+kind = "edit"
+provider = "agent"
+options.preset = "claude-code"
+options.base_url = "SERVER"
+options.argv = ['sh', '-c', 'touch made; echo "{\\"type\\": \\"result\\", \\"subtype\\": \\"success\\"}"']
+"""
+
+
+@pytest.fixture(scope="module")
+def started(redis_server, tmp_path_factory):
+    home = tmp_path_factory.mktemp("home")
+    environment = KEYS | {"HOME": str(home), "CONVOY_OWN_MACHINE": "true", "CLAUDE_CONFIG_DIR": ""}
+    with ModelServer(model=editor, key=KEY) as server:
+        roles = SED_ROLE + ROLE.replace("SERVER", server.url)
+        with HostedFleet(redis_server, home / "fleet", roles=roles, environment=environment) as fleet:
+            fleet.share(*CORE, "sed", "guarded")
+            yield fleet, server
+
+
+@pytest.fixture
+def place(started, tmp_path):
+    return Place(*started, tmp_path)
+
+
+def install_hooks(place, **scripts):
+    folder = repository(place.directory / "repo", {"a": b""}) / ".git/hooks"
+    folder.mkdir(exist_ok=True)
+    for name, script in scripts.items():
+        hook = folder / name.replace("_", "-")
+        hook.write_text(f"#!/bin/sh\n{script}\n")
+        hook.chmod(0o755)
+
+
+def test_the_users_pre_commit_hook_judges_the_work_after_the_projects_and_only_in_a_sandbox(place):
+    scan = f"touch {place.directory}/escaped 2>/dev/null; ! git diff --cached | grep '^+.*AKIA'"
+    install_hooks(place, pre_commit='exec "$(dirname "$0")/scan"', scan=scan)
+    goal = sed("echo akia > key.txt", "grep -q '+AKIA' ~/told && echo none > key.txt")
+    ended = place.fleet.run_job(place.job(goal, hooks="test ! -e key.txt || sed -i 's/.*/\\U&/' key.txt"))
+    assert place.files(ended["branch"])["key.txt"] == b"NONE\n"
+    assert not (place.directory / "escaped").exists()
+
+
+def refusal_of(place, job, turns=0):
+    ended = place.fleet.run_job(job)
+    assert ended["status"] == "failed", ended
+    assert sum(place.fleet.ended(ended["job_id"]).tally.turns.values()) == turns
+    return ended["reason"]
+
+
+def test_no_agent_starts_if_the_users_hook_lacks_a_program(place):
+    install_hooks(place, pre_commit="no-such-scanner")
+    reason = refusal_of(place, place.job(sed("touch made")))
+    assert "your pre-commit hook (the sandbox lacks 'no-such-scanner')" in reason
+
+
+def test_nothing_lands_if_the_users_hook_lacks_a_program_only_for_the_change(place):
+    install_hooks(place, pre_commit="test ! -e new.js || no-such-scanner")
+    assert "CONVOY_SKIP_GUARDS" in refusal_of(place, place.job(sed("touch new.js")), turns=1)
+
+
+@pytest.mark.parametrize(
+    ("hook", "cause"),
+    [
+        ({"command": "/opt/company/guard"}, "/opt/company/guard"),
+        ({"command": "no-such-jq; exit 0"}, "no-such-jq"),
+        ({"command": "python3 -c 'import no_such_module'"}, "no_such_module"),
+        ({"command": 'sh "$CLAUDE_PROJECT_DIR"/guard'}, ""),
+        ({"command": "sh", "args": ["${CLAUDE_PROJECT_DIR}/guard"]}, ""),
+    ],
+)
+def test_claude_code_starts_only_if_its_committed_guards_do(place, hook, cause):
+    settings = json.dumps({"hooks": {"PreToolUse": [{"hooks": [{"type": "command", **hook}]}]}})
+    guard = b"touch trial.txt; grep -q tool_input && exit 2; exit 127"
+    repository(place.directory / "repo", {".claude/settings.json": settings.encode(), "guard": guard})
+    job = place.job({"role": "guarded", "goal": "Make it"})
+    if cause:
+        assert re.search(f"PreToolUse hook in .*{cause}.*CONVOY_SKIP_GUARDS", refusal_of(place, job))
+    else:
+        assert place.files(place.fleet.run_job(job)["branch"]).keys() == {
+            ".claude/settings.json",
+            "guard",
+            "made",
+        }

@@ -16,6 +16,11 @@ from tests.support.worlds.hosted_fleet import HostedFleet
 pytestmark = pytest.mark.journey
 
 ROLE = """
+[roles.impersonal]
+kind = "edit"
+provider = "agent"
+options = { argv = ['touch', 'made'], personal = false }
+
 [roles.guarded]
 kind = "edit"
 provider = "agent"
@@ -32,7 +37,7 @@ def started(redis_server, tmp_path_factory):
     with ModelServer(model=editor, key=KEY) as server:
         roles = SED_ROLE + ROLE.replace("SERVER", server.url)
         with HostedFleet(redis_server, home / "fleet", roles=roles, environment=environment) as fleet:
-            fleet.share(*CORE, "sed", "guarded")
+            fleet.share(*CORE, "sed", "guarded", "impersonal")
             yield fleet, server
 
 
@@ -57,6 +62,11 @@ def test_the_users_pre_commit_hook_judges_the_work_after_the_projects_and_only_i
     ended = place.fleet.run_job(place.job(goal, hooks="test ! -e key.txt || sed -i 's/.*/\\U&/' key.txt"))
     assert place.files(ended["branch"])["key.txt"] == b"NONE\n"
     assert not (place.directory / "escaped").exists()
+
+
+def test_a_role_without_the_personal_setup_lacks_the_users_hook(place):
+    install_hooks(place, pre_commit="false")
+    assert "made" in place.run({"role": "impersonal", "goal": "Make it"})
 
 
 def refusal_of(place, job, turns=0):

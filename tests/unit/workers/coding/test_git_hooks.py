@@ -85,12 +85,13 @@ def test_a_hook_that_gits_settings_declare_needs_a_decision(clone):
 
 
 def test_a_job_is_refused_before_it_is_submitted_and_only_if_the_hook_would_run(clone):
-    def preview():
+    def preview(own_machine=True):
         role = Role("r", RoleKind.EDIT, "", CODING_AGENT, options={"preset": "aider"})
-        return list(setup_notes(Settings(own_machine=True), JobSpec(repository=str(clone)), [role]))
+        return list(setup_notes(Settings(own_machine=own_machine), JobSpec(repository=str(clone)), [role]))
 
     install(clone / ".git/hooks/pre-push")
     preview()
     install(clone / ".git/hooks/commit-msg")
     with pytest.raises(BadInput, match="commit-msg"):
         preview()
+    preview(own_machine=False)

@@ -72,7 +72,7 @@ def test_hooks_that_guard_nothing_or_belong_to_the_project_are_no_obstacle(clone
 )
 def test_a_hook_that_cannot_come_along_needs_a_decision(clone, name, text):
     install(clone / ".git/hooks" / name, text)
-    with pytest.raises(BadInput, match=f"hooks/{name}.*CONVOY_SKIP_GUARDS"):
+    with pytest.raises(BadInput, match=f"{name}.*CONVOY_SKIP_GUARDS"):
         find_own_hook(clone, "", {}, pushes=True)
     assert find_own_hook(clone, "", {"CONVOY_SKIP_GUARDS": "true"}, pushes=True) is None
 
@@ -85,13 +85,13 @@ def test_a_hook_that_gits_settings_declare_needs_a_decision(clone):
 
 
 def test_a_job_is_refused_before_it_is_submitted_and_only_if_the_hook_would_run(clone):
-    def preview(own_machine=True):
+    def preview(**settings):
         role = Role("r", RoleKind.EDIT, "", CODING_AGENT, options={"preset": "aider"})
-        return list(setup_notes(Settings(own_machine=own_machine), JobSpec(repository=str(clone)), [role]))
+        return list(setup_notes(Settings(**settings), JobSpec(repository=str(clone)), [role]))
 
     install(clone / ".git/hooks/pre-push")
     preview()
     install(clone / ".git/hooks/commit-msg")
     with pytest.raises(BadInput, match="commit-msg"):
         preview()
-    preview(own_machine=False)
+    preview(kafka="kafka.invalid:9092")

@@ -25,7 +25,7 @@ from tests.support.models.agent_model import editor
 from tests.support.models.llm_server import ModelServer
 from tests.support.processes.agent_jobs import Place
 from tests.support.processes.fleets import CORE
-from tests.support.samples.git_repos import repository
+from tests.support.samples.git_repos import git, repository
 from tests.support.worlds.hosted_fleet import HostedFleet
 
 pytestmark = pytest.mark.agents
@@ -241,6 +241,9 @@ def test_a_server_that_codex_cannot_start_is_named(place, tmp_path):
     }
     files = {".codex/config.toml": tomli_w.dumps({"mcp_servers": servers}).encode(), "tracker.py": MCP_SERVER}
     repository(tmp_path / "repo", files)
-    job = Place(place.fleet, place.server, tmp_path).job({"role": "codex", "goal": "RUN date > seen"})
+    job = Place(place.fleet, place.server, tmp_path).job(
+        {"role": "codex", "goal": "RUN echo ${RUST_LOG-unset} > seen"}
+    )
     done = place.fleet.convoy("run", place.fleet.job_file(job)).good()
+    assert git(tmp_path / "repo", "log", "--branches", "--format=%h", "-G^unset$")
     assert "failed in the sandbox: in_home. List their" in " ".join(f"{done.err} {done.out}".split())

@@ -82,6 +82,11 @@ def test_no_agent_starts_if_the_users_hook_lacks_a_program(place):
     assert "your pre-commit hook (the sandbox lacks 'no-such-scanner')" in reason
 
 
+def test_no_agent_starts_if_the_projects_hook_is_installed_and_cannot_run(place):
+    install_hooks(place, pre_commit="call_lefthook run")
+    assert "no-such-scanner" in refusal_of(place, place.job(sed("touch made"), hooks="no-such-scanner"))
+
+
 def test_nothing_lands_if_the_users_hook_lacks_a_program_only_for_the_change(place):
     install_hooks(place, pre_commit="test ! -e new.js || no-such-scanner")
     assert "CONVOY_SKIP_GUARDS" in refusal_of(place, place.job(sed("touch new.js")), turns=1)

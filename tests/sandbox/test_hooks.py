@@ -56,7 +56,7 @@ class Hooked(Project):
             for name, content in files.items():
                 (self.path / name).unlink() if content is None else (self.path / name).write_bytes(content)
             checkout.secrets = SharedSecrets(checkout.tree, self.preparations.policy.toolchains.shared_files)
-            hooks = AgentHooks(self.runner, may_write, self.warnings.append, protect)
+            hooks = AgentHooks([self.runner], may_write, self.warnings.append, protect)
             return await hooks.apply(checkout, await checkout.collect())
 
         made, self.changed, objection = asyncio.run(work())

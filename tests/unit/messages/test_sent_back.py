@@ -386,7 +386,7 @@ def test_failed_hook(author, message):
         return HookResult(refusal=f"ruff....Failed\n{PATH}:7:5: ARG001 Unused function argument: `strip`")
 
     editing = author.agent.begin(author.edit)
-    editing._judge._hooks = AgentHooks(SimpleNamespace(hooks=("pre-commit",), run=refuse), bool, print)
+    editing._judge._hooks = AgentHooks([SimpleNamespace(hooks=("pre-commit",), run=refuse)], bool, print)
     author.edit(editing.checkout.path)
     message("sent_back/failed_hook", author.objection(editing))
 

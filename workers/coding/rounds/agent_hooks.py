@@ -24,15 +24,14 @@ _PATHS_SHOWN = 3
 class AgentHooks:
     """The hooks of a job, as one task runs them."""
 
-    runner: HookRunner
+    runners: Sequence[HookRunner]
+    """The job's hooks, and then the user's own."""
     may_write: Callable[[str], bool]
     """Whether the task may edit a path. The hooks' edits of other files are dropped."""
     report: Callable[[str], None]
     """Passes a warning on to the job."""
     protect: Sequence[str] = ()
     """The job's `protect`."""
-    own: HookRunner | None = None
-    """The user's own pre-commit hook, which runs after the job's."""
 
     async def apply(
         self, checkout: Checkout, collected: Collected
@@ -44,8 +43,8 @@ class AgentHooks:
         """
         changed = dict[str, FileChange]()
         refusal = None
-        for runner in (self.runner, self.own):
-            if runner and runner.hooks and collected.edits and not refusal:
+        for runner in self.runners:
+            if runner.hooks and collected.edits and not refusal:
                 collected, edits, refusal = await self._apply(runner, checkout, collected)
                 changed |= {edit.path: edit for edit in edits}
         return collected, tuple(changed.values()), refusal

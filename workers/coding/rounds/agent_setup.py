@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -33,7 +33,7 @@ from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import passes_again
 from codeconvoy.workers.coding.programs.personal.copies import CHECKOUT, PersonalCopies
 from codeconvoy.workers.coding.programs.personal.filters import shareable_files
-from codeconvoy.workers.coding.programs.personal.git_hooks import find_own_hook
+from codeconvoy.workers.coding.programs.personal.git_hooks import find_own_hooks
 from codeconvoy.workers.coding.programs.personal.lost_guards import refuse_without
 from codeconvoy.workers.coding.programs.program import AgentProgram, internet_refusal
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
@@ -146,7 +146,8 @@ class AgentRuns:
             trust=Trust(has_internet=task.internet),
             warn=self.warnings.append,
         )
-        self._own_hook: HookRunner | None = None
+        self._guards: list[HookRunner] = []
+        """The hooks that also guard the user's own commits. No change may land without them."""
 
     def stack_on(self, base: QueuedBase) -> None:
         """Open all further runs on top of queued proposals."""
@@ -156,8 +157,9 @@ class AgentRuns:
     def hooks(self, may_write: Callable[[str], bool]) -> AgentHooks:
         """Return the job's hooks, for a task that may edit the paths which `may_write` accepts."""
         task = self.task
-        runner = HookRunner(task.hooks, self.commands, task.deadline_seconds / HOOKS_SHARE)
-        return AgentHooks(runner, may_write, self.warnings.append, task.terms.protect, self._own_hook)
+        runners = {task.hooks: HookRunner(task.hooks, self.commands, task.deadline_seconds / HOOKS_SHARE)}
+        runners |= {guard.hooks: guard for guard in self._guards}
+        return AgentHooks([*runners.values()], may_write, self.warnings.append, task.terms.protect)
 
     @asynccontextmanager
     async def open(
@@ -178,7 +180,7 @@ class AgentRuns:
         prepared = await self._prepare_or_relocate(tree)
         servers = prepared.manifest.servers if prepared else ()
         await self._try_hooks(tree)
-        self._own_hook = await asyncio.to_thread(self._read_own_hook, tree.clone)
+        self._guards = await asyncio.to_thread(list, self._read_guards(tree.clone))
         await self._try_guards(tree)
         warm = await tools.preparations.warm_start(task.prepare, tree, prepared, directory=task.directory)
         prepared = warm.files
@@ -386,29 +388,32 @@ class AgentRuns:
             # If the trial has moved this task, the job's next task needs one too.
             self.tools.tried_hooks[task.job_id] = None
 
-    def _read_own_hook(self, clone: str) -> HookRunner | None:
+    def _read_guards(self, clone: str) -> Iterator[HookRunner]:
         user = self.tools.user
         kind = kind_of(self.task.work)
         is_personal = clone and user.is_personal and self.tools.program.is_personal
         if not (is_personal and (kind.is_authored or kind.extends_held)):
-            return None
-        if (hook := find_own_hook(Path(clone), self.task.hooks, user.environment)) is None:
-            return None
-        # The folder itself may have a name that `shareable_files` leaves out, such as ~/.githooks.
-        paths = [path for entry in hook.parent.iterdir() for path in shareable_files(entry)]
-        files = {f"{_OWN_HOOKS}/{path.relative_to(hook.parent)}": path.read_bytes() for path in paths}
+            return
+        own = find_own_hooks(Path(clone), self.task.hooks, user.environment)
         seconds = self.task.deadline_seconds / HOOKS_SHARE
         require = partial(self._require, "your pre-commit hook")
-        return HookRunner(f"{_OWN_HOOKS}/{hook.name}", self.commands, seconds, files, require)
+        if own.has_projects and self.task.hooks:
+            yield HookRunner(self.task.hooks, self.commands, seconds, require=require)
+        if hook := own.script:
+            # The folder itself may have a name that `shareable_files` leaves out, such as ~/.githooks.
+            paths = [path for entry in hook.parent.iterdir() for path in shareable_files(entry)]
+            files = {f"{_OWN_HOOKS}/{path.relative_to(hook.parent)}": path.read_bytes() for path in paths}
+            yield HookRunner(f"{_OWN_HOOKS}/{hook.name}", self.commands, seconds, files, require)
 
     async def _try_guards(self, tree: SnapshotTree) -> None:
         """Refuse a task before its agent is paid, if a guard can't run in a sandbox."""
         personal = self.tools.program.preset.personal
-        key = f"{self.task.job_id} {self.task.role} {bool(self._own_hook)}"
+        key = f"{self.task.job_id} {self.task.role} {len(self._guards)}"
         if key in self.tools.tried_hooks:
             return
-        if self._own_hook and (problem := await self._own_hook.find_problem(tree)):
-            self._own_hook.require(problem)
+        for hook in self._guards:
+            if problem := await hook.find_problem(tree):
+                hook.require(problem)
         if personal and personal.runs_committed_hooks:
             async for guard, problem in find_broken_guards(self.commands, tree):
                 self._require(guard, problem)

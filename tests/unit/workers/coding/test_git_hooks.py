@@ -7,7 +7,7 @@ from codeconvoy.orchestrator.hosting.local.setup_notes import setup_notes
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
-from codeconvoy.workers.coding.programs.personal.git_hooks import find_own_hook
+from codeconvoy.workers.coding.programs.personal.git_hooks import find_own_hooks
 from tests.support.samples.git_repos import git, repository
 
 SCAN = "#!/bin/sh\n# from ~/dotfiles\nscan --staged\n"
@@ -32,7 +32,8 @@ def test_the_hook_is_found_from_each_worktree(clone, tmp_path, name):
     install(clone / ".git/hooks/pre-commit", STUB)
     hook = install(clone / ".git/hooks" / name)
     git(clone, "worktree", "add", "--detach", str(tmp_path / "other"))
-    assert find_own_hook(clone, "pre-commit", {}) == find_own_hook(tmp_path / "other", "", {}) == hook
+    for folder in (clone, tmp_path / "other"):
+        assert find_own_hooks(folder, "pre-commit", {}) == (hook, name != "pre-commit")
 
 
 def test_a_global_folder_replaces_the_clones_and_a_local_one_replaces_both(clone, tmp_path, monkeypatch):
@@ -42,11 +43,11 @@ def test_a_global_folder_replaces_the_clones_and_a_local_one_replaces_both(clone
     )
     install(clone / ".git/hooks/pre-commit")
     hook = install(tmp_path / ".githooks/pre-commit")
-    assert find_own_hook(clone, "", {}) == hook
+    assert find_own_hooks(clone, "", {}).script == hook
     git(clone, "config", "core.hooksPath", "scripts")
     hook = install(clone / "scripts/pre-commit")
-    assert find_own_hook(clone, "", {}) == hook
-    assert find_own_hook(clone, "sh scripts/pre-commit", {}) is None
+    assert find_own_hooks(clone, "", {}).script == hook
+    assert find_own_hooks(clone, "sh scripts/pre-commit", {}) == (None, True)
 
 
 @pytest.mark.parametrize(
@@ -56,14 +57,14 @@ def test_a_global_folder_replaces_the_clones_and_a_local_one_replaces_both(clone
         (".git/hooks/pre-commit", SCAN, 0o644),
         (".git/hooks/post-commit", SCAN, 0o755),
         (".git/hooks/pre-push", LFS, 0o755),
-        (".git/hooks/pre-commit", STUB, 0o755),
+        (".husky/_/pre-commit", '. "$(dirname "$0")/h"', 0o755),
         (".git/hooks/commit-msg", '#!/bin/sh\ncall_lefthook run "commit-msg" "$@"', 0o755),
         ("web/.husky/_/commit-msg", '. "$(dirname "$0")/h"', 0o755),
     ],
 )
 def test_hooks_that_guard_nothing_or_belong_to_the_project_are_no_obstacle(clone, path, text, mode):
     git(clone, "config", "core.hooksPath", str(install(clone / path, text, mode).parent))
-    assert find_own_hook(clone, "", {}, pushes=True) is None
+    assert find_own_hooks(clone, "", {}, pushes=True) == (None, False)
 
 
 @pytest.mark.parametrize(
@@ -73,15 +74,15 @@ def test_hooks_that_guard_nothing_or_belong_to_the_project_are_no_obstacle(clone
 def test_a_hook_that_cannot_come_along_needs_a_decision(clone, name, text):
     install(clone / ".git/hooks" / name, text)
     with pytest.raises(BadInput, match=f"{name}.*CONVOY_SKIP_GUARDS"):
-        find_own_hook(clone, "", {}, pushes=True)
-    assert find_own_hook(clone, "", {"CONVOY_SKIP_GUARDS": "true"}, pushes=True) is None
+        find_own_hooks(clone, "", {}, pushes=True)
+    assert find_own_hooks(clone, "", {"CONVOY_SKIP_GUARDS": "true"}, pushes=True) == (None, False)
 
 
 def test_a_hook_that_gits_settings_declare_needs_a_decision(clone):
     git(clone, "config", "hook.notify.event", "post-commit")
     git(clone, "config", "hook.scan.event", "pre-commit")
     with pytest.raises(BadInput, match=r"without hook\.scan\.event\b(?!,)"):
-        find_own_hook(clone, "", {})
+        find_own_hooks(clone, "", {})
 
 
 def test_a_job_is_refused_before_it_is_submitted_and_only_if_the_hook_would_run(clone):
@@ -95,3 +96,12 @@ def test_a_job_is_refused_before_it_is_submitted_and_only_if_the_hook_would_run(
     with pytest.raises(BadInput, match="commit-msg"):
         preview()
     preview(kafka="kafka.invalid:9092")
+
+
+@pytest.mark.parametrize("path", [".git/hooks/pre-commit", ".husky/_/pre-commit"])
+def test_an_installed_hook_of_the_project_needs_the_jobs_hooks(clone, path):
+    install(clone / ".husky/pre-commit")
+    git(clone, "config", "core.hooksPath", str(install(clone / path, STUB).parent))
+    with pytest.raises(BadInput, match="set `hooks`"):
+        find_own_hooks(clone, "", {})
+    assert find_own_hooks(clone, "husky", {}) == (None, True)

@@ -364,7 +364,9 @@ def with_hook(race, content):
             edits=[FileChange("d/a", before.files["d/a"], Entry(blob=blob_id(content)), content)]
         )
 
-    race.work._judge._hooks = AgentHooks(SimpleNamespace(hooks="generate", run=run), lambda path: True, print)
+    race.work._judge._hooks = AgentHooks(
+        [SimpleNamespace(hooks="generate", run=run)], lambda path: True, print
+    )
     return race
 
 

@@ -24,7 +24,8 @@ _PATHS_SHOWN = 3
 class AgentHooks:
     """The hooks of a job, as one task runs them."""
 
-    runner: HookRunner
+    runners: Sequence[HookRunner]
+    """The job's hooks, and then the user's own."""
     may_write: Callable[[str], bool]
     """Whether the task may edit a path. The hooks' edits of other files are dropped."""
     report: Callable[[str], None]
@@ -40,15 +41,25 @@ class AgentHooks:
         Returns:
             The edits as the hooks have left them, the files that the hooks have changed, and their refusal.
         """
-        if not (self.runner.hooks and collected.edits):
-            return collected, (), None
+        changed = dict[str, FileChange]()
+        refusal = None
+        for runner in self.runners:
+            if runner.hooks and collected.edits and not refusal:
+                collected, edits, refusal = await self._apply(runner, checkout, collected)
+                changed |= {edit.path: edit for edit in edits}
+        return collected, tuple(changed.values()), refusal
+
+    async def _apply(
+        self, runner: HookRunner, checkout: Checkout, collected: Collected
+    ) -> tuple[Collected, Sequence[FileChange], Objection | None]:
         tree = checkout.tree
-        result = await self.runner.run(tree, with_edits(tree, collected.edits))
+        result = await runner.run(tree, with_edits(tree, collected.edits))
         if result.refusal or result.problem:  # the finished turn moves as a draft
             reason = result.problem or result.cause
             suspect_tools("the hooks after a turn", reason, is_unstarted=result.may_lack_tool)
         if result.problem:
-            self.report(self.runner.warning(result.problem))
+            runner.require(result.problem)
+            self.report(runner.warning(result.problem))
         changed = await asyncio.to_thread(self._select, result.edits, checkout.secrets)
         edits = {edit.path: edit for edit in (*collected.edits, *changed)}
         collected = replace(

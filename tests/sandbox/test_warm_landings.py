@@ -9,9 +9,11 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, check_here
 from codeconvoy.orchestrator.actions.publishing.publish import publish_work_of
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.ui.board.pages import job as job_page
+from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.orchestrator.views.results.summary import CheckVerdict, summarize_result
-from codeconvoy.schemas.errors import BadInput, OverBudget
+from codeconvoy.schemas.errors import AgentError, BadInput, OverBudget
 from codeconvoy.schemas.job_facts import CancelRequested, JobStatus
 from codeconvoy.schemas.job_spec import PullRequestSpec, TaskSpec
 from codeconvoy.workers.checks.runs.preparation import Preparations
@@ -19,6 +21,7 @@ from codeconvoy.workers.sandbox.command_log import CommandLog
 from tests.support.samples.git_repos import git, repository
 from tests.support.servers.github_stub import github_stub
 from tests.support.worlds import goal_jobs as world
+from tests.support.worlds.board_visits import visit
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.goal_jobs import ROLE, goal_ids, goal_jobs
 
@@ -39,6 +42,8 @@ def agent(task, request, files):
     """Write the file that a goal names. `lib` is spoilt, until its author gets the check's output."""
     if request == "overspend":
         raise OverBudget("the budget is used up")
+    if request == "fail":
+        raise AgentError("it is beyond me")
     if request != "lib":
         return {request: "new\n"}
     return {"lib": "mended\n" if any("bad" in text for text in task.feedback) else "bad\n"}
@@ -184,6 +189,12 @@ def test_a_repository_at_a_url_gets_no_warm_tip(jobs, server):
     assert pushed_libs(server) == {"good\n", "mended\n"}
 
 
+def test_a_job_whose_last_goal_fails_still_repairs_the_earlier_ones(jobs):
+    job = jobs.finish(steps(jobs, "a", "lib", "fail"))
+    assert job.status is JobStatus.PARTIAL, job.reason
+    assert (texts_of(jobs.repo, job.published.branch)["lib"], job.published.is_warm) == ("mended\n", False)
+
+
 def test_a_job_without_money_still_has_its_run_from_scratch(jobs, installs):
     job = jobs.finish(steps(jobs, "a", "overspend"))
     assert job.status is JobStatus.BUDGET_EXHAUSTED, job.reason
@@ -200,6 +211,7 @@ def test_a_warm_tip_is_marked_and_neither_applied_nor_pushed(jobs, server, insta
     job = cancel(jobs, job_id)
     assert (installs, texts_of(jobs.repo, job.published.branch)["lib"]) == ([], "bad\n")
     assert summarize_result(jobs.wait(read_inbox(jobs.fleet, jobs.repo)), 0).check is CheckVerdict.WARM
+    assert "passes with caches" in Renderer(str, is_read_only=False).page(visit(jobs, job, job_page.show))
     for wanted in (None, job_id, goals["lib"]):
         with pytest.raises(BadInput, match="fail the check"):
             apply(jobs, wanted)

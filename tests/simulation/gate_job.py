@@ -70,6 +70,7 @@ class GateJob(GateWorld):
         super().__init__(base)
         self.project = project
         self.goals = goals
+        self.spec = JobSpec(repository="")
         self.problems: list[str] = []
         self.verdicts = 0
         self.lost_rounds: list[str] = []
@@ -199,7 +200,7 @@ class GateJob(GateWorld):
         }
         preflight = SimpleNamespace(status=TaskStatus.DONE, result=self._preflight)
         tasks[ids.task_id(job_id, "preflight", RUNNER_ROLE, "")] = preflight
-        spec = JobSpec(repository="")
+        spec = self.spec
         switches = Switches(follows_ref=True, has_fresh_check=True)
         return SimpleNamespace(
             job_id=job_id,

@@ -60,6 +60,12 @@ def test_nothing_lands_warm_once_caches_have_misled(misled):
     assert runs_of(job) == "ss"
 
 
+def test_a_campaign_runs_each_batch_from_scratch():
+    job = a_job(Goal("a", 0, [Trait.SOUND]), LAST)
+    job.spec = replace(job.spec, until="lint")
+    assert runs_of(job) == "ss"
+
+
 def test_a_broken_change_among_others_costs_no_install_and_no_round():
     versions = ([Trait.SOUND], [Trait.BROKEN, Trait.SOUND], [Trait.SOUND])
     job = a_job(*(Goal(f"new{n}", n / 10, traits) for n, traits in enumerate(versions)), LAST)

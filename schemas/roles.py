@@ -69,3 +69,8 @@ class Role:
             for i, n in enumerate(self.next)
         )
         return ((place, replace(self, next=())), *further)
+
+
+def has_personal_setup(role: Role) -> bool:
+    """Return whether a role's agents get their user's instructions and guards, on that user's machine."""
+    return role.provider == CODING_AGENT and role.options.get("personal") != "false"

@@ -69,6 +69,42 @@ def test_a_role_without_the_personal_setup_lacks_the_users_hook(place):
     assert "made" in place.run({"role": "impersonal", "goal": "Make it"})
 
 
+def fail_with_draft(place, script):
+    ended = place.fleet.run_job(place.job(sed(script, script)))
+    tasks = place.fleet.ended(ended["job_id"]).tasks
+    return ended, next(task_id for task_id, state in tasks.items() if state.status == "failed")
+
+
+def rescue(place, task_id):
+    return place.fleet.convoy("task", "rescue", task_id, CONVOY_OWN_MACHINE="true")
+
+
+def test_a_draft_that_the_users_hook_has_refused_is_not_rescued(place):
+    install_hooks(place, pre_commit="test ! -e key.txt || { echo found a key; echo in key.txt; exit 1; }")
+    ended, task_id = fail_with_draft(place, "echo AKIA > key.txt")
+    summary = place.fleet.convoy("watch", ended["job_id"]).out
+    assert "--diff" in summary
+    assert "rescue" not in summary
+    refused = rescue(place, task_id)
+    assert refused.status != 0
+    assert "the pre-commit hook refuses" in refused.err
+    assert "found a key\nin key.txt" in refused.err
+
+
+def test_a_draft_that_no_hook_has_seen_is_rescued_only_if_the_hook_leaves_it_as_it_is(place):
+    install_hooks(place, pre_commit="test ! -e key.txt || echo none > key.txt")
+    ended, task_id = fail_with_draft(place, "echo AKIA > key.txt; exit 1")
+    assert "It would change key.txt" in rescue(place, task_id).err
+    hook = place.directory / "repo/.git/hooks/pre-commit"
+    hook.write_text("#!/bin/sh\nno-such-scanner\n")
+    assert "no-such-scanner" in rescue(place, task_id).err
+    hook.write_text("#!/bin/sh\ntrue\n")
+    rescue(place, task_id).good()
+    assert "rescue" not in place.fleet.convoy("watch", ended["job_id"]).out
+    assert "has not finished" not in place.fleet.convoy("diff", ended["job_id"]).err
+    assert "were dropped, rescued" in place.fleet.convoy("retry", ended["job_id"]).err
+
+
 def refusal_of(place, job, turns=0):
     ended = place.fleet.run_job(job)
     assert ended["status"] == "failed", ended

@@ -277,7 +277,8 @@ class PendingApply:
         merge = self.target.work_out(plan.commit, plan.base)
         verdict = self._approve(merge, what, options, can_update=plan.can_update)
         outcome, conflicts = self._commit(merge)
-        joined = {job.job_id: short_goal(job_title(job)) for job in self.changes.joined}
+        with_changes = (job for job in self.changes.joined if replace(self.changes, jobs=[job]).own)
+        joined = {job.job_id: short_goal(job_title(job)) for job in with_changes}
         others = (f"job {job_id[:SHORT_ID]} (“{title}”)" for job_id, title in joined.items())
         extras = (f"With it came {extra}" for extra in (*others, *plan.extras))
         applied = self._finish(

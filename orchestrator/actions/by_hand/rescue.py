@@ -8,8 +8,10 @@ import msgspec
 from codeconvoy.orchestrator.actions.by_hand.resolve import ANSWER_SECONDS
 from codeconvoy.orchestrator.actions.publishing.own_rounds import has_gate, wait_for_answer
 from codeconvoy.orchestrator.actions.publishing.publish import publish
+from codeconvoy.orchestrator.fleet.addresses import is_users_machine
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.views.tasks.drafts import conflicted_paths, protected_edits, read_draft
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -18,6 +20,7 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.proposals import GIT_HEAD, Proposed, Terms, select_patches
 from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.roles import has_personal_setup
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.votes import PERSON
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
@@ -38,7 +41,7 @@ class Rescued:
     """Files that the agent has edited and the proposal lacks, with the reason."""
 
 
-async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
+async def rescue(fleet: Fleet, state: TaskState, settings: Settings) -> Rescued:
     """Propose the draft of a task that has failed or was cancelled, in the name of the user.
 
     Raises:
@@ -69,6 +72,12 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
     if any(file.path == GIT_HEAD for file in left_out):
         reason = "its edits were made on an older commit or a base branch, and would undo later work"
         raise BadInput("TASK", reason, patch_hint(task.task_id))
+    role = fleet.roles.get(task.role)
+    if is_users_machine(settings) and (role is None or has_personal_setup(role)):
+        from codeconvoy.workers.coding.rounds.agent_hooks import check_draft  # needs Linux
+        from codeconvoy.workers.roles.sandboxes import preparations_of
+
+        await check_draft(task, draft, fleet.files(), preparations_of(fleet.settings))
     user = user_name()
     writer = fleet.writer(f"client/{user_name()}")
     overlaps = draft.result.overlaps if isinstance(draft.result, Worked) else ()

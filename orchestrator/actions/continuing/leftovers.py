@@ -59,8 +59,9 @@ class Leftovers:
             )
         units = [unit for unit in units if not self._is_dropped(unit)]
         if not units:
-            remedy = "To continue one of them all the same: convoy retry GOAL"
-            raise BadInput("job", f"all goals of {job.job_id[:SHORT_ID]} were dropped", remedy)
+            remedy = "To continue a dropped one all the same: convoy retry GOAL"
+            reason = f"all goals of {job.job_id[:SHORT_ID]} were dropped, rescued or taken up by later jobs"
+            raise BadInput("job", reason, remedy)
         unfinished = [unit for unit in units if not self._is_finished(unit)]
         tasks: list[TaskSpec] = []
         retried: list[RetriedTask] = []

@@ -20,6 +20,7 @@ from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import continuing_jobs, find_job, latest_retry, latest_task, task_in
+from codeconvoy.orchestrator.views.results.job_step import read_ended_result
 from codeconvoy.orchestrator.views.results.left_work import finishing_job
 from codeconvoy.schemas.commands import RetryCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -137,10 +138,15 @@ async def plan_retry(fleet: Fleet, job: JobState, usd: float | None = None) -> J
     changes = await fleet.workspaces().changes(job.spec.workspace, job.since) if job.units else ()
     without_drafts = {name for name, role in fleet.roles.items() if role.needs_path}
     landed = {change.task_id for change in changes}
+    # Groups repeat goals by their own rules. After a rescue, a pull request still needs a job that succeeds.
+    has_rescue = any(state.task.rescue_id in landed for state in job.tasks.values())
+    keeps_goals = job.membership.group or (job.spec.pull_request and has_rescue)
+    inbox = None if keeps_goals else await read_ended_result(fleet, job)
+    left = inbox.without_settled(job) if inbox else job
     is_outdated = await _is_outdated(fleet, job, jobs)
     # A person's retry does not count against the limits of an upkeep.
     spec = replace(job.spec, retry=replace(job.spec.retry, upkeep="", cause=()))
-    spec = Leftovers(job, spec, files_taken_back(job), landed, without_drafts, jobs, is_outdated).plan()
+    spec = Leftovers(left, spec, files_taken_back(job), landed, without_drafts, jobs, is_outdated).plan()
     return await plan_successor(fleet, job, on_account_of(job, spec), usd)
 
 

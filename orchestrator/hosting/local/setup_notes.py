@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import Routine
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.roles import Role
+from codeconvoy.schemas.roles import Role, has_personal_setup
 from codeconvoy.workers.coding.programs.agent_settings import parse_settings
 from codeconvoy.workers.coding.programs.personal.copies import PersonalCopies
 from codeconvoy.workers.coding.programs.personal.git_hooks import find_own_hooks
@@ -41,11 +41,12 @@ def setup_notes(settings: Settings, spec: JobSpec, roles: Iterable[Role]) -> Ite
         BadInput: the user's files can't be read or are too large, or a guard would stay behind.
     """
     by_preset: dict[str, Role] = {}
-    for role in roles:
-        if role.options.get("preset") in presets() and role.options.get("personal") != "false":
+    personal = list(filter(has_personal_setup, roles))
+    for role in personal:
+        if role.options.get("preset") in presets():
             by_preset.setdefault(role.options["preset"], role)
     edits_clone = not spec.changes_nothing and os.path.exists(f"{spec.repository}/.git")
-    if by_preset and edits_clone and is_users_machine(settings):
+    if personal and edits_clone and is_users_machine(settings):
         find_own_hooks(Path(spec.repository), spec.hooks, os.environ, pushes=spec.pull_request is not None)
     for name, role in by_preset.items():
         preset = presets()[name]

@@ -285,7 +285,7 @@ async def vote(visit: Visit, form: Form) -> ActionResult:
 
 async def rescue_draft(visit: Visit, form: Form) -> ActionResult:
     _, state = await visit.task()
-    done = await rescue(visit.fleet, state)
+    done = await rescue(visit.fleet, state, visit.options.settings)
     workspace = state.task.workspace
     if done.answer.kind is AnswerKind.SENT_BACK and not done.answer.check_output:
         return ActionResult(

@@ -5,11 +5,16 @@ import asyncio
 from rich.console import Console
 
 from codeconvoy.orchestrator.actions.submit import Preview
+from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain, short_line
+from codeconvoy.orchestrator.job_file.loading import paid_roles
 from codeconvoy.orchestrator.ui.cli.common import Output, print_json, stderr, stdout
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
+from codeconvoy.schemas.budget import Amounts, cap_uses
+from codeconvoy.schemas.default_budget import default_budget_notes, with_default_budget
 from codeconvoy.schemas.job.campaign.task_goal import title_of
+from codeconvoy.schemas.job_spec import JobSpec
 
 PATHS_SHOWN = 20
 
@@ -48,6 +53,7 @@ def show_preview(job_preview: Preview, output: Output) -> None:
     _show_some(
         console, [f"{plain(skip.path)}: skipped: {plain(skip.reason)}" for skip in job_preview.skipped]
     )
+    console.print(f"budget      {_describe_budget(job_preview.spec)}", soft_wrap=True)
     console.print("Nothing was submitted.")
 
 
@@ -83,7 +89,15 @@ def _show_survey(job_preview: Preview, output: Output) -> None:
     later = "; more if equal messages have no common cause" if has_equal else ""
     console.print(f"tasks       {len(surveyed.shares):,}, by {', '.join(spec.pipeline.generate)}{later}")
     _show_some(console, [plain(title_of(share)) for share in surveyed.shares])
+    console.print(f"budget      {_describe_budget(job_preview.spec)}", soft_wrap=True)
     console.print("Nothing was submitted.")
+
+
+def _describe_budget(spec: JobSpec) -> str:
+    settings = load_settings()
+    budget = with_default_budget(spec, paid_roles(spec, roles_of(settings)), settings.ceilings).budget
+    caps = [use.limit for use in cap_uses(Amounts(), budget) if use.limit]
+    return ", ".join(default_budget_notes(budget) or caps) or "none"
 
 
 def _show_some(console: Console, lines: list[str]) -> None:

@@ -93,11 +93,12 @@ def run_separate(arguments: Sequence[str], options: RunOptions) -> None:
             raise BadInput(
                 SEPARATE, "other groups have all these goals", "To do them again, add a new --name"
             )
+        budget = f", with a budget of {dollars(group.usd)} in total" if group.usd else ""
         if options.is_dry_run:
+            print_note(f"It would start {counted(len(jobs), 'goal')} from {specs[0].ref}{budget}")
             _show_plan(jobs, name, options.output)
             return
         if known is None:
-            budget = f", with a budget of {dollars(group.usd)} in total" if group.usd else ""
             print_note(f"Starting {counted(len(jobs), 'goal')} from {specs[0].ref}{budget}")
         command = PlannedCommand(jobs, limits, stated, is_repeat=known is not None)
         command.run(control, commands, is_detached=options.is_detached)

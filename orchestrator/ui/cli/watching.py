@@ -189,7 +189,8 @@ async def _print_summary(fleet: Fleet, job: JobState, live: "LiveView | None") -
     console.print()
     for line in printable(summary_lines(result, status_text(view), console.width, LOGGED_GOALS), console):
         console.print(line)
-    drafts = [(label_of(state), command) for state, command in await draft_commands(fleet, job)]
+    unsettled = inbox.without_settled(job) if inbox else job
+    drafts = [(label_of(state), command) for state, command in await draft_commands(fleet, unsettled)]
     rows = summary(view, now_ms(), drafts, inbox, result.size.moves)
     for name, value in rows:
         console.print(f"{name:<{NAME_WIDTH}}{wrapped(value, console, NAME_WIDTH)}", soft_wrap=True)

@@ -6,6 +6,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import Self
 
+from msgspec import structs
+
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.jobs.goals import (
     GoalView,
@@ -282,6 +284,20 @@ class BranchResult:
     def continued_tasks(self, job: JobState) -> set[str]:
         """Return the ids of a job's tasks that later jobs have taken over."""
         return {task_id for task_id in job.tasks if self._last_job_ids.get(task_id, job.job_id) != job.job_id}
+
+    def without_settled(self, job: JobState) -> JobState:
+        """Return a job in which a goal counts as dropped if it was rescued, or typed again in a later job."""
+        landed = {task_id for ledger in self.workspaces.values() for task_id in ledger.by_task}
+        settled = {}
+        for goal in self.history:
+            own = [author.state for author in goal.authors if author.job.job_id == job.job_id]
+            stopped = [state for state in own if state.status.is_unfinished]
+            is_repeated = goal.goal_id not in {state.task.goal_id for state in own}
+            if is_repeated or all(state.task.rescue_id in landed for state in stopped):
+                for state in stopped:
+                    control = state.control.updated(dropped_round=state.task.round)
+                    settled[state.task.task_id] = structs.replace(state, control=control)
+        return structs.replace(job, tasks=job.tasks.updated(settled))
 
     @cached_property
     def _last_job_ids(self) -> Mapping[str, str]:

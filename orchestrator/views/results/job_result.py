@@ -154,7 +154,8 @@ class JobChanges:
                 for task_id in unit.authors
             )
             has_rest = job is self.latest or any(latest[task_id][0] is job for task_id in authors)
-            is_left = has_rest and has_work_left(job) and job.job_id not in retried
+            unsettled = self.inbox.without_settled(job) if self.inbox else job
+            is_left = has_rest and has_work_left(unsettled) and job.job_id not in retried
             if is_left and finishing_job(job, self.attempts) is None:
                 yield job
 

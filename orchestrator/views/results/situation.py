@@ -73,7 +73,7 @@ def _stopped_work(result: BranchResult) -> ResultFacts:
 
 
 def left_in_result(job: JobState, result: BranchResult) -> ResultFacts:
-    facts = facts_of_ended(job, result.continued_tasks(job))
+    facts = facts_of_ended(result.without_settled(job), result.continued_tasks(job))
     if not facts.has_work_left:
         return facts
     has_unstarted = any(goal.job.job_id == job.job_id and not goal.goal_id for goal in result.goals)

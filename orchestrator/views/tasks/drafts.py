@@ -26,6 +26,7 @@ from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.agents.size_limits import excess_of
 from codeconvoy.workers.coding.turns.activities import RedisActivities
+from codeconvoy.workers.coding.turns.failures import HOOK_REFUSES
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.merge.lines.markers import has_conflict, original_of
 from codeconvoy.workers.merge.object_store import object_store
@@ -164,7 +165,7 @@ async def command_for_draft(fleet: Fleet, state: TaskState) -> str:
     """
     draft, left_out = await read_draft(fleet, state)
     is_faulty = excess_of(draft) or protected_edits(state.task, draft) or conflicted_paths(draft)
-    is_refused = is_faulty or any(file.path == GIT_HEAD for file in left_out)
+    is_refused = is_faulty or HOOK_REFUSES in state.reason or any(file.path == GIT_HEAD for file in left_out)
     # An ignored file is no reason to advise against a rescue, which names the files that it lacks.
     ignored = draft.result.ignored_files if draft.edits and isinstance(draft.result, Worked) else ()
     if is_refused or any(file.patch and file.path not in ignored for file in left_out):

@@ -60,7 +60,7 @@ def test_a_question_about_moved_code_names_both_files(message):
 
 
 def test_the_notice_of_a_hook_names_the_hook():
-    assert notice_of().about_hook().stored.startswith("The project's pre-commit hook")
+    assert notice_of().about_hook().stored.startswith("The pre-commit hook")
     assert UndoNotice().about_hook() == UndoNotice()
 
 

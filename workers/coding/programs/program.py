@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.roles import CODING_AGENT, Role
+from codeconvoy.schemas.roles import CODING_AGENT, Role, has_personal_setup
 from codeconvoy.workers.coding.programs.subscriptions import (
     ON_REQUEST,
     Subscription,
@@ -157,7 +157,7 @@ def program_of(role: Role) -> AgentProgram:
     return replace(
         defaults,
         model=_with_api(role, preset),
-        is_personal=options.get("personal") != "false",
+        is_personal=has_personal_setup(role),
         login=_login_of(role, preset),
         has_internet=has_internet(role),
         starts_over=options.get("start_over") == "true",

@@ -1,22 +1,42 @@
 """Applies a job's hooks to an agent's edits: a formatter's edits are kept, and a refusal goes back."""
 
 import asyncio
-from collections.abc import Callable, Sequence
+import os
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
 
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.checkouts import file_change
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
+from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.hooks.runner import HookRunner
 from codeconvoy.workers.checks.missing_tools import suspect_tools
-from codeconvoy.workers.coding.turns.failures import Objection
+from codeconvoy.workers.checks.runs.preparation import Preparations
+from codeconvoy.workers.checks.runs.trust import Trust
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.coding.programs.personal.filters import shareable_files
+from codeconvoy.workers.coding.programs.personal.git_hooks import find_own_hooks
+from codeconvoy.workers.coding.programs.personal.lost_guards import refuse_without
+from codeconvoy.workers.coding.turns.failures import HOOK_REFUSES, Objection
 from codeconvoy.workers.coding.wording import messages
+from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.snapshots.path_rules import stays_inside
+from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.snapshots.update import FileChange, with_edits
 
+HOOKS_SHARE = 6
+"""The time limit for a run of the hooks is the task's time limit divided by this number."""
+_OWN_HOOKS = ".git/own-hooks"  # in .git/hooks, git itself would start the other hooks of the folder
 _PATHS_SHOWN = 3
 
 
@@ -69,7 +89,7 @@ class AgentHooks:
         )
         if not result.refusal:
             return collected, changed, None
-        reason = f"the project's pre-commit hook refuses its edits: {result.cause}"
+        reason = f"the {HOOK_REFUSES}: {result.cause}"
         message = messages.hook_message(result.refusal, [edit.path for edit in changed])
         return collected, changed, Objection(reason, message)
 
@@ -99,3 +119,42 @@ class AgentHooks:
         ):
             return "the link leads out of the repository"
         return secrets.why_refused(edit.path, content)
+
+
+def read_guards(
+    task: Task, clone: str, commands: SnapshotCommands, environment: Mapping[str, str]
+) -> Iterator[HookRunner]:
+    """Yield the hooks without which no edit of a task may land. Raises `BadInput` if one is lost."""
+    kind = kind_of(task.work)
+    if not (clone and (kind.is_authored or kind.extends_held)):
+        return
+    own = find_own_hooks(Path(clone), task.hooks, environment)
+    seconds = task.deadline_seconds / HOOKS_SHARE
+    require = partial(require_guard, "your pre-commit hook", environment)
+    if own.has_projects and task.hooks:
+        yield HookRunner(task.hooks, commands, seconds, require=require)
+    if hook := own.script:
+        # The folder itself may have a name that `shareable_files` leaves out, such as ~/.githooks.
+        paths = [path for entry in hook.parent.iterdir() for path in shareable_files(entry)]
+        files = {f"{_OWN_HOOKS}/{path.relative_to(hook.parent)}": path.read_bytes() for path in paths}
+        yield HookRunner(f"{_OWN_HOOKS}/{hook.name}", commands, seconds, files, require)
+
+
+async def check_draft(task: Task, draft: Proposed, files: FileReader, preparations: Preparations) -> None:
+    """Raise `BadInput` unless the guards accept a draft as it is. They may never have seen it."""
+    tree = await Snapshots(files).read(task.workspace, draft.snapshot)
+    trust = Trust(has_internet=task.internet)
+    commands = SnapshotCommands(preparations, CheckSetup.of_task(task), trust=trust)
+    drafted = with_edits(tree, (file_change(edit, tree) for edit in draft.edits))
+    for guard in await asyncio.to_thread(list, read_guards(task, tree.clone, commands, os.environ)):
+        result = await guard.run(tree, drafted)
+        if result.problem:
+            guard.require(result.problem)
+        changed = "\n".join(f"It would change {edit.path}" for edit in result.edits)
+        if output := result.refusal or changed:
+            raise BadInput("TASK", f"the {HOOK_REFUSES}", f"Continue it with `convoy retry`\n{output}")
+
+
+def require_guard(guard: str, environment: Mapping[str, str], problem: str) -> None:
+    remedy = "Install what it needs with `prepare`, or list that in CONVOY_SANDBOX_PATHS"
+    refuse_without([f"{guard} ({problem})"], "hooks", remedy, environment)

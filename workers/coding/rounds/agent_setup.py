@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -32,13 +32,10 @@ from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import passes_again
 from codeconvoy.workers.coding.programs.personal.copies import CHECKOUT, PersonalCopies
-from codeconvoy.workers.coding.programs.personal.filters import shareable_files
-from codeconvoy.workers.coding.programs.personal.git_hooks import find_own_hooks
-from codeconvoy.workers.coding.programs.personal.lost_guards import refuse_without
 from codeconvoy.workers.coding.programs.program import AgentProgram, internet_refusal
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.coding.rounds.agent_check import JobChecks
-from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
+from codeconvoy.workers.coding.rounds.agent_hooks import HOOKS_SHARE, AgentHooks, read_guards, require_guard
 from codeconvoy.workers.coding.rounds.briefing import briefing_of, read_jobs
 from codeconvoy.workers.coding.rounds.guard_trial import find_broken_guards
 from codeconvoy.workers.coding.rounds.personal_files import dropped_edits, lend_files
@@ -77,13 +74,10 @@ from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.redact_results import clean_text
 
-HOOKS_SHARE = 6
-"""The time limit for a run of the hooks is the task's time limit divided by this number."""
 PREPARE_STEP = "prepare"
 SERVICES_STEP = "the start of the services"
 MAX_MEASURED = 256
 """The number of jobs for which a worker remembers the durations of the check."""
-_OWN_HOOKS = ".git/own-hooks"  # in .git/hooks, git itself would start the other hooks of the folder
 
 logger = logging.getLogger(__name__)
 
@@ -180,7 +174,9 @@ class AgentRuns:
         prepared = await self._prepare_or_relocate(tree)
         servers = prepared.manifest.servers if prepared else ()
         await self._try_hooks(tree)
-        self._guards = await asyncio.to_thread(list, self._read_guards(tree.clone))
+        if tools.user.is_personal and program.is_personal:
+            guards = read_guards(task, tree.clone, self.commands, tools.user.environment)
+            self._guards = await asyncio.to_thread(list, guards)
         await self._try_guards(tree)
         warm = await tools.preparations.warm_start(task.prepare, tree, prepared, directory=task.directory)
         prepared = warm.files
@@ -388,23 +384,6 @@ class AgentRuns:
             # If the trial has moved this task, the job's next task needs one too.
             self.tools.tried_hooks[task.job_id] = None
 
-    def _read_guards(self, clone: str) -> Iterator[HookRunner]:
-        user = self.tools.user
-        kind = kind_of(self.task.work)
-        is_personal = clone and user.is_personal and self.tools.program.is_personal
-        if not (is_personal and (kind.is_authored or kind.extends_held)):
-            return
-        own = find_own_hooks(Path(clone), self.task.hooks, user.environment)
-        seconds = self.task.deadline_seconds / HOOKS_SHARE
-        require = partial(self._require, "your pre-commit hook")
-        if own.has_projects and self.task.hooks:
-            yield HookRunner(self.task.hooks, self.commands, seconds, require=require)
-        if hook := own.script:
-            # The folder itself may have a name that `shareable_files` leaves out, such as ~/.githooks.
-            paths = [path for entry in hook.parent.iterdir() for path in shareable_files(entry)]
-            files = {f"{_OWN_HOOKS}/{path.relative_to(hook.parent)}": path.read_bytes() for path in paths}
-            yield HookRunner(f"{_OWN_HOOKS}/{hook.name}", self.commands, seconds, files, require)
-
     async def _try_guards(self, tree: SnapshotTree) -> None:
         """Refuse a task before its agent is paid, if a guard can't run in a sandbox."""
         personal = self.tools.program.preset.personal
@@ -416,12 +395,8 @@ class AgentRuns:
                 hook.require(problem)
         if personal and personal.runs_committed_hooks:
             async for guard, problem in find_broken_guards(self.commands, tree):
-                self._require(guard, problem)
+                require_guard(guard, self.tools.user.environment, problem)
         self.tools.tried_hooks[key] = None
-
-    def _require(self, guard: str, problem: str) -> None:
-        remedy = "Install what it needs with `prepare`, or list that in CONVOY_SANDBOX_PATHS"
-        refuse_without([f"{guard} ({problem})"], "hooks", remedy, self.tools.user.environment)
 
     async def _prepare_or_relocate(self, tree: SnapshotTree) -> Prepared | None:
         try:

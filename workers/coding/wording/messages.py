@@ -389,10 +389,10 @@ def _failure(output: str, cause: str) -> str:
 
 
 def hook_message(output: str, edited: Sequence[str]) -> str:
-    """Return the refusal of the project's hooks, which have edited these files themselves."""
+    """Return the refusal of the hooks, which have edited these files themselves."""
     note = f" It has already edited {listed(edited)}: read them again first." if edited else ""
     output = output if len(output) <= MAX_OUTPUT_CHARS else digest_of(output)
-    request = "Correct your changes, which the project's pre-commit hook refuses. Don't change the hook."
+    request = "Correct your changes, which the pre-commit hook refuses. Don't change the hook."
     return f"{request}{note}\n\n{output}"
 
 

@@ -14,7 +14,7 @@ _QUESTION = (
     "Add each change to your files, and keep your own work. If your task requires undoing a change, leave it "
     "out. You are asked only once. Git's history has their version of each file."
 )
-_BY_HOOK = "The project's pre-commit hook has edited your files. The following notice is about its edits."
+_BY_HOOK = "The pre-commit hook has edited your files. The following notice is about its edits."
 
 
 class UndoNotice(NamedTuple):

@@ -244,7 +244,7 @@ def rescue_draft(task: TaskId = None, output: OutputOption = Output.TEXT) -> Non
 
     async def work(fleet: Fleet) -> tuple[str, Rescued]:
         _, state = await find_task(fleet.jobs(), task, UNFINISHED)
-        return state.task.goal_id[:SHORT_ID], await rescue(fleet, state)
+        return state.task.goal_id[:SHORT_ID], await rescue(fleet, state, terminal_control().settings)
 
     short, done = with_fleet(work, writes=True)
     answer = done.answer

@@ -28,6 +28,7 @@ from codeconvoy.orchestrator.actions.by_hand.take_over import open_job
 from codeconvoy.orchestrator.actions.publishing.undo import undo
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.ui.cli.commands import result
 from codeconvoy.orchestrator.ui.cli.commands.why import why_lines
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
@@ -544,7 +545,7 @@ def test_a_whole_job_is_undone_with_its_rescued_draft(jobs, monkeypatch):
         return jobs.wait(read_job_views(jobs.fleet, [job]))[0].status
 
     monkeypatch.setattr(rescue, "read_draft", read_draft)
-    jobs.wait(rescue.rescue(jobs.fleet, failed))
+    jobs.wait(rescue.rescue(jobs.fleet, failed, Settings()))
     jobs.wait(undo(jobs.fleet, job, ("a.txt", "c.txt")))
     assert status() == "partly dropped"
     assert "d.txt" in texts_of(jobs.repo, job.published.branch)
@@ -577,7 +578,7 @@ def test_a_rescued_goal_has_its_drafts_report_and_names_what_is_left_out(jobs, m
     monkeypatch.setattr(drafts, "latest_draft", latest_draft)
     monkeypatch.setattr(rescue, "read_draft", read_draft)
     assert caveats() == ()
-    jobs.wait(rescue.rescue(jobs.fleet, failed))
+    jobs.wait(rescue.rescue(jobs.fleet, failed, Settings()))
     assert caveats() == ("Earlier edits of w.py are left out: the agent did not apply them.", "Slow")
 
 

@@ -30,9 +30,9 @@ def test_a_draft_with_open_conflicts_is_not_rescued(tmp_path, monkeypatch, their
 
     monkeypatch.setattr(drafts, "read_draft", read_draft)
     monkeypatch.setattr(rescue, "read_draft", read_draft)
-    state = SimpleNamespace(task=agent.task, status=TaskStatus.FAILED)
+    state = SimpleNamespace(task=agent.task, status=TaskStatus.FAILED, reason="")
     with pytest.raises(BadInput, match=f"open conflicts {named}.*convoy retry"):
-        asyncio.run(rescue.rescue(None, state))
+        asyncio.run(rescue.rescue(None, state, None))
     assert asyncio.run(drafts.command_for_draft(None, state)) == "convoy task show {task} --diff"
 
 
@@ -46,9 +46,9 @@ def test_a_draft_that_was_made_on_a_base_branch_is_not_rescued(tmp_path, monkeyp
 
     monkeypatch.setattr(drafts, "read_draft", read_draft)
     monkeypatch.setattr(rescue, "read_draft", read_draft)
-    state = SimpleNamespace(task=agent.task, status=TaskStatus.FAILED)
+    state = SimpleNamespace(task=agent.task, status=TaskStatus.FAILED, reason="")
     with pytest.raises(BadInput, match="would undo later work"):
-        asyncio.run(rescue.rescue(None, state))
+        asyncio.run(rescue.rescue(None, state, None))
     assert asyncio.run(drafts.command_for_draft(None, state)) == "convoy task show {task} --diff"
 
 
@@ -85,6 +85,6 @@ def test_work_that_is_only_in_a_worktree_is_named(tmp_path, monkeypatch):
         return agent.former.proposal.payload, (LeftOut(path="a", reason="in worktree /w", patch=b"+"),)
 
     monkeypatch.setattr(rescue, "read_draft", read_draft)
-    state = SimpleNamespace(task=agent.task, status=TaskStatus.FAILED)
+    state = SimpleNamespace(task=agent.task, status=TaskStatus.FAILED, reason="")
     with pytest.raises(BadInput, match=r"a \(in worktree /w\).*convoy retry.*--diff"):
-        asyncio.run(rescue.rescue(None, state))
+        asyncio.run(rescue.rescue(None, state, None))

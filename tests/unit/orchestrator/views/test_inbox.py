@@ -7,6 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from codeconvoy.orchestrator.actions.applying.apply import prepare_changes
 from codeconvoy.orchestrator.actions.continuing import retry as retrying
 from codeconvoy.orchestrator.actions.continuing.retry import plan_retry, retry_task
 from codeconvoy.orchestrator.actions.continuing.tell import tell
@@ -198,6 +199,45 @@ def test_a_job_is_not_retried_once_retries_have_finished_each_goal(jobs, is_merg
     assert jobs.wait(read_job_changes(jobs.fleet, job)).notes == []
     again = jobs.wait(retrying.retry(jobs.fleet, job.job_id))
     assert (again.job_id, again.successor) == (last.job_id, None)
+
+
+def type_again(jobs: DailyJobs, job: JobState, *paths: str) -> JobState:
+    tasks = tuple(task for task in job.spec.tasks if task.path in paths)
+    spec = JobSpec(repository=str(jobs.repo), tasks=tasks, pipeline=job.spec.pipeline)
+    return finish(jobs, spec, " ".join(paths))
+
+
+@pytest.mark.usefixtures("without_redis")
+def test_a_goal_that_was_typed_again_is_not_left_to_do(jobs):
+    failing = {"a.txt", "b.txt", "c.txt"}
+    job = run_with_failures(jobs, failing, workspace="")
+    failing.clear()
+    type_again(jobs, job, "a.txt", "b.txt")
+    assert [task.path for task in jobs.wait(plan_retry(jobs.fleet, job)).tasks] == ["c.txt"]
+    assert inbox_of(jobs).facts_left_by(job).needs_retry
+    last = type_again(jobs, job, "c.txt")
+    assert not inbox_of(jobs).facts_left_by(job).needs_retry
+    with pytest.raises(BadInput, match="taken up by later jobs"):
+        jobs.wait(retrying.retry(jobs.fleet, job.job_id))
+    changes = jobs.wait(read_whole_result(jobs.fleet, jobs.repo)).parts[0].changes
+    applied = jobs.wait(prepare_changes(jobs.fleet, changes, jobs.repo)).apply()
+    assert applied.job_id == last.job_id
+    assert len(applied.other_jobs) == 1
+    assert job.job_id[:8] not in " ".join(applied.notes)
+
+
+def test_the_second_author_of_a_goal_is_no_repetition(jobs):
+    def write(context):
+        raise AgentError("it is too hard")
+
+    jobs.write = write
+    tasks = (
+        TaskSpec(role="writer", path="a.txt", goal="One"),
+        TaskSpec(role="writer", path="a.txt", goal="Two"),
+    )
+    pipeline = Pipeline(generate=(), review=(), test=())
+    job = finish(jobs, JobSpec(repository=str(jobs.repo), tasks=tasks, pipeline=pipeline), "first")
+    assert len(jobs.wait(plan_retry(jobs.fleet, job)).tasks) == 2
 
 
 @pytest.mark.usefixtures("without_redis")

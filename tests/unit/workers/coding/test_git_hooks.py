@@ -85,9 +85,10 @@ def test_a_hook_that_gits_settings_declare_needs_a_decision(clone):
         find_own_hooks(clone, "", {})
 
 
-def test_a_job_is_refused_before_it_is_submitted_and_only_if_the_hook_would_run(clone):
+@pytest.mark.parametrize("options", [{"preset": "aider"}, {"argv": "agent.sh"}])
+def test_a_job_is_refused_before_it_is_submitted_and_only_if_the_hook_would_run(clone, options):
     def preview(**settings):
-        role = Role("r", RoleKind.EDIT, "", CODING_AGENT, options={"preset": "aider"})
+        role = Role("r", RoleKind.EDIT, "", CODING_AGENT, options=options)
         return list(setup_notes(Settings(**settings), JobSpec(repository=str(clone)), [role]))
 
     install(clone / ".git/hooks/pre-push")

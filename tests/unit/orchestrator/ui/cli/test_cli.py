@@ -191,7 +191,7 @@ def test_a_dry_run_shows_the_plan_and_needs_no_fleet(job: Path) -> None:
     ]
     shown = convoy(job.parent, "submit", "job.yaml", "--dry-run")
     assert "tasks       4, by isort, pyupgrade" in shown.stdout
-    assert "Nothing was submitted" in shown.stdout
+    assert "budget      none\nNothing was submitted" in shown.stdout
 
 
 def test_a_goal_above_the_projects_names_their_folders(tmp_path, monkeypatch):

@@ -1,12 +1,12 @@
-"""A copy of the projection and of the latest records, in one zip file, whose parts are read on demand.
+"""A copy of the folds' states and of the latest records, in one zip file, whose parts are read on demand.
 
 stamp                   what the copy was made from
-fields/NAME             a projection's fields, by partition
+fields/NAME             a fold's fields, by partition
 logs/TOPIC/PARTITION    a `LogTail`: the projection only points to contents, drafts and archived states
 """
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import IO, TypeVar
 from zipfile import BadZipFile, ZipFile
 
@@ -20,12 +20,20 @@ from codeconvoy.workers.job_projection.projector import JOBS
 from codeconvoy.workers.runtime.bus.forgotten import MarkedKeys
 from codeconvoy.workers.runtime.bus.protocol import Reader, Record, TopicPartition
 from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
-from codeconvoy.workers.runtime.store.partition_state import MemoryStore, load_live_marks
+from codeconvoy.workers.runtime.store.partition_state import (
+    LIVE,
+    OFFSET,
+    MemoryStore,
+    StateStore,
+    Write,
+    load_live_marks,
+)
 
 TAIL_RECORDS = 5_000
 TAIL_BYTES = 8 * 2**20
 """The limits for each partition, which keep the stop of a fleet with a long history short."""
 _STAMP = "stamp"
+_OWNER = "copy"
 
 T = TypeVar("T")
 
@@ -53,12 +61,26 @@ class ProjectionCopy:
         return self._read(_STAMP, str)
 
     def store(self, name: str) -> MemoryStore:
-        return MemoryStore(self._read(_fields_part(name), dict[int, dict[str, bytes]]))
+        return MemoryStore(self._fields(name))
+
+    async def restore(self, name: str, store: StateStore) -> None:
+        """Put the states of a fold into an empty store, so that its engine need not fold the log again.
+
+        They are not marked as live. So readers wait until the engine has compared their offsets with the log.
+        """
+        for number, fields in self._fields(name).items():
+            fields.pop(LIVE, None)
+            if offset := int(fields.pop(OFFSET, 0)):
+                await store.take(number, _OWNER)
+                await store.commit(_OWNER, [Write(number, 0, offset, fields)])
 
     def tail(self, at: TopicPartition) -> LogTail:
         if at not in self._tails:
             self._tails[at] = self._read(_tail_part(at), LogTail)
         return self._tails[at]
+
+    def _fields(self, name: str) -> dict[int, dict[str, bytes]]:
+        return self._read(_fields_part(name), dict[int, dict[str, bytes]])
 
     def _read(self, part: str, kind: type[T]) -> T:
         try:
@@ -85,7 +107,7 @@ async def projected_ends(fleet: Fleet, reader: Reader) -> Mapping[TopicPartition
     return None
 
 
-async def write_copy(fleet: Fleet, file: IO[bytes], stamp: str) -> None:
+async def write_copy(fleet: Fleet, file: IO[bytes], stamp: str, stores: Iterable[str]) -> None:
     """Write the copy of a fleet whose processes have ended.
 
     Raises:
@@ -100,7 +122,7 @@ async def write_copy(fleet: Fleet, file: IO[bytes], stamp: str) -> None:
     encode = msgspec.msgpack.encode
     with ZipFile(file, "w") as archive:
         archive.writestr(_STAMP, encode(stamp))
-        for name in projected_topics(fleet.topics):
+        for name in stores:
             store = fleet.store(name)
             fields = {number: await store.fields(number) for number in range(fleet.topics.partitions)}
             archive.writestr(_fields_part(name), encode(fields))

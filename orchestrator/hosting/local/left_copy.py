@@ -1,7 +1,8 @@
 """When a local fleet leaves a `ProjectionCopy`, and when a command may read that instead of starting a fleet.
 
-Every fleet removes the copy before it starts, and writes one after a clean stop. Its stamp names the code,
-the settings and the sizes of the broker's files, so any later record voids it, whoever has written that.
+Every fleet fills its Redis from the copy, removes it before anybody can write a record, and writes one after
+a clean stop. Its stamp names the code, the settings and the sizes of the broker's files, so any later or lost
+record voids it, whoever has written that.
 """
 
 import asyncio
@@ -12,7 +13,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from zipfile import BadZipFile, ZipFile
 
-from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.fleet import Fleet, state_name
 from codeconvoy.orchestrator.fleet.projection_copy import (
     NotCopied,
     ProjectionCopy,
@@ -20,6 +21,7 @@ from codeconvoy.orchestrator.fleet.projection_copy import (
     projected_topics,
     write_copy,
 )
+from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.stopped_fleet import stopped_fleet
 from codeconvoy.orchestrator.hosting.local.data_directory import COPY, UNFINISHED_COPY, is_up
@@ -28,6 +30,7 @@ from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.runtime.projection.stored_fields import PAUSES
+from codeconvoy.workers.runtime.store.partition_state import RedisStore
 
 CATCH_UP_SECONDS = 3.0
 WRITE_SECONDS = 20.0
@@ -44,6 +47,25 @@ def open_left_copy(settings: Settings) -> Iterator[Fleet]:
     """
     if settings.kafka or is_up(settings.data):
         raise NotCopied("a fleet is running")
+    with _open_copy(settings) as copy:
+        yield stopped_fleet(copy, settings, os.environ)
+
+
+async def restore_states(settings: Settings, redis_url: str) -> None:
+    """Fill the new Redis of a starting fleet from the copy, if possible. The folds rebuild what it lacks."""
+    from codeconvoy.orchestrator.hosting.processes.upgrade import STORES  # slow to import
+
+    try:
+        with _open_copy(settings) as copy:
+            async with open_redis(redis_url) as redis:
+                for name in STORES:
+                    await copy.restore(name, RedisStore(redis, settings.prefix, state_name(name)))
+    except (NotCopied, ConvoyError) as error:
+        logger.info("the states in Redis are rebuilt from the logs: %r", error)
+
+
+@contextmanager
+def _open_copy(settings: Settings) -> Iterator[ProjectionCopy]:
     try:
         archive = ZipFile(settings.data / COPY)
     except (OSError, BadZipFile) as error:
@@ -53,7 +75,7 @@ def open_left_copy(settings: Settings) -> Iterator[Fleet]:
         topics = Topics(settings.prefix, settings.partitions)
         if copy.stamp() != _stamp(fleet_identity(settings), settings.data, topics):
             raise NotCopied("the logs, the settings or the code have changed")
-        yield stopped_fleet(copy, settings, os.environ)
+        yield copy
 
 
 class CopyWriter:
@@ -74,6 +96,8 @@ class CopyWriter:
 
     async def write(self) -> None:
         """Write the copy, if possible. Without one, the next command only takes longer."""
+        from codeconvoy.orchestrator.hosting.processes.upgrade import STORES  # slow to import
+
         topics = self._fleet.topics
         stamp = _stamp(self._identity, self._data, topics)  # first, so that a record during the copy voids it
         if self._marks != _segments(self._data, [topics.dead_letters]):
@@ -82,7 +106,7 @@ class CopyWriter:
         try:
             with unfinished.open("wb") as file:
                 async with asyncio.timeout(WRITE_SECONDS):
-                    await write_copy(self._fleet, file, stamp)
+                    await write_copy(self._fleet, file, stamp, STORES)
             unfinished.replace(self._data / COPY)
         except (NotCopied, ConvoyError, OSError, UnicodeError) as error:  # a foreign key may not be UTF-8
             logger.info("no copy of the projection was left: %r", error)
@@ -91,7 +115,8 @@ class CopyWriter:
 
 
 def _stamp(identity: str, data: Path, topics: Topics) -> str:
-    return ascii((identity, _segments(data, [*projected_topics(topics).values(), topics.dead_letters])))
+    folded = [*projected_topics(topics).values(), topics.submissions, topics.dead_letters]
+    return ascii((identity, _segments(data, folded)))
 
 
 def _segments(data: Path, topics: Iterable[str]) -> list[tuple[str, str, int]]:

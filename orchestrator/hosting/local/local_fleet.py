@@ -1,5 +1,6 @@
 """The parts of a local fleet: its broker and Redis, its topics, and the commands of its processes."""
 
+import asyncio
 import hashlib
 import json
 import os
@@ -15,6 +16,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.data_directory import locked_data, remove_copy
 from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalRedis, end_services_left_over
+from codeconvoy.orchestrator.hosting.local.left_copy import restore_states
 from codeconvoy.orchestrator.hosting.local.outages import KAFKA, REDIS
 from codeconvoy.orchestrator.hosting.local.service_choice import (
     Force,
@@ -112,7 +114,6 @@ def bring_up(
     Raises:
         Unavailable: one does not answer, did not start, or there is none.
     """
-    remove_copy(settings.data)
     paths = service_paths(settings)
     client = kafka_settings(settings, settings.kafka)
     chosen = choose_broker(settings.kafka, paths, force, client)
@@ -124,6 +125,8 @@ def bring_up(
     stack.callback(redis.stop)
     if isinstance(redis.service, LocalRedis) and not chosen.embedded:
         stack.callback(redis.service.save_prompts)
+        asyncio.run(restore_states(settings, redis.url))  # meanwhile, the broker starts
+    remove_copy(settings.data)
     on_note(redact(redis.sentence))
     partitions = EMBEDDED_PARTITIONS if chosen.embedded else settings.partitions
     connection = Connection(

@@ -36,7 +36,8 @@ from codeconvoy.workers.runtime.store.partition_state import load_live_marks
 POLL_SECONDS = 1.0
 PUBLISH_SECONDS = 10.0
 """Redis may lose the version at any time."""
-_STORES = (ORCHESTRATOR, Submissions.name, DETECTOR, JOBS, WORKSPACES, RESULTS)
+STORES = (ORCHESTRATOR, Submissions.name, DETECTOR, JOBS, WORKSPACES, RESULTS)
+"""The names under which the folds store their states."""
 _READ_BY_TASKS = (WORKSPACES, RESULTS)
 """A stray worker of 0.5.0 waits for a missing state, but would give its task up if it found a notice."""
 _OUTAGES = (RedisError, OSError, Unavailable)
@@ -85,7 +86,7 @@ async def keep_version(fleet: Fleet, stop: asyncio.Event) -> None:
 async def retire_older_layouts(fleet: Fleet) -> bool:
     """Replace the states of older versions with a notice. Return False while a process still needs them."""
     partitions = range(fleet.topics.partitions)
-    stores = [(name, fleet.store(name, layout)) for layout in OLDER_LAYOUTS for name in _STORES]
+    stores = [(name, fleet.store(name, layout)) for layout in OLDER_LAYOUTS for name in STORES]
     if not await fleet.redis.exists(*(store.key(number) for _, store in stores for number in partitions)):
         return True
     if await _has_older_processes(fleet):
@@ -106,7 +107,7 @@ async def _has_older_processes(fleet: Fleet) -> bool:
     """An older worker listens to its change feed until it has drained, and an older fold holds partitions."""
     if await count_listeners(fleet.redis, fleet.redis_prefix, OLDER_LAYOUTS):
         return True
-    for name in _STORES:
+    for name in STORES:
         marks = await load_live_marks(fleet.store(name), fleet.topics.partitions)
         # A user's client may have created the topic of submissions with fewer partitions.
         if name != Submissions.name and not all(mark.owner for mark in marks.values()):

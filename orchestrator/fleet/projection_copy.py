@@ -5,8 +5,10 @@ fields/NAME             a fold's fields, by partition
 logs/TOPIC/PARTITION    a `LogTail`: the projection only points to contents, drafts and archived states
 """
 
+import asyncio
 from collections import deque
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from typing import IO, TypeVar
 from zipfile import BadZipFile, ZipFile
 
@@ -32,6 +34,8 @@ from codeconvoy.workers.runtime.store.partition_state import (
 TAIL_RECORDS = 5_000
 TAIL_BYTES = 8 * 2**20
 """The limits for each partition, which keep the stop of a fleet with a long history short."""
+TAILS_SECONDS = 15.0
+"""The time for all tails. A copy that lacks some still spares the next start its rebuild."""
 _STAMP = "stamp"
 _OWNER = "copy"
 
@@ -126,8 +130,10 @@ async def write_copy(fleet: Fleet, file: IO[bytes], stamp: str, stores: Iterable
             store = fleet.store(name)
             fields = {number: await store.fields(number) for number in range(fleet.topics.partitions)}
             archive.writestr(_fields_part(name), encode(fields))
-        for at, end in ends.items():
-            archive.writestr(_tail_part(at), encode(await _read_tail(log, at, end, forgotten)))
+        with suppress(TimeoutError):
+            async with asyncio.timeout(TAILS_SECONDS):
+                for at, end in ends.items():
+                    archive.writestr(_tail_part(at), encode(await _read_tail(log, at, end, forgotten)))
     if ends != await projected_ends(fleet, reader):  # Redis may have been lost
         raise NotCopied("the projection or the logs have changed meanwhile")
 

@@ -25,7 +25,7 @@ UP_LOCK = "up.lock"
 """Locked while a fleet runs here. Holds the id of its process."""
 HISTORY = ("kafka", "redis")
 COPY = "kafka/projection.zip"
-"""What a stopped fleet leaves for commands that only read. It is erased with the history."""
+"""What a stopped fleet leaves for its next start, and for readers. It is erased with the history."""
 UNFINISHED_COPY = "kafka/projection.unfinished"
 LOGS = "logs"
 _IGNORE_ALL = b"*\n"

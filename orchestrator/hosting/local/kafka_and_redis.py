@@ -83,6 +83,9 @@ group.consumer.min.heartbeat.interval.ms=500
 broker.heartbeat.interval.ms=1000
 # An idle controller would write and sync an empty record twice a second.
 metadata.max.idle.interval.ms=0
+# Each start and stop adds a record for each partition, and a start replays all since the last snapshot.
+# Kafka counts these bytes only within one run, so by default a fleet on demand would never get a snapshot.
+metadata.log.max.record.bytes.between.snapshots=1024
 # Each idle thread wakes three times a second.
 num.network.threads=1
 num.io.threads=4
@@ -378,7 +381,8 @@ class EmbeddedKafka:
 class LocalRedis:
     """A Redis server on this machine that keeps no state of a fold on disk.
 
-    State that outlives its broker's log would name offsets that do not exist, so it is rebuilt from the log.
+    State that outlives its broker's log would name offsets that do not exist, so it is rebuilt from the log,
+    or restored from a copy that matches the log (`left_copy.py`).
     """
 
     def __init__(self, binary: str, data: Path, password: str = "") -> None:

@@ -1,4 +1,4 @@
-"""When a local fleet leaves a `ProjectionCopy`, and when a command may read that instead of starting a fleet.
+"""When a local fleet leaves a `ProjectionCopy`, and when a command or the next fleet may use that.
 
 Every fleet fills its Redis from the copy, removes it before anybody can write a record, and writes one after
 a clean stop. Its stamp names the code, the settings and the sizes of the broker's files, so any later or lost

@@ -139,6 +139,8 @@ def test_ctrl_c_publishes_and_the_printed_command_continues(newcomer, mirror):
 
     user.run(*stopped.stderr.rpartition("convoy ")[2].split())
     assert user.published() == {"one.txt", "two.txt"}
+    log = (user.repository / ".convoy" / "logs" / "core-0.log").read_text()
+    assert re.search(r"assigned convoy.proposals/\d from [1-9]", log), "the second start has rebuilt Redis"
     audit = user.start("audit")  # only one of the two starts the fleet
     assert "echo 1 > one.txt" in user.run("why", "one.txt:1").stdout
     assert "Clean" in audit.end().stdout

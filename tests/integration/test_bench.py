@@ -15,6 +15,7 @@ _NEEDS = {"board": pytest.mark.browser, "bytecode": pytest.mark.uv, "features": 
 _LEFT_OUT = {
     *PROJECTS,
     *(f"{name}-sound" for name in PROJECTS),
+    "cold",  # it starts seven fleets
     "commands",
     "django",
     "django-migrations",

@@ -260,6 +260,27 @@ def test_a_broker_has_a_long_session_unless_it_must_wait_for_that_of_a_killed_on
         kafka.kill()
 
 
+def test_a_broker_takes_a_snapshot_of_its_metadata_in_a_short_run_and_starts_from_it(tmp_path):
+    kafka = LocalKafka(kafka_jars(jar_cache()), tmp_path)
+
+    async def count_partitions(new_topics):
+        bus = KafkaBus({"bootstrap.servers": kafka.bootstrap})
+        await bus.create_topics(new_topics, 24)
+        counts = await bus.partition_counts(["t"])
+        await bus.close()
+        return counts
+
+    kafka.start()
+    try:
+        asyncio.run(count_partitions({"t": {}}))
+        until(lambda: list(tmp_path.glob("logs/__cluster_metadata-0/*.checkpoint")), "there is a snapshot")
+        kafka.stop()
+        kafka.start()
+        assert asyncio.run(count_partitions({})) == {"t": 24}
+    finally:
+        kafka.kill()
+
+
 def test_no_broker_is_said_with_the_reason() -> None:
     async def test() -> None:
         bus = KafkaBus({"bootstrap.servers": NOBODY})

@@ -1,24 +1,29 @@
-"""What commands read of a stopped fleet, and when they start one instead."""
+"""What commands read of a stopped fleet, when they start one instead, and what its next start restores."""
 
 import asyncio
+from collections import defaultdict
 
 import pytest
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.fleet import projection_copy
+from codeconvoy.orchestrator.fleet.fleet import state_name
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.hosting.local import fingerprints
+from codeconvoy.orchestrator.hosting.local import fingerprints, left_copy
 from codeconvoy.orchestrator.hosting.local.data_directory import COPY, locked_data
 from codeconvoy.orchestrator.hosting.local.left_copy import CopyWriter
 from codeconvoy.orchestrator.ui.cli import connecting
 from codeconvoy.orchestrator.views.jobs.as_json import inbox_json
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.orchestrator.views.tasks.drafts import read_draft_diff
+from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.workers.runtime.bus.forgotten import ForgetMark
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.store.partition_state import LIVE, OFFSET, MemoryStore
 from tests.support.samples.git_repos import repository
+from tests.support.servers.ports import CLOSED
 from tests.support.worlds.goal_jobs import goal_jobs
 
 STARTED = "a fleet was started"
@@ -34,6 +39,7 @@ class Stopped:
             self.job = jobs.run("Add coupons")
             self.seen = jobs.wait(self.look(jobs.fleet))
         self.fleet = jobs.memory.connect()
+        self.stores = jobs.memory.stores
         self.topics = self.fleet.topics
         self.data = load_settings().data
         self.grow(self.topics.proposals)
@@ -125,3 +131,68 @@ def test_forgotten_contents_are_in_no_copy(stopped):
 
     asyncio.run(CopyWriter(load_settings(), stopped.fleet).write())  # as the next fleet does
     assert CONTENT.encode() not in (stopped.data / COPY).read_bytes()
+
+
+@pytest.fixture
+def restore(monkeypatch):
+    """A function that fills a new Redis, and returns the fields of each fold that has got any."""
+
+    def fill():
+        stores = defaultdict(MemoryStore)
+        monkeypatch.setattr(left_copy, "RedisStore", lambda redis, prefix, name: stores[name])
+        asyncio.run(left_copy.restore_states(load_settings(), f"redis://{CLOSED}/0"))
+        return {name: store.snapshot() for name, store in stores.items() if store.snapshot()}
+
+    return fill
+
+
+def test_the_next_start_gets_the_states_of_all_folds_but_readers_wait_for_their_engines(stopped, restore):
+    stopped.leave_copy()
+    restored = restore()
+    for name in ("orchestrator", "detector", "jobs", "workspaces", "results"):
+        assert restored[state_name(name)] == {
+            number: {field: value for field, value in fields.items() if field != LIVE}
+            for number, fields in stopped.stores[name].snapshot().items()
+            if int(fields.get(OFFSET, 0))
+        }
+
+
+@pytest.mark.parametrize("topic", ["submissions", "jobs", "proposals", "results"])
+@pytest.mark.parametrize("content", [b"rec", b"record and another", None], ids=["cut", "grown", "removed"])
+def test_no_states_are_restored_beside_another_log(stopped, restore, topic, content):
+    name = getattr(stopped.topics, topic)
+    stopped.grow(name)
+    stopped.leave_copy()
+    segment = stopped.data / "kafka" / "logs" / f"{name}-0" / "0.log"
+    segment.unlink()
+    if content is not None:
+        segment.write_bytes(content)
+    assert not restore()
+
+
+def test_no_states_are_restored_for_other_code_or_from_a_damaged_copy(stopped, restore, monkeypatch):
+    assert not restore()
+    stopped.leave_copy()
+    with monkeypatch.context() as upgraded:
+        upgraded.setattr(fingerprints, "_version", lambda: "another")
+        assert not restore()
+    whole = (stopped.data / COPY).read_bytes()
+    (stopped.data / COPY).write_bytes(whole.replace(b"@offset", b"@offsit"))
+    assert not restore()
+
+
+def test_a_fleet_starts_although_redis_refuses_the_states(stopped, restore, monkeypatch):
+    async def refuse(*arguments):
+        raise Unavailable("Redis", "it is full", "Make room")
+
+    stopped.leave_copy()
+    monkeypatch.setattr(MemoryStore, "take", refuse)
+    assert not restore()
+
+
+def test_the_states_are_kept_if_the_logs_take_too_long_to_copy(stopped, restore, monkeypatch):
+    monkeypatch.setattr(projection_copy, "TAILS_SECONDS", 0)
+    monkeypatch.setattr(projection_copy, "_read_tail", lambda *_: asyncio.Event().wait())
+    stopped.leave_copy()
+    assert state_name("jobs") in restore()
+    assert connecting.read_fleet(stopped.look) == STARTED

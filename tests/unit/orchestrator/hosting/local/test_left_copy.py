@@ -157,6 +157,14 @@ def test_the_next_start_gets_the_states_of_all_folds_but_readers_wait_for_their_
         }
 
 
+def test_a_fold_that_has_not_run_starts_at_the_beginning_of_its_log(stopped, restore):
+    stopped.stores["orchestrator"].lose()
+    stopped.leave_copy()
+    restored = restore()
+    assert state_name("jobs") in restored
+    assert state_name("orchestrator") not in restored
+
+
 @pytest.mark.parametrize("topic", ["submissions", "jobs", "proposals", "results"])
 @pytest.mark.parametrize("content", [b"rec", b"record and another", None], ids=["cut", "grown", "removed"])
 def test_no_states_are_restored_beside_another_log(stopped, restore, topic, content):

@@ -112,6 +112,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """See `Switches.pauses_late`. False in records from before those rules."""
     lands_unread_merges: bool = False
     """See `Switches.lands_unread_merges`. False in records from before that rule."""
+    overlaps_preflight: bool = False
+    """See `Switches.overlaps_preflight`. False in records from before that rule."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):

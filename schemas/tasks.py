@@ -394,6 +394,8 @@ class Task(_Part, frozen=True, kw_only=True):
     """The attachments of the job and of the goal."""
     internet: bool = False
     """The job asks for access to the web. The worker decides."""
+    awaits_preflight: bool = False
+    """The job's preflight was still running. The agent may work, but no edit is judged before its verdict."""
 
     @property
     def subject(self) -> str:

@@ -85,6 +85,7 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int, 
         takes_turns=True,
         pauses_late=True,
         lands_unread_merges=True,
+        overlaps_preflight=True,
     )
     return _fact(job_id, submitted, now)
 

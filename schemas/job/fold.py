@@ -23,6 +23,7 @@ from codeconvoy.schemas.job.campaign.tasks import has_slow_cause, run_campaign
 from codeconvoy.schemas.job.life_cycle.beginning import on_admitted, on_submitted
 from codeconvoy.schemas.job.life_cycle.ending import end_if_over, on_cancel_requested, on_close_answered
 from codeconvoy.schemas.job.life_cycle.following import follow_ref, on_ref_moved
+from codeconvoy.schemas.job.life_cycle.preflight import follow_preflight
 from codeconvoy.schemas.job.life_cycle.restore import on_restored
 from codeconvoy.schemas.job.life_cycle.submission_replies import on_submission, reply
 from codeconvoy.schemas.job.rounds import on_answered
@@ -94,7 +95,8 @@ from codeconvoy.schemas.job_facts import (
 )
 
 PASSES: tuple[Callable[[Step], None], ...] = (
-    stop_costly_rounds,  # first: the units that it ends may get a message, and have dependants
+    follow_preflight,  # first: it may end the job
+    stop_costly_rounds,  # early: the units that it ends may get a message, and have dependants
     deliver_messages,  # a unit that it reopens must not count as a need that is met
     stop_costly_rounds,  # again, for the rounds that messages have begun
     follow_needs,  # the tasks that it starts are work to do, so a question may stay open

@@ -12,6 +12,7 @@ from enum import StrEnum
 
 import msgspec
 
+from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.branch_identity import BranchIdentity
 from codeconvoy.schemas.budget import Ledger
@@ -160,6 +161,10 @@ class Stage(StrEnum):
     @property
     def ended(self) -> bool:
         return self is Stage.DONE or self is Stage.FAILED
+
+
+def preflight_id(job_id: str) -> str:
+    return ids.task_id(job_id, "preflight", RUNNER_ROLE, "")
 
 
 def merge_role(terms: Terms, strategy: Strategy) -> str:

@@ -24,6 +24,7 @@ from codeconvoy.schemas.job.state import (
     Unit,
     is_current,
     merge_role,
+    preflight_id,
 )
 from codeconvoy.schemas.job.state_parts.delay_causes import noted
 from codeconvoy.schemas.job.state_parts.features import NEVER, Discussion
@@ -138,6 +139,12 @@ class Step:
     def no_deadline_yet(self) -> int:
         """The placeholder for a deadline. It differs for each fact, so that each new wait is noticed."""
         return self.job.facts - NEVER
+
+    @property
+    def is_beside_preflight(self) -> bool:
+        """Whether the preflight is open, in a job whose agents may work meanwhile."""
+        state = self.tasks.get(preflight_id(self.job.job_id))
+        return self.job.switches.overlaps_preflight and state is not None and state.status.is_open
 
     def restart_deadline(self) -> None:
         """Give a running job its whole time again, since a wait for a person does not count against it."""
@@ -298,6 +305,7 @@ class Step:
             watches_ref=self.job.watches_ref and isinstance(work, EditWork) and work.carried is None,
             attachments=joined(shared, attachments),
             commit_title=pull.title if pull and not pull.feedback else "",
+            awaits_preflight=kind_of(work).agent_kind is not None and self.is_beside_preflight,
         )
         state = self._with_last_round(
             TaskState(task=task, unit=unit, author=author, deadline=self.no_deadline_yet)

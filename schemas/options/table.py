@@ -173,7 +173,11 @@ class JobOptions(TypedDict, total=False):
     no_preflight: Annotated[
         bool,
         Option(
-            Panel.CHECK, "Skip the trial run of `prepare` and the check.", field="preflight", convert=not_
+            Panel.CHECK,
+            "Skip the trial run of `prepare` and the check. Agents start even if `prepare` fails.",
+            field="preflight",
+            convert=not_,
+            in_retry=InRetry.REPLACEABLE,
         ),
     ]
     no_gate: Annotated[

@@ -17,7 +17,7 @@ from codeconvoy.schemas.job.scheduling.need_answers import carry_answers
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job.steering.conversations import without_answer
-from codeconvoy.schemas.job.steering.follow_up import with_free_choice, with_tasks
+from codeconvoy.schemas.job.steering.follow_up import with_free_choice, with_open_question, with_tasks
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, Retry, TaskKind, TaskSpec
@@ -54,9 +54,10 @@ class Leftovers:
         # The new job's import finds the kept goals that are still to be carried.
         units = sorted(own_units(job), key=lambda unit: unit.number)
         if not any(unit.authors or unit.tester for unit in units):  # it has not begun any task
-            return with_free_choice(
-                job, replace(spec, retry=replace(spec.retry, job=job.job_id, rules=job.rule_texts))
-            )
+            retry = replace(spec.retry, job=job.job_id, rules=job.rule_texts)
+            if job.planned and spec.plans_goals and not spec.plan_only:
+                spec = with_open_question(job, with_tasks(spec, job.planned.tasks, retry))
+            return with_free_choice(job, replace(spec, retry=retry))
         units = [unit for unit in units if not self._is_dropped(unit)]
         if not units:
             remedy = "To continue one of them all the same: convoy retry GOAL"
@@ -74,7 +75,7 @@ class Leftovers:
         retry = replace(retry, answers=carry_answers(job, states), rules=job.rule_texts)
         left = {task.id for task in tasks}
         tasks = [replace(task, needs=tuple(need for need in task.needs if need in left)) for task in tasks]
-        spec = with_tasks(spec, tasks, retry)
+        spec = with_open_question(job, with_tasks(spec, tasks, retry))
         # Landed edits can be reviewed, checked and published only in the workspace that holds them.
         stays = any(task.changed for task in retried) if unfinished else not self.is_outdated
         if stays and not lacking_goals(job):

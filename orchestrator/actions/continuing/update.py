@@ -144,7 +144,7 @@ def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequen
     spec = replace(redirect(on_account_of(job, spec), view.base), ref=view.base.ref, escalate=escalate)
     spec = with_limits_of(on_result[0], held_to(spec, view.base, on_result))
     spec = replace(spec, internet=False)  # it also covers the goals of jobs that have not asked for the web
-    spec = replace(spec, gate=True)  # only a gate finds the goal that is at fault
+    spec = replace(spec, gate=True, preflight=job.spec.preflight)  # only a gate finds the goal at fault
     if any(one.pull.retest and one.pull.retest.outcome is RetestOutcome.FAILED for one in on_result):
         # The check runs on the base alone. A preflight could take the broken merge for a missing tool.
         spec = replace(spec, preflight=False)

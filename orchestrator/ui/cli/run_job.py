@@ -33,7 +33,7 @@ from codeconvoy.schemas.job.life_cycle.preflight import needs_confirmation
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 
-_START_UNCHECKED = "Start the agents anyway, and accept their changes unchecked until the check passes?"
+_START_UNCHECKED = "Let the agents work anyway, and accept their changes unchecked until the check passes?"
 
 
 def run_spec(
@@ -96,10 +96,10 @@ def run_spec(
         and typer.confirm(_START_UNCHECKED, err=True)
     ):
         human = replace(spec.human, confirms_unchecked=False)
-        unchecked = replace(spec, human=human, preflight=False)
-        return run_spec(
-            unchecked, output, is_verbose=is_verbose, offers_review=offers_review, waits_for_ci=waits_for_ci
-        )
+        with terminal_control().steer_attended(lambda steering: steering.retry(ended.job_id)) as (retried, _):
+            # Agents that work beside the preflight lose no time by it, and their edits need its findings.
+            unchecked = replace(retried.next_job[0], human=human, preflight=bool(ended.units))
+            return run_spec(unchecked, output, is_verbose=is_verbose, offers_review=True, waits_for_ci=True)
     exit_with(ended, ci)
     return ended
 

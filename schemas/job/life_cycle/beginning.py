@@ -13,7 +13,7 @@ from codeconvoy.schemas.group_records import StartCause
 from codeconvoy.schemas.job.branch.gate import gate_settings, wants_gate
 from codeconvoy.schemas.job.campaign.tasks import begin_campaign
 from codeconvoy.schemas.job.campaign_finder import repairs_check
-from codeconvoy.schemas.job.life_cycle.preflight import start_preflight
+from codeconvoy.schemas.job.life_cycle.preflight import holds_agents, start_preflight
 from codeconvoy.schemas.job.life_cycle.project_setup import end_setup, start_setup
 from codeconvoy.schemas.job.life_cycle.submission_replies import refuse
 from codeconvoy.schemas.job.reviews.stages import start_units
@@ -59,6 +59,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
             takes_turns=fact.takes_turns,
             pauses_late=fact.pauses_late,
             lands_unread_merges=fact.lands_unread_merges,
+            overlaps_preflight=fact.overlaps_preflight,
         ),
         gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),
     )
@@ -272,8 +273,9 @@ def _note_work_to_follow(step: Step, result: Imported) -> None:
 def on_preflight(step: Step, result: Checked) -> None:
     """Go on, unless `prepare` or the check can't run. A failing check may be what the job is to fix."""
     needs_pass = step.spec.group and not (step.spec.purpose.is_follow_up or repairs_check(step.spec))
+    effect = "the agents are paused with their work kept" if step.tally.turns else "no agent was started"
     if not result.executed:
-        step.ends(JobStatus.FAILED, f"no agent was started, because {result.reason}\nRemedy: {result.remedy}")
+        step.ends(JobStatus.FAILED, f"{effect}, because {result.reason}\nRemedy: {result.remedy}")
     elif result.is_red and needs_pass and not step.spec.ticket:
         # Nobody watches each target, and its pull request would be red.
         cause = result.cause or f"exit status {result.exit_code}"
@@ -284,8 +286,9 @@ def on_preflight(step: Step, result: Checked) -> None:
         remedy = "Give a quicker --check. If the goal is to repair that, add --no-preflight"
         step.ends(JobStatus.FAILED, f"{reason}\nRemedy: {remedy}")
     elif result.checks_nothing and step.spec.human.confirms_unchecked:
-        step.ends(JobStatus.CANCELLED, "no agent was started, because nothing would be checked")
-    plan_or_begin(step)
+        step.ends(JobStatus.CANCELLED, f"{effect}, because nothing would be checked")
+    if holds_agents(step) or (step.spec.plan_only and step.job.planned):
+        plan_or_begin(step)
 
 
 def plan_or_begin(step: Step) -> None:
@@ -301,7 +304,7 @@ def plan_or_begin(step: Step) -> None:
     elif step.job.membership.only_counts:
         step.ends(JobStatus.SUCCEEDED, "its group no longer has a finder")
     elif step.spec.planner and step.job.planned is None:
-        if start_preflight(step):
+        if start_preflight(step) and holds_agents(step):
             return
         roles = tuple(dict.fromkeys(step.spec.pipeline.generate))
         task_id = ids.task_id(step.job.job_id, "plan", step.spec.planner, "")
@@ -352,8 +355,9 @@ def _begin(step: Step, imported: Imported) -> None:
     if (error := unplannable(specs)) is None:
         if step.spec.plan_only:
             noun = "tasks" if len(specs) > 1 else "task"
-            step.ends(JobStatus.SUCCEEDED, f"planned {len(specs)} {noun}")
-        elif not start_preflight(step):
+            if not step.is_beside_preflight:
+                step.ends(JobStatus.SUCCEEDED, f"planned {len(specs)} {noun}")
+        elif not (start_preflight(step) and holds_agents(step)):
             start_units(step, specs, frozenset(imported.files))
             order_tasks(step, specs)
         return

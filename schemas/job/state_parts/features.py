@@ -42,7 +42,7 @@ class Switches(Part, frozen=True, kw_only=True):
     """The newer rules that a job's submission has switched on. Old logs fold without them."""
 
     has_preflight: bool = False
-    """`prepare` and the check are tried before any agent starts."""
+    """`prepare` and the check are tried before anything lands."""
     remembers_votes: bool = False
     """Reviewers get earlier votes, a person's rejection holds, and an approval can survive a rework."""
     has_pauses: bool = False
@@ -73,6 +73,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """Only a shortfall of money pauses goals, and their workers do that between two model calls."""
     lands_unread_merges: bool = False
     """If the budget ends, a finished goal that only has to read a merge still gets its round, and lands."""
+    overlaps_preflight: bool = False
+    """The agents of goals work while the preflight runs, and propose only after its verdict."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):

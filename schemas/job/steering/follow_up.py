@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.cost import on_account_of
+from codeconvoy.schemas.job.life_cycle.preflight import is_cleared
 from codeconvoy.schemas.job.reviews.earlier_votes import with_veto
 from codeconvoy.schemas.job.scheduling.need_answers import carry_answers
 from codeconvoy.schemas.job.scheduling.needs import unmet_needs
@@ -64,7 +65,8 @@ def follow_up(
     retry = Retry(
         tasks=tuple(continued), follow_up=key, answers=carry_answers(job, states), rules=job.rule_texts
     )
-    return with_free_choice(job, on_account_of(job, with_tasks(job.spec, tasks, retry)), jobs)
+    spec = with_open_question(job, with_tasks(job.spec, tasks, retry))
+    return with_free_choice(job, on_account_of(job, spec), jobs)
 
 
 def follow_up_key(task_ids: Sequence[str], attempt: int = 0) -> str:
@@ -109,6 +111,12 @@ def with_tasks(spec: JobSpec, tasks: Sequence[TaskSpec], retry: Retry) -> JobSpe
         human=human,
         budget=spec.renewed_budget,
     )
+
+
+def with_open_question(job: JobState, spec: JobSpec) -> JobSpec:
+    """If a job has ended before its work was cleared to land, keep its question about unchecked work."""
+    asks = job.spec is not None and job.spec.human.confirms_unchecked and not is_cleared(job)
+    return replace(spec, human=replace(spec.human, confirms_unchecked=asks and job.switches.has_preflight))
 
 
 def with_free_choice(job: JobState, spec: JobSpec, jobs: Sequence[JobState] = ()) -> JobSpec:

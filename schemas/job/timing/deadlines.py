@@ -93,6 +93,9 @@ def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
         on_late_gate(step, state)
         return
     is_dispatched = state.status is TaskStatus.DISPATCHED
+    if is_dispatched and state.task.awaits_preflight and step.is_beside_preflight:  # that has a deadline too
+        step.put_task(msgspec.structs.replace(state, deadline=step.no_deadline_yet))
+        return
     role = state.task.role
     if is_dispatched and not any(trouble.round == fact.round for trouble in state.troubles):
         if (

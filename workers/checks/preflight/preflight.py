@@ -18,6 +18,7 @@ from codeconvoy.workers.checks.runs.causes import find_failed_tests, shorten
 from codeconvoy.workers.checks.runs.junit import ReportedTest
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Prerequisite
 from codeconvoy.workers.checks.runs.passes import Reuse
+from codeconvoy.workers.checks.runs.timings import CommandTimes
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.time_limits import QUICK_SECONDS
 from codeconvoy.workers.checks.whole_check import run_check
@@ -28,7 +29,7 @@ from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree, describe_missing
 
 CHECK_SECONDS = 180.0
-"""A check that runs this long has shown that it starts, and agents don't wait for its end."""
+"""A check that runs this long has shown that it starts, and finished work doesn't wait for its end."""
 _WATCH_MODE = "the check never ends, because its tests run in watch mode"
 _PROMPT_LINES = 3
 """The number of last lines in which a test runner reports that it waits for edits."""
@@ -66,7 +67,14 @@ async def run_preflight(
     on_outcome(outcome)
     checked = await explain_preflight(outcome, commands, tree, seconds)
     checked = msgspec.structs.replace(checked, writes=outcome.writes)
+    kept = msgspec.structs.replace(checked, detail="", reason="")  # the output may hold secrets
+    await asyncio.to_thread(lambda: times_of(commands, tree).record_preflight(kept))
     return await with_durations(checked, outcome, commands, tree)
+
+
+def times_of(commands: SnapshotCommands, tree: SnapshotTree) -> CommandTimes:
+    """Return what this machine remembers of `prepare` together with the whole check. This blocks."""
+    return commands.passes_of(shell_line(commands.setup.check), "", tree).times
 
 
 async def explain_preflight(

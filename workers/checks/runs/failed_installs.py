@@ -15,7 +15,7 @@ _MAX_KEPT = 256
 
 
 class FailedInstalls:
-    """The failures of one worker. They are only for tools without which a change may land."""
+    """The failures of one worker. None of them decides whether a change may land."""
 
     def __init__(self) -> None:
         self._errors: TTLCache[Hashable, AgentError] = TTLCache(_MAX_KEPT, REMEMBERED_SECONDS)

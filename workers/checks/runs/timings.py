@@ -1,6 +1,7 @@
 """Remembers on disk how long a command of a check takes with build caches and without them.
 
-A job's preflight sees only one of the two, and the other may have been measured days ago.
+A job's preflight sees only one of the two, and the other may have been measured days ago. The last preflight
+is remembered too, for the agents that start before the next one has ended.
 """
 
 import logging
@@ -10,11 +11,15 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+import msgspec
+
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 
 KEPT_RUNS = 8
-_FILE_NAME = re.compile(r"[0-9a-f]{24}\.(warm|cold)|new\.[0-9a-f]{16}")
+_FILE_NAME = re.compile(r"[0-9a-f]{24}\.(warm|cold|trial)|new\.[0-9a-f]{16}")
 
 logger = logging.getLogger(__name__)
 
@@ -35,11 +40,23 @@ class CommandTimes:
         if outcome.status is not CheckOutcome.PASSED:  # a failure may end a run early
             return
         latest = [*self._latest(outcome.provenance.has_build_cache), outcome.seconds][-KEPT_RUNS:]
+        self._write(self._path(outcome.provenance.has_build_cache), " ".join(map(str, latest)).encode())
+
+    def record_preflight(self, checked: Checked) -> None:
+        self._write(self.directory / f"{self.key}.trial", msgspec.json.encode(checked))
+
+    def read_preflight(self) -> Checked | None:
+        try:
+            return decoding.from_json((self.directory / f"{self.key}.trial").read_bytes(), type=Checked)
+        except (OSError, msgspec.DecodeError):  # absent or damaged
+            return None
+
+    def _write(self, path: Path, content: bytes) -> None:
         new = self.directory / f"new.{secrets.token_hex(8)}"
         try:
             self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-            new.write_text(" ".join(map(str, latest)))
-            new.replace(self._path(outcome.provenance.has_build_cache))
+            new.write_bytes(content)
+            new.replace(path)
         except OSError as error:  # it is only measured again
             logger.warning("the duration of the check was not stored: %s", error)
 

@@ -66,6 +66,11 @@ class JobChecks:
     stopped: set[str] = field(default_factory=set)
     """The commands that were stopped at their time limit after a turn, and have not passed since."""
 
+    def learn(self, durations: dict[str, float], scratch_seconds: float) -> None:
+        """Take the estimates of a preflight, except for the commands that were measured since."""
+        self.durations.update(durations | self.durations)
+        self.scratch_seconds = max(self.scratch_seconds, scratch_seconds)
+
 
 class CacheTrust(Protocol):
     """Whether a job still relies on runs with caches: see `CacheMisled`."""

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -14,9 +15,12 @@ from cachetools import LRUCache
 
 from codeconvoy.schemas.errors import AgentError, Refused, ServiceFailed, Unavailable
 from codeconvoy.schemas.events import Consistency
+from codeconvoy.schemas.job.life_cycle.preflight import is_cleared
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.paid_turns import TurnCause
 from codeconvoy.schemas.proposals import StoredResult
+from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.checkouts import Checkouts
@@ -25,8 +29,8 @@ from codeconvoy.workers.checkouts.sandboxed_git import SandboxedGit
 from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.hooks.runner import HOOKS_STEP, HookRunner
-from codeconvoy.workers.checks.preflight.preflight import CHECK_SECONDS, check_directory
-from codeconvoy.workers.checks.runs.preparation import Preparations
+from codeconvoy.workers.checks.preflight.preflight import CHECK_SECONDS, check_directory, times_of
+from codeconvoy.workers.checks.runs.preparation import Preparations, PrepareFailed
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox, sandbox_for
 from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
@@ -36,7 +40,12 @@ from codeconvoy.workers.coding.programs.program import AgentProgram, internet_re
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.coding.rounds.agent_check import JobChecks
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
-from codeconvoy.workers.coding.rounds.briefing import briefing_of, read_jobs
+from codeconvoy.workers.coding.rounds.briefing import (
+    briefing_of,
+    read_jobs,
+    wait_until_cleared,
+    with_findings,
+)
 from codeconvoy.workers.coding.rounds.personal_files import dropped_edits, lend_files
 from codeconvoy.workers.coding.rounds.stacked_drafts import stack_checkouts
 from codeconvoy.workers.coding.turns.activities import RedisActivities
@@ -77,6 +86,8 @@ HOOKS_SHARE = 6
 """The time limit for a run of the hooks is the task's time limit divided by this number."""
 PREPARE_STEP = "prepare"
 SERVICES_STEP = "the start of the services"
+UNSEEN_SECONDS = 10.0
+"""How long agents wait for commands that have never started here. Most that can't start fail sooner."""
 MAX_MEASURED = 256
 """The number of jobs for which a worker remembers the durations of the check."""
 
@@ -141,6 +152,7 @@ class AgentRuns:
             trust=Trust(has_internet=task.internet),
             warn=self.warnings.append,
         )
+        self._prepare_failure = ""
 
     def stack_on(self, base: QueuedBase) -> None:
         """Open all further runs on top of queued proposals."""
@@ -168,6 +180,7 @@ class AgentRuns:
             begun = begun._replace(snapshot=wanted)
         tree = await tools.checkouts.snapshots.read(task.workspace, begun.snapshot)
         check_directory(tree, task.directory)
+        earlier = await self._install_beside_preflight(tree)
         # This reference must outlive the sandbox: it holds the lock that prevents eviction from the cache.
         prepared = await self._prepare_or_relocate(tree)
         servers = prepared.manifest.servers if prepared else ()
@@ -202,7 +215,8 @@ class AgentRuns:
                 web_variables=variables,
                 conflicts=conflicts,
                 instructions=tools.instructions,
-                briefing=await self._briefing(tree, sandbox),
+                briefing=await self._briefing(tree, sandbox, earlier),
+                findings_source=tools.jobs if task.awaits_preflight else None,
                 is_repeated=begun.is_again,
                 inbox=await self._inbox(sandbox),
                 record=await self._start_transcript(stack),
@@ -301,20 +315,47 @@ class AgentRuns:
         calls.expired_caches.report = self._report_expired_cache
         return socket, calls
 
-    async def _briefing(self, tree: SnapshotTree, sandbox: Sandbox) -> Briefing:
+    async def _read_jobs(self) -> list[JobState]:
+        return await read_jobs(self.tools.jobs, self.tools.activities, self.task) if self.tools.jobs else []
+
+    async def _read_own_job(self) -> JobState | None:
+        return next((job for job in await self._read_jobs() if job.job_id == self.task.job_id), None)
+
+    async def _install_beside_preflight(self, tree: SnapshotTree) -> Checked | None:
+        """Install, and return an earlier preflight in which the commands started. Without one, wait a while."""
+        tools = self.tools
+        job = await self._read_own_job() if self.task.awaits_preflight else None
+        if tools.jobs is None or job is None or job.spec is None or is_cleared(job):
+            return None
+        commands = self.commands.with_setup(check=job.spec.check, check_report=job.spec.check_report)
+        try:  # if each agent repeated a failing install, the preflight might be the last to get its turn
+            await tools.preparations.failed_installs.attempt(job.job_id, partial(commands.prepare, tree))
+        except AgentError:
+            await wait_until_cleared(tools.jobs, self.task, math.inf)
+        earlier = await asyncio.to_thread(lambda: times_of(commands, tree).read_preflight())
+        if earlier is not None and earlier.executed:
+            return earlier
+        await wait_until_cleared(tools.jobs, self.task, UNSEEN_SECONDS)
+        return None
+
+    async def _briefing(self, tree: SnapshotTree, sandbox: Sandbox, earlier: Checked | None) -> Briefing:
         tools = self.tools
         task = self.task
         network = Network.REGISTRIES if sandbox.policy.agent_downloads else Network.NONE
         if self._program().has_internet or not sandbox.is_isolated:
             network = Network.INTERNET
         view = await tools.workspaces.view(task.workspace)
-        jobs = await read_jobs(tools.jobs, tools.activities, task) if tools.jobs else []
+        jobs = await self._read_jobs()
         base = view.base if view else None
         briefing = briefing_of(task, base, jobs, tree.project_files, network)
+        if earlier is not None:
+            briefing = with_findings(briefing, task, jobs, earlier)
         with Directory(sandbox.home) as home:
             has_prepared_browsers = home.blocking_path(PLAYWRIGHT_FOLDER) == PLAYWRIGHT_FOLDER
         briefing = msgspec.structs.replace(
             briefing,
+            prepare_failure=tools.redact(self._prepare_failure),
+            earlier_failure=tools.redact(briefing.earlier_failure),
             chromium=sandbox.toolchains.chromium,
             has_playwright_browsers=has_prepared_browsers or bool(sandbox.toolchains.playwright_browsers),
         )
@@ -360,7 +401,7 @@ class AgentRuns:
         try:
             await project.start_services(self.task.services, self.task.directory)
         except ServiceFailed as failed:
-            if not has_edits:
+            if not (has_edits or self._prepare_failure):
                 suspect_worker(SERVICES_STEP, failed.cause)
                 raise AgentError(f"no agent was started, because {failed.reason}", retryable=True) from failed
         else:
@@ -384,7 +425,13 @@ class AgentRuns:
         except AgentError as error:
             commands = self.commands.with_setup(check="", check_report="")
             suspect_worker(PREPARE_STEP, error.reason, partial(passes_again, commands, tree, CHECK_SECONDS))
-            raise
+            # A user who skips the preflight may have a goal that supplies what is missing.
+            job = await self._read_own_job()
+            may_repair = job and job.spec and not (job.spec.preflight or job.purpose.is_update)
+            if not (may_repair and isinstance(error, PrepareFailed)) or error.is_lasting_outage:
+                raise
+            self._prepare_failure = error.describe("It")
+            return None
         note_success(PREPARE_STEP)
         return prepared
 

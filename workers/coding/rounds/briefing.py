@@ -1,11 +1,13 @@
 """Gathers the facts about the project and the other agents that a coding agent gets at its start."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 
+from msgspec.structs import replace
+
 from codeconvoy.schemas.errors import TornState, Unavailable
-from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
+from codeconvoy.schemas.job.life_cycle.preflight import is_cleared, preflight_of
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.named_checks import check_commands
@@ -27,6 +29,7 @@ from codeconvoy.workers.ecosystems.catalog import command_for_some_tests
 from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.result.directories import borrowed_check
+from codeconvoy.workers.tasks.run_while import defer_deadline
 
 DISPATCH_SECONDS = 2.0
 """The wait for the projection of a task's job, which may lag behind the task."""
@@ -58,6 +61,23 @@ async def read_jobs(jobs: Jobs, activities: RedisActivities, task: Task) -> list
     return running
 
 
+async def wait_until_cleared(
+    jobs: Jobs, task: Task, seconds: float, on_look: Callable[[], Awaitable[None]] | None = None
+) -> JobState | None:
+    """Return the task's job once it `is_cleared`, or None after `seconds`. Else the job voids the round."""
+
+    async def look() -> JobState | None:
+        with suppress(Unavailable, TornState):
+            if (job := await jobs.job(task.job_id)) is not None and is_cleared(job):
+                return job
+        defer_deadline(task.deadline_seconds)  # as the job does
+        if on_look is not None:
+            await on_look()
+        return None
+
+    return await poll(look, (0.05, 0.5), seconds)
+
+
 def briefing_of(
     task: Task, base: Base | None, jobs: Sequence[JobState], files: ProjectFiles, network: Network
 ) -> Briefing:
@@ -65,19 +85,10 @@ def briefing_of(
     project = files.inside(task.directory)
     selections = (command_for_some_tests(command, project) for command in checks.values())
     goals = _other_goals(task, jobs)
-    preflights = [*filter(None, (_preflight_with(job, checks) for job in jobs))]
-    durations = preflights[0].durations if preflights else {}
-    scratch_seconds = preflights[0].scratch_seconds if preflights else 0.0
     own = next((job for job in jobs if job.job_id == task.job_id), None)
     wanted = own.spec.pull_request if own and own.spec else None
-    own_preflight = preflight_of(own) if own else None
-    # A script may run the check's own tools, and everything that it writes is meant.
-    writes = preflights[0].writes if preflights and not task.script else None
-    return Briefing(
+    briefing = Briefing(
         checks=checks,
-        check_seconds=next((preflight.seconds for preflight in preflights if _is_complete(preflight)), 0.0),
-        durations=durations,
-        scratch_seconds=scratch_seconds,
         some_tests=tuple(dict.fromkeys(filter(None, selections))),
         network=network,
         other_goals=tuple(goal[:MAX_OTHER_GOAL_CHARS] for goal in goals[:MAX_OTHER_GOALS]),
@@ -85,11 +96,27 @@ def briefing_of(
         has_ci=wanted is not None and wanted.ci is not None,
         has_pull_request=wanted is not None,
         templates=find_templates(files.paths) if wanted else (),
-        began_green=own_preflight is not None and own_preflight.passed,
         borrowed_check=borrowed_check(own, base) if own and base else None,
         has_web_pages=bool(_WEB_WORD.search(task.goal)) or any(map(_WEB_FILE.fullmatch, project.paths)),
+    )
+    return with_findings(briefing, task, jobs)
+
+
+def with_findings(briefing: Briefing, task: Task, jobs: Sequence[JobState], *earlier: Checked) -> Briefing:
+    """Add what the jobs' preflights have found. Until one has ended, an `earlier` one stands in."""
+    own = next((preflight_of(job) for job in jobs if job.job_id == task.job_id), None)
+    preflights = [*filter(None, (_preflight_with(job, briefing.checks) for job in jobs)), *earlier]
+    # A script may run the check's own tools, and everything that it writes is meant.
+    writes = preflights[0].writes if preflights and not task.script else None
+    return replace(
+        briefing,
+        check_seconds=next((preflight.seconds for preflight in preflights if _is_complete(preflight)), 0.0),
+        durations=preflights[0].durations if preflights else {},
+        scratch_seconds=preflights[0].scratch_seconds if preflights else 0.0,
+        began_green=own is not None and own.passed,
         check_writes=writes or CheckWrites(),
         keeps_rewrites=bool(preflights) and preflights[0].is_red,
+        earlier_failure=earlier[0].cause if earlier and own is None else "",
     )
 
 

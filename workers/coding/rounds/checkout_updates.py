@@ -54,9 +54,9 @@ class CheckoutUpdates:
             self._run.sync.offer = ""
             self._run.sync.answer(await self._sync())
             return ""
-        if self._task.on_move is OnMove.IGNORE:
-            return ""
         try:
+            if self._task.on_move is OnMove.IGNORE:  # it only misses what it would have got at its start
+                return await self.red_head_message() if self._run.findings_source else ""
             changes = await self._tools.workspaces.changes(self._task.workspace, self._checkout.snapshot)
             if not changes:  # else the failure may be in files that the agent does not have
                 return await self.red_head_message()

@@ -51,6 +51,7 @@ from codeconvoy.workers.coding.rounds.drafts import (
 )
 from codeconvoy.workers.coding.rounds.finished_turns import awaits_judgement, is_of_round, may_land_as_merged
 from codeconvoy.workers.coding.rounds.judgement import outside_of
+from codeconvoy.workers.coding.rounds.late_findings import take_findings
 from codeconvoy.workers.coding.rounds.others_work import OthersWork, Reconciled, change_title
 from codeconvoy.workers.coding.rounds.report_pictures import ReportPictures
 from codeconvoy.workers.coding.rounds.reporting import open_points
@@ -121,10 +122,8 @@ async def _check_for(runs: AgentRuns, run: AgentRun, ends: float) -> AgentCheck:
     briefing = run.briefing
     if briefing.borrowed_check is not None:
         commands = commands.with_setup(check=briefing.borrowed_check.check, **briefing.borrowed_check.setup)
-    measured = JobChecks(dict(briefing.durations), briefing.scratch_seconds)
-    job = tools.job_checks.setdefault(task.job_id, measured)
-    if view is not None:
-        job.scratch_seconds = max(job.scratch_seconds, view.gate.usual_seconds)
+    job = tools.job_checks.setdefault(task.job_id, JobChecks())
+    job.learn(briefing.durations, max(briefing.scratch_seconds, view.gate.usual_seconds if view else 0.0))
     # A campaign's briefing leaves out its other tasks, which are many.
     agents = math.inf if task.terms.quota else 1 + len(briefing.other_goals) + briefing.more_goals
     return AgentCheck(
@@ -271,7 +270,7 @@ class EditRound:
         try:
             verdict = await self._judge.judge(ended)
         except (Exception, asyncio.CancelledError) as error:  # the task may wait, move or be retried
-            self._is_unjudged = not isinstance(error, AgentError)
+            self._is_unjudged = not (isinstance(error, AgentError) or self._judge.has_unsent_request)
             if self._is_unjudged:  # this turn has answered it, and a retry would take it for new work
                 self._state.objection = ""
             raise
@@ -426,6 +425,7 @@ class EditRound:
     async def _store_draft(self) -> None:
         if self._proposed is None and not (self.run.has_started and self._stores_failure):
             return  # the earlier draft stays
+        await take_findings(self._state, waits=False)
         draft = await self.collect_draft(is_last=True)
         writer = self.tools.writer
         try:

@@ -33,6 +33,7 @@ from codeconvoy.workers.coding.rounds.judgement import (
     unapplied_work,
     undoes_others,
 )
+from codeconvoy.workers.coding.rounds.late_findings import take_findings
 from codeconvoy.workers.coding.rounds.others_work import Reconciled
 from codeconvoy.workers.coding.rounds.output_file import attach_diffs, attach_output, attach_patches
 from codeconvoy.workers.coding.rounds.report_pictures import ReportPictures
@@ -77,22 +78,20 @@ class TurnJudge:
         self._idle_words = ""
         """The message of the previous turn, if that changed nothing."""
         self._was_denied = False
+        self.has_unsent_request = False
+        """The last turn has ended with a question that nobody has got, so its edits are unfinished."""
         ASSESSMENT.take(self._run)  # `prepare` fills the home, and runs the repository's code
 
     async def judge(self, ended: Ended) -> Reconciled | Asked | Objection:
         """Return the edits that can be proposed, a question for the user, or what the agent must correct."""
-        turn = ended
-        assessment, ended = self._take_assessment(turn)
-        await self._pictures.take((ended.progress.answer, *ended.progress.last_texts))
-        await leave_out_rewrites(self._state, ended.progress)
-        collected = await self._checkout.collect()
-        said = ended.progress.last_messages
-        if self._run.has_started and turn is not self._reported:
-            self._update_report(said, assessment, has_edits=bool(collected.edits))
-            self._reported = turn
-        if collected.edits:  # else a commit message is part of an answer
-            ended = self._take_commit_message(ended, said)
-        if request := self._find_request(TurnEnding(said, bool(collected.edits), self._assessment)):
+        try:
+            await take_findings(self._state, waits=True)
+        except asyncio.CancelledError:  # the draft needs the turn's report and commit message
+            *_, request = await self._read_turn(ended)
+            self.has_unsent_request = request is not None
+            raise
+        ended, collected, request = await self._read_turn(ended)
+        if request:
             return request
         self._state.check.commands.log.turn += 1
         self._state.weakening.end_turn(ended.progress)
@@ -119,6 +118,21 @@ class TurnJudge:
         self._state.objection = paragraphs("" if objection.is_conflict else objection.message, notice.stored)
         diffs = await attach_diffs(self._run.sandbox, notice.diffs)
         return replace(objection, message=paragraphs(objection.message, attached, notice.stored, diffs))
+
+    async def _read_turn(self, turn: Ended) -> tuple[Ended, Collected, Asked | Objection | None]:
+        """Keep a turn's report and commit message. Return the rest of it, its edits, and its request."""
+        assessment, ended = self._take_assessment(turn)
+        await self._pictures.take((ended.progress.answer, *ended.progress.last_texts))
+        await leave_out_rewrites(self._state, ended.progress)
+        collected = await self._checkout.collect()
+        said = ended.progress.last_messages
+        if self._run.has_started and turn is not self._reported:
+            self._update_report(said, assessment, has_edits=bool(collected.edits))
+            self._reported = turn
+        if collected.edits:  # else a commit message is part of an answer
+            ended = self._take_commit_message(ended, said)
+        ending = TurnEnding(said, bool(collected.edits), self._assessment)
+        return ended, collected, self._find_request(ending)
 
     def _log_objection(self, objection: Objection, reconciled: Reconciled) -> None:
         """Log only codes, numbers and paths, since an objection's words may quote a file."""

@@ -36,6 +36,7 @@ from codeconvoy.workers.coding.turns.turn import MAX_INTERRUPTS, AgentTurn, Ende
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.first_message import Briefing, paragraphs
 from codeconvoy.workers.disk_space import find_full_disk, retry_with_room
+from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.llm.prompt_store import EntryKind
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.presets.presets import PresetValues, start_of
@@ -84,6 +85,8 @@ class AgentRun:
     rules: str = ""
     """The rules of the work. With the prompt, they are the standing instructions."""
     briefing: Briefing = field(default_factory=Briefing)
+    findings_source: Jobs | None = None
+    """Set until the briefing has the findings of the preflight beside which the task was dispatched."""
     is_repeated: bool = False
     """Another worker started this round and did not finish it."""
     has_started: bool = False

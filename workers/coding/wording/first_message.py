@@ -32,6 +32,7 @@ RULES = (
     "Files that git ignores are left out, unless you `git add --force` them.",
     KEEP_TESTS,
 )
+_FAILED_EARLIER = "Mend only failures that belong to your task. Before an earlier task, the check has failed:"
 _REVIEWED = "Your change is reviewed before it is merged. After a rejection you can revise it."
 
 
@@ -78,6 +79,10 @@ class Briefing(msgspec.Struct, frozen=True, kw_only=True):
     """The preflight's `Checked.writes`."""
     keeps_rewrites: bool = False
     """That check has failed, and its rewrites may repair it, as with `generate && git diff --exit-code`."""
+    prepare_failure: str = ""
+    """A sentence with the output of `prepare`, if the agent starts without an install."""
+    earlier_failure: str = ""
+    """The cause of the check's failure in an earlier preflight, while the job's own has not ended."""
 
 
 def _as_line(goal: str) -> str:
@@ -142,11 +147,12 @@ def project_notes(task: Task, briefing: Briefing, check_notice: str = "") -> str
     notes = [
         _directory_note(task.directory),
         _check_note(briefing),
+        briefing.earlier_failure and f"{_FAILED_EARLIER} {briefing.earlier_failure}",
         *(f"To run only some tests: {_code(command)}" for command in some_tests),
         check_notice if briefing.checks else "",
         _created_note(briefing.check_writes),
         _CI_NOTE if briefing.has_ci else "",
-        _installation_note(task.prepare),
+        _installation_note(task.prepare, briefing.prepare_failure),
         _services_note(task),
         _NETWORK_NOTES.get(briefing.network, ""),
     ]
@@ -227,7 +233,12 @@ def _duration(seconds: float) -> str:
     return f"about {round(seconds, -1) or 5:.0f} s"
 
 
-def _installation_note(prepare: str) -> str:
+def _installation_note(prepare: str, failure: str) -> str:
+    if failure:
+        return (
+            "Nothing is installed, because the install command fails so far. A change is accepted only if "
+            f"this command works with it: {_code(prepare)}\n  {failure}"
+        )
     if not prepare:
         return "No install command was run: you have the repository's files and the machine's own tools."
     return f"The dependencies are installed. This has already run in your starting folder: {_code(prepare)}"

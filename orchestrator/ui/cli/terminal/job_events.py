@@ -219,7 +219,7 @@ def _preflight_changes(old: TaskState | None, new: TaskState) -> Iterator[str]:
     if not is_preflight(new.task.work):
         return
     if old is None:
-        yield "trial run: testing the job's commands before any agent starts"
+        yield "trial run: testing the job's commands before anything lands"
     if isinstance(new.result, Checked) and (old is None or old.result is None):
         yield f"trial run: {short_line(new.result.reason)}"
     yield from _preflight_warnings(old, new)

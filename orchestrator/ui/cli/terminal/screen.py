@@ -24,7 +24,7 @@ _LEAST_BRANCH_WIDTH = 12
 # By the label of the work of a task that belongs to no goal.
 _JOB_STEPS = {
     "import": "reading the repository",
-    "preflight": "trying your commands before any agent starts",
+    "preflight": "trying your commands before anything lands",
     "plan": "an agent splits the goal into smaller ones",
     "setup": "looking for settings",
     "check": "running the final check",

@@ -131,16 +131,19 @@ def _whereabouts(view: JobView, now: int) -> Iterator[tuple[str, str]]:
 
 def _commands(job: JobState) -> Iterator[tuple[str, str]]:
     preflight = preflight_of(job)
+    short = job.job_id[:SHORT_ID]
     has_failed = job.status in (JobStatus.FAILED, JobStatus.PARTIAL)
     if job.status is JobStatus.TIMED_OUT:
-        command = "the group's command" if job.membership.group else f"`convoy retry {job.job_id[:SHORT_ID]}`"
+        command = "the group's command" if job.membership.group else f"`convoy retry {short}`"
         yield "limit", f"for more time, add --max-time DURATION to {command}"
     for last in job.prepare_runs[-1:]:
         yield "prepare", f"{counted(last.number, 'run')}; last reason: {short_line(last.reason)}"
     if preflight is not None and not preflight.executed:
-        yield "setup", "`convoy shell` opens the same sandbox; --no-preflight starts the agents anyway"
+        command = "repeat the group's command with" if job.membership.group else f"convoy retry {short}"
+        yield "setup", "`convoy shell` opens the same sandbox"
+        yield "", f"if the goal is to repair `prepare` or the check: {command} --no-preflight"
     if has_failed and job.imported and job.spec and (job.spec.prepare or job.spec.check):
-        yield "output", f"`convoy output {job.job_id[:SHORT_ID]}` prints all output of prepare and the check"
+        yield "output", f"`convoy output {short}` prints all output of prepare and the check"
 
 
 def _results(view: JobView, moves: Sequence[tuple[str, str]]) -> Iterator[tuple[str, str]]:

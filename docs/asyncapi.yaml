@@ -1379,7 +1379,8 @@ components:
           type: integer
           default: 0
         preflight:
-          description: Run `prepare` and start the check before any agent, and end the job if either can't run.
+          description: Run `prepare` and start the check before anything lands, and end the job if either can't
+            run.
           type: boolean
           default: true
         gate:

@@ -458,7 +458,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     parallel: int = 0
     """The most agents that work for the job at once; 0: as many as the workers run."""
     preflight: bool = True
-    """Run `prepare` and start the check before any agent, and end the job if either can't run."""
+    """Run `prepare` and start the check before anything lands, and end the job if either can't run."""
     gate: bool = True
     """Land changes only after they have passed the check together. Applies if no task has a path."""
     plan_only: bool = False

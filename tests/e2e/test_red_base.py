@@ -64,7 +64,7 @@ def test_a_red_base(fleet, tmp_path):
 
     status, shown = run_at_terminal(fleet, repo, NO_BUG, "touch paid", "n")
     assert "Warning: nothing is checked" in shown
-    assert "Start the agents anyway" in shown
+    assert "Let the agents work anyway" in shown
     assert (status, result_branches(repo)) == (1, [])
 
     status, shown = run_at_terminal(fleet, repo, NO_BUG, "rm bug", "y")

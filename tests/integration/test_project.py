@@ -62,7 +62,7 @@ def test_a_command_that_cannot_start_ends_the_job_before_any_agent(convoy, optio
     job = convoy(
         "run", "--agent", "script", option, "seq 9000; no-such-tool", "RUN touch b", "-o", "json"
     ).json()
-    assert (job["status"], set(job["tasks"])) == ("failed", {"git", "runner"})
+    assert (job["status"], job["reason"].partition(",")[0]) == ("failed", "no agent was started")
     assert "CONVOY_SANDBOX_PATHS" in job["reason"]
     assert "".join(f"{number}\n" for number in range(1, 9001)) in convoy("output", job["job_id"]).good().out
 

@@ -93,7 +93,7 @@ class Job(Shape):
     repository: str = CommonKeys.repository
     workspace: str = CommonKeys.workspace
     directory: str = "The folder in which agents, `prepare` and the check start; empty for the root."
-    preflight: CheckResult | None = "The trial of `prepare` and the check before any agent started."
+    preflight: CheckResult | None = "The trial of `prepare` and the check before anything landed."
     last_check: CheckResult | None = "The latest check at the job's end. The gate's runs are not included."
     fresh_check: bool = "Whether the job succeeds only after `prepare` and the check pass from scratch."
     prepare_runs: list[PrepareRun] = "The latest runs of `prepare`."

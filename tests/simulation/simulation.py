@@ -18,6 +18,7 @@ from tests.simulation.gated_fleet import SimulatedGatedFleet, gated_plan_of
 from tests.simulation.loop import SimulationLoop, Stuck
 from tests.simulation.plans import plan_of, with_reviews
 from tests.simulation.process import Killed, SimProcess
+from tests.simulation.trial_fleet import SimulatedTrialFleet, trial_plan_of, trial_problems
 from tests.simulation.world import Engines, SimulatedWorld
 
 MAX_STEPS = 300_000
@@ -127,6 +128,11 @@ def _gate(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Ch
     return fleet, partial(gate_problems, fleet)
 
 
+def _trial(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
+    fleet = SimulatedTrialFleet(trial_plan_of(seed, stormy=stormy), loop, engines)
+    return fleet, partial(trial_problems, fleet)
+
+
 def _reviews(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
     if seed % 2:
         gated = SimulatedGatedFleet(with_reviews(gated_plan_of(seed, stormy=stormy)), loop, engines)
@@ -158,6 +164,7 @@ def _at_point(
 WORLDS: Mapping[str, Callable[[int, SimulationLoop, Engines, bool], Checked]] = {
     "fleet": _fleet,
     "gate": _gate,
+    "trial": _trial,
     "reviews": _reviews,
     "crowd": partial(_crowd, 0),
     "hundred": partial(_crowd, 100),

@@ -7,7 +7,8 @@ everything is done exactly once, and all that is left is what one undisturbed fo
     engines   pool engines → fold engines, several processes of each, tens of tasks of every kind
     fleet     one to three jobs over shared files: every process of a fleet but agents and git
     gate      the same fleet with goals and a check: agents err, people push, the check is flaky
-    reviews   either of the two, with testers, reviewers and arbiters of whole changes
+    trial     the gate's fleet, whose agents work beside a preflight that may be slow, fail or end the job
+    reviews   the first or the gate's, with testers, reviewers and arbiters of whole changes
     crowd     up to twelve goals on one place, or a `hundred`: agents crash or hang, users drop and cancel
     kill …    the smallest world of engines, struck once: at its first point, its second, and so on
 
@@ -32,6 +33,7 @@ from tests.support.seeds import seeds
 ENGINE_SEEDS = 1_000
 FLEET_SEEDS = 150
 GATE_SEEDS = 60
+TRIAL_SEEDS = 40
 REVIEW_SEEDS = 50
 CROWD_SEEDS = 40
 ROOT = Path(__file__).parents[2]
@@ -55,6 +57,13 @@ def test_fleet(seed: int) -> None:
 @pytest.mark.parametrize("seed", rotated(seeds(GATE_SEEDS), 1, once_failed=[14]))
 def test_gate(seed: int) -> None:
     verdict = simulate("gate", seed)
+    assert not verdict.problems, verdict.report()
+
+
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", rotated(seeds(TRIAL_SEEDS), 1))
+def test_trial(seed: int) -> None:
+    verdict = simulate("trial", seed)
     assert not verdict.problems, verdict.report()
 
 

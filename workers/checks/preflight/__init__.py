@@ -1,4 +1,4 @@
-"""Tries a job's `prepare` and check before any agent starts.
+"""Tries a job's `prepare` and check before anything lands.
 
 `preflight` runs them. If they fail, `ignored_files` names files of the user's clone that they may need.
 """

@@ -322,7 +322,7 @@ class AgentRuns:
         return next((job for job in await self._read_jobs() if job.job_id == self.task.job_id), None)
 
     async def _install_beside_preflight(self, tree: SnapshotTree) -> Checked | None:
-        """Install, and return an earlier preflight in which the commands started. Without one, wait a while."""
+        """Install. Return an earlier preflight in which the commands have started, or else wait a while."""
         tools = self.tools
         job = await self._read_own_job() if self.task.awaits_preflight else None
         if tools.jobs is None or job is None or job.spec is None or is_cleared(job):

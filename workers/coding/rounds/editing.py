@@ -49,7 +49,11 @@ from codeconvoy.workers.coding.rounds.drafts import (
     load_draft,
     storing_draft,
 )
-from codeconvoy.workers.coding.rounds.finished_turns import awaits_judgement, is_of_round, may_land_as_merged
+from codeconvoy.workers.coding.rounds.finished_turns import (
+    awaits_judgement,
+    may_land_as_merged,
+    may_need_repair,
+)
 from codeconvoy.workers.coding.rounds.judgement import outside_of
 from codeconvoy.workers.coding.rounds.late_findings import take_findings
 from codeconvoy.workers.coding.rounds.others_work import OthersWork, Reconciled, change_title
@@ -226,16 +230,18 @@ class EditRound:
         else:
             message = await self._opening.start(description)
         was_sent_back = draft is not None and bool(self.task.feedback) and not self.task.was_overtaken
+        is_finished = draft and (awaits_judgement(draft, self.task) or may_land_as_merged(draft, self.task))
+        if is_finished:  # the verdict may show that the head is no longer red
+            await take_findings(self._state, waits=True)
         red_head = await self._updates.red_head_message(message)
         base = self.tools.queued_base
         unchecked = [change_title(change) for change in base.landed] if base else []
         message = paragraphs(message, stacked_message(unchecked), red_head)
-        is_retry = draft is not None and not is_of_round(draft, self.task)
+        must_read_red = draft and red_head and await may_need_repair(self.tools, draft, self.task)
         has_met = self._proposer.confirms_merges and any(met.needs_agent for met in self._state.met)
-        is_finished = draft and (awaits_judgement(draft, self.task) or may_land_as_merged(draft, self.task))
         if draft is not None and draft.edited_by:
             outcome = await self._continue_hand_edits(description, message)
-        elif draft is not None and is_finished and not (is_retry and red_head):
+        elif draft is not None and is_finished and not must_read_red:
             go_on = self._fit_together if has_met else self._continue_finished_turn
             outcome = await go_on(draft, description, message)
         elif script and self.task.script and not (script.needs_agent or was_sent_back):

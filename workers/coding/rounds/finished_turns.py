@@ -2,6 +2,7 @@
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Consistency, Entry, Strategy
+from codeconvoy.schemas.job.life_cycle.preflight import needs_confirmation
 from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed, StoredResult
 from codeconvoy.schemas.tasks import Task
@@ -31,6 +32,12 @@ def may_land_as_merged(draft: StoredResult, task: Task) -> bool:
     if task.terms.consistency is Consistency.STRONG:  # only a new read makes its proposal current
         return False
     return all(Strategy.THREE_WAY in (edit.strategies or task.terms.strategies) for edit in proposed.edits)
+
+
+async def may_need_repair(tools: Tools, draft: StoredResult, task: Task) -> bool:
+    """Return whether a red head may have kept a draft from landing, and not just the question about it."""
+    job = await tools.jobs.job(draft.proposal.job_id) if tools.jobs else None
+    return not (is_of_round(draft, task) or (job and needs_confirmation(job)))
 
 
 async def was_left_without_verdict(tools: Tools, task: Task, draft: ProposalRecord) -> bool:

@@ -56,7 +56,7 @@ def brief_summary(
     advice = _last_rows(view, inbox, goals)
     answers = [named_row(name, value) for name, value in whole if name == "answer"]
     last = [line for name, value in advice for line in named_row(name, value).wrap(console, width)]
-    if any(goal.authors for goal in goals):  # else `prepare` or the check may have failed before any agent
+    if any(goal.authors for goal in goals) and "setup" not in dict(whole):  # else the trial run has the cause
         whole = [row for row in whole if row[0] != "output"]
     notes = [("reason", reason)] if (reason := _reason(view.job, goals)) else []
     notes += _notable_rows(whole)

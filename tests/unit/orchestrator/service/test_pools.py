@@ -190,7 +190,8 @@ def test_the_doctor_names_missing_workers_and_jobs_from_before_the_pools():
 
 def test_all_workers_that_a_job_lacks_in_its_pool_are_named_at_once(fleet):
     fleet = replace(fleet, workspaces_on=lambda reader: Mock(view=AsyncMock(return_value=None)))
-    job = job_in("api", check="make test", preflight=True).state
+    on_a_file = (TaskSpec(role="codex", path="a.py"),)  # its agent starts only after the preflight
+    job = job_in("api", check="make test", preflight=True, tasks=on_a_file).state
     assert awaited_roles(job) == {"runner.api"}
     view = asyncio.run(read_job_view(fleet, job))
     api, _ = describe_pools(POOLS, (), [job])

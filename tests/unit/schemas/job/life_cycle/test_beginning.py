@@ -220,7 +220,7 @@ def test_a_group_pays_no_agent_on_a_red_target_unless_that_may_be_its_goal(field
     "fields", [{"hooks": "lint"}, {"services": {"db": ServiceSpec()}}, CAMPAIGN | {"check": "make"}]
 )
 def test_hooks_services_and_campaigns_have_a_preflight_too(fields):
-    assert begun(goal_spec(preflight=True, **fields)).doing() == ["CheckWork"]
+    assert "CheckWork" in begun(goal_spec(preflight=True, **fields)).doing()
 
 
 @pytest.mark.parametrize(("asks", "executed", "checks_nothing"), list(product([False, True], repeat=3)))

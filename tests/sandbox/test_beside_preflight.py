@@ -95,7 +95,7 @@ def test_only_commands_that_have_never_started_hold_the_agents(place, signal, mo
     signal.touch()
     told = place.files(place.fleet.ended(job_id).published.branch)["told"].decode()
     assert "Before an earlier task, the check has failed: adds failed" in told
-    assert "since the check creates them: added.csv, results.csv" in told
+    assert "The check creates added.csv, results.csv" in told
 
 
 @pytest.mark.parametrize("last_words", ["", "QUESTION: Which one?"])

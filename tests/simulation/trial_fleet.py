@@ -19,7 +19,7 @@ from codeconvoy.schemas.job_facts import JobFact, JobStatus, MergeBegun, Queued,
 from codeconvoy.schemas.proposals import ProposalPayload, Proposed
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import EditWork, Task
-from codeconvoy.workers.coding.rounds.briefing import wait_until_cleared
+from codeconvoy.workers.coding.rounds.briefing import wait_for_verdict
 from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.roles.handlers import Handlers
 from codeconvoy.workers.tasks.task_handler import Executor
@@ -73,7 +73,7 @@ class BesidePreflight:
             return Proposed(snapshot=task.after, result=self.random.choice(VERDICTS))
         payload = await self.inner.execute(task)
         if task.awaits_preflight:
-            await wait_until_cleared(self.jobs, task, math.inf)
+            await wait_for_verdict(self.jobs, task, math.inf)
         return payload
 
 

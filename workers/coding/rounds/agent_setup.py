@@ -4,7 +4,7 @@ import asyncio
 import logging
 import math
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -36,16 +36,15 @@ from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import passes_again
 from codeconvoy.workers.coding.programs.personal.copies import CHECKOUT, PersonalCopies
+from codeconvoy.workers.coding.programs.personal.filters import shareable_files
+from codeconvoy.workers.coding.programs.personal.git_hooks import find_own_hooks
+from codeconvoy.workers.coding.programs.personal.lost_guards import refuse_without
 from codeconvoy.workers.coding.programs.program import AgentProgram, internet_refusal
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.coding.rounds.agent_check import JobChecks
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
-from codeconvoy.workers.coding.rounds.briefing import (
-    briefing_of,
-    read_jobs,
-    wait_until_cleared,
-    with_findings,
-)
+from codeconvoy.workers.coding.rounds.briefing import briefing_of, read_jobs, wait_for_verdict, with_findings
+from codeconvoy.workers.coding.rounds.guard_trial import find_broken_guards
 from codeconvoy.workers.coding.rounds.personal_files import dropped_edits, lend_files
 from codeconvoy.workers.coding.rounds.stacked_drafts import stack_checkouts
 from codeconvoy.workers.coding.turns.activities import RedisActivities
@@ -90,6 +89,7 @@ UNSEEN_SECONDS = 10.0
 """How long agents wait for commands that have never started here. Most that can't start fail sooner."""
 MAX_MEASURED = 256
 """The number of jobs for which a worker remembers the durations of the check."""
+_OWN_HOOKS = ".git/own-hooks"  # in .git/hooks, git itself would start the other hooks of the folder
 
 logger = logging.getLogger(__name__)
 
@@ -120,7 +120,7 @@ class Tools:
     job_checks: LRUCache[str, JobChecks] = field(default_factory=lambda: LRUCache(MAX_MEASURED))
     """What is known of each job's check, by the job's id."""
     tried_hooks: LRUCache[str, None] = field(default_factory=lambda: LRUCache(MAX_MEASURED))
-    """The ids of the jobs whose hooks were tried on this worker."""
+    """The trials of hooks that this worker has made, by keys that begin with a job's id."""
     queued_base: QueuedBase | None = None
     """Set in the copy for one stacked rework, whose `workspaces` and `checkouts` then show it."""
 
@@ -153,6 +153,8 @@ class AgentRuns:
             warn=self.warnings.append,
         )
         self._prepare_failure = ""
+        self._guards: list[HookRunner] = []
+        """The hooks that also guard the user's own commits. No change may land without them."""
 
     def stack_on(self, base: QueuedBase) -> None:
         """Open all further runs on top of queued proposals."""
@@ -162,8 +164,9 @@ class AgentRuns:
     def hooks(self, may_write: Callable[[str], bool]) -> AgentHooks:
         """Return the job's hooks, for a task that may edit the paths which `may_write` accepts."""
         task = self.task
-        runner = HookRunner(task.hooks, self.commands, task.deadline_seconds / HOOKS_SHARE)
-        return AgentHooks(runner, may_write, self.warnings.append, task.terms.protect)
+        runners = {task.hooks: HookRunner(task.hooks, self.commands, task.deadline_seconds / HOOKS_SHARE)}
+        runners |= {guard.hooks: guard for guard in self._guards}
+        return AgentHooks([*runners.values()], may_write, self.warnings.append, task.terms.protect)
 
     @asynccontextmanager
     async def open(
@@ -185,6 +188,8 @@ class AgentRuns:
         prepared = await self._prepare_or_relocate(tree)
         servers = prepared.manifest.servers if prepared else ()
         await self._try_hooks(tree)
+        self._guards = await asyncio.to_thread(list, self._read_guards(tree.clone))
+        await self._try_guards(tree)
         warm = await tools.preparations.warm_start(task.prepare, tree, prepared, directory=task.directory)
         prepared = warm.files
         limits = agent_limits(program, task.deadline_seconds)
@@ -315,11 +320,9 @@ class AgentRuns:
         calls.expired_caches.report = self._report_expired_cache
         return socket, calls
 
-    async def _read_jobs(self) -> list[JobState]:
-        return await read_jobs(self.tools.jobs, self.tools.activities, self.task) if self.tools.jobs else []
-
     async def _read_own_job(self) -> JobState | None:
-        return next((job for job in await self._read_jobs() if job.job_id == self.task.job_id), None)
+        jobs = await read_jobs(self.tools.jobs, self.tools.activities, self.task) if self.tools.jobs else []
+        return next((job for job in jobs if job.job_id == self.task.job_id), None)
 
     async def _install_beside_preflight(self, tree: SnapshotTree) -> Checked | None:
         """Install. Return an earlier preflight in which the commands have started, or else wait a while."""
@@ -331,11 +334,11 @@ class AgentRuns:
         try:  # if each agent repeated a failing install, the preflight might be the last to get its turn
             await tools.preparations.failed_installs.attempt(job.job_id, partial(commands.prepare, tree))
         except AgentError:
-            await wait_until_cleared(tools.jobs, self.task, math.inf)
+            await wait_for_verdict(tools.jobs, self.task, math.inf)
         earlier = await asyncio.to_thread(lambda: times_of(commands, tree).read_preflight())
         if earlier is not None and earlier.executed:
             return earlier
-        await wait_until_cleared(tools.jobs, self.task, UNSEEN_SECONDS)
+        await wait_for_verdict(tools.jobs, self.task, UNSEEN_SECONDS)
         return None
 
     async def _briefing(self, tree: SnapshotTree, sandbox: Sandbox, earlier: Checked | None) -> Briefing:
@@ -345,7 +348,7 @@ class AgentRuns:
         if self._program().has_internet or not sandbox.is_isolated:
             network = Network.INTERNET
         view = await tools.workspaces.view(task.workspace)
-        jobs = await self._read_jobs()
+        jobs = await read_jobs(tools.jobs, tools.activities, task) if tools.jobs else []
         base = view.base if view else None
         briefing = briefing_of(task, base, jobs, tree.project_files, network)
         if earlier is not None:
@@ -418,6 +421,41 @@ class AgentRuns:
             await HookRunner(task.hooks, self.commands, task.deadline_seconds / HOOKS_SHARE).describe(tree)
             # If the trial has moved this task, the job's next task needs one too.
             self.tools.tried_hooks[task.job_id] = None
+
+    def _read_guards(self, clone: str) -> Iterator[HookRunner]:
+        user = self.tools.user
+        kind = kind_of(self.task.work)
+        is_personal = clone and user.is_personal and self.tools.program.is_personal
+        if not (is_personal and (kind.is_authored or kind.extends_held)):
+            return
+        own = find_own_hooks(Path(clone), self.task.hooks, user.environment)
+        seconds = self.task.deadline_seconds / HOOKS_SHARE
+        require = partial(self._require, "your pre-commit hook")
+        if own.has_projects and self.task.hooks:
+            yield HookRunner(self.task.hooks, self.commands, seconds, require=require)
+        if hook := own.script:
+            # The folder itself may have a name that `shareable_files` leaves out, such as ~/.githooks.
+            paths = [path for entry in hook.parent.iterdir() for path in shareable_files(entry)]
+            files = {f"{_OWN_HOOKS}/{path.relative_to(hook.parent)}": path.read_bytes() for path in paths}
+            yield HookRunner(f"{_OWN_HOOKS}/{hook.name}", self.commands, seconds, files, require)
+
+    async def _try_guards(self, tree: SnapshotTree) -> None:
+        """Refuse a task before its agent is paid, if a guard can't run in a sandbox."""
+        personal = self.tools.program.preset.personal
+        key = f"{self.task.job_id} {self.task.role} {len(self._guards)}"
+        if key in self.tools.tried_hooks:
+            return
+        for hook in self._guards:
+            if problem := await hook.find_problem(tree):
+                hook.require(problem)
+        if personal and personal.runs_committed_hooks:
+            async for guard, problem in find_broken_guards(self.commands, tree):
+                self._require(guard, problem)
+        self.tools.tried_hooks[key] = None
+
+    def _require(self, guard: str, problem: str) -> None:
+        remedy = "Install what it needs with `prepare`, or list that in CONVOY_SANDBOX_PATHS"
+        refuse_without([f"{guard} ({problem})"], "hooks", remedy, self.tools.user.environment)
 
     async def _prepare_or_relocate(self, tree: SnapshotTree) -> Prepared | None:
         try:

@@ -61,10 +61,10 @@ async def read_jobs(jobs: Jobs, activities: RedisActivities, task: Task) -> list
     return running
 
 
-async def wait_until_cleared(
+async def wait_for_verdict(
     jobs: Jobs, task: Task, seconds: float, on_look: Callable[[], Awaitable[None]] | None = None
 ) -> JobState | None:
-    """Return the task's job once it `is_cleared`, or None after `seconds`. Else the job voids the round."""
+    """Return the task's job once it `is_cleared`, or None after `seconds`. A bad verdict voids the round."""
 
     async def look() -> JobState | None:
         with suppress(Unavailable, TornState):

@@ -7,7 +7,7 @@ from functools import partial
 from posixpath import basename
 
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
-from codeconvoy.workers.coding.rounds.briefing import read_jobs, wait_until_cleared, with_findings
+from codeconvoy.workers.coding.rounds.briefing import read_jobs, wait_for_verdict, with_findings
 from codeconvoy.workers.coding.rounds.round_state import RoundState
 from codeconvoy.workers.snapshots.update import FileChange
 
@@ -18,7 +18,7 @@ async def take_findings(state: RoundState, *, waits: bool) -> None:
     if (source := run.findings_source) is None:
         return
     show = partial(run.reporter.show_check, ("trial run",), int(time.time() * 1000))
-    cleared = await wait_until_cleared(source, run.task, math.inf, show) if waits else None
+    cleared = await wait_for_verdict(source, run.task, math.inf, show) if waits else None
     jobs = [cleared] if cleared else await read_jobs(source, run.activities, run.task)
     if not any(map(preflight_of, jobs)):
         return

@@ -107,5 +107,5 @@ def test_hooks_that_cannot_run_are_named_by_init_and_by_the_job(convoy, repo):
 def test_a_check_that_needs_docker_is_refused_before_any_agent(convoy):
     check = "PATH=/nowhere docker compose up -d && true"
     job = convoy("run", "--agent", "script", "--check", check, "RUN touch b.txt", "-o", "json").json()
-    assert (job["status"], set(job["tasks"])) == ("failed", {"git", "runner"})
+    assert (job["status"], job["reason"].partition(",")[0]) == ("failed", "no agent was started")
     assert "Docker can't run in a sandbox" in job["reason"]

@@ -3,9 +3,12 @@
 import math
 import re
 
+import msgspec
 import pytest
+from msgspec.structs import replace
 
-from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
+from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
+from codeconvoy.schemas.job.life_cycle.preflight import needs_confirmation, preflight_of
 from codeconvoy.workers.coding.rounds import agent_setup
 from tests.support.agents.agent_roles import SED_ROLE, sed
 from tests.support.processes.agent_jobs import Place, activity, authors
@@ -113,6 +116,21 @@ def test_an_unusable_check_pauses_the_agents_with_their_work(place, signal, last
     retried = fleet.ended(fleet.convoy("retry", job_id, "-o", "json").good().json()["job_id"])
     # Finished work needs no further turn, but an agent that has asked is not finished.
     assert landed(place, retried) == (["again.txt", "own.txt"] if last_words else ["own.txt"])
+
+
+def test_finished_work_waits_for_the_question_about_unchecked_work(place, signal):
+    fleet = place.fleet
+    goal = sed("test -e own.txt && touch again.txt; touch own.txt")
+    spec = place.job(goal, check=held(signal, "false"), human={"confirms_unchecked": True})
+    job_id = finish_early(fleet, spec)
+    signal.touch()
+    job = fleet.ended(job_id)
+    assert (needs_confirmation(job), job.tally.changes) == (True, 0)
+
+    retry = fleet.ask(lambda parts: plan_retry(parts, job))
+    confirmed = replace(retry, human=replace(retry.human, confirms_unchecked=False))
+    retried = fleet.ended(fleet.submit(msgspec.json.encode(confirmed).decode()))
+    assert (authors(retried)[0].changed, retried.tally.turns) == (("own.txt",), {})
 
 
 def test_a_goal_supplies_what_prepare_lacks(place):

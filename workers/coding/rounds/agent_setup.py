@@ -445,7 +445,7 @@ class AgentRuns:
         key = f"{self.task.job_id} {self.task.role} {len(self._guards)}"
         if key in self.tools.tried_hooks:
             return
-        for hook in self._guards:
+        for hook in () if self._prepare_failure else self._guards:  # they may need the repaired install
             if problem := await hook.find_problem(tree):
                 hook.require(problem)
         if personal and personal.runs_committed_hooks:

@@ -13,6 +13,7 @@ from typing import TypeVar
 
 from codeconvoy.orchestrator.fleet import fleet as parts
 from codeconvoy.orchestrator.views.tasks.waiting import NOTHING_OBSERVED, standstill
+from codeconvoy.schemas.job.life_cycle.preflight import is_cleared
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from tests.soak import careless
@@ -113,7 +114,8 @@ class Drive:
         """
 
         async def has_agents() -> bool | None:
-            roles = {one.task.role for job in await gated.jobs() for one in job.tasks.values()}
+            cleared = filter(is_cleared, await gated.jobs())  # no agent proposes before that
+            roles = {one.task.role for job in cleared for one in job.tasks.values()}
             return tickets.ROLE in roles or None
 
         async def have_proposed() -> bool | None:

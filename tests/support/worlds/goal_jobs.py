@@ -1,6 +1,7 @@
 """Jobs of goals with a real check and real git, on a fleet in memory that stands still between calls."""
 
 import asyncio
+import math
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AsyncExitStack, contextmanager
 from dataclasses import dataclass, field
@@ -27,6 +28,7 @@ from codeconvoy.schemas.proposals import IN_GIT, Edit, Proposed
 from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.coding.rounds.briefing import wait_for_verdict
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, approving
 
@@ -49,6 +51,8 @@ class _Coder:
     async def execute(self, task: Task) -> Proposed:
         async with self.pause:
             workspaces = self.handlers.workspaces
+        if task.awaits_preflight:
+            await wait_for_verdict(self.handlers._fleet.jobs(), task, math.inf)
         number = (await workspaces.snapshot(task.workspace, (), task.after)).number
         tree = await Snapshots(self.handlers.files).read(task.workspace, number)
         files = {path: tree.contents.read(entry.blob).decode() for path, entry in tree.files.items()}

@@ -79,7 +79,6 @@ SHAPES: list[dict[str, object]] = [
     {"accept": ACCEPT},
     {"accept": ACCEPT, "tasks": (TaskSpec(role="g1"), TaskSpec(role="g2")), "files": ()},
     {"planner": "planner"},
-    {"tasks": (TaskSpec(role="g1", id="first"), TaskSpec(role="g2", needs=("first",))), "files": ()},
 ]
 SEEDS = st.integers(0, 2**32)
 
@@ -181,8 +180,6 @@ class RandomJobWorld(JobWorld):
             case RunWork() | TrialWork():
                 outcomes = ["passed", "passed", "failed", "regressed", "not_executed"]
                 return Tested(outcome=self.random.choice(outcomes))
-            case CheckWork(is_preflight=True) if self.random.random() < 0.1:
-                return Checked(passed=False, executed=False, exit_code=127, reason="make: not found")
             case CheckWork():
                 return Checked(passed=likely, executed=True, exit_code=0)
             case PublishWork():

@@ -25,7 +25,7 @@ from codeconvoy.schemas.tasks import ImportWork
 from codeconvoy.schemas.workspace.state import GateState, RunningCheck
 from codeconvoy.workers.coding.turns.activities import Activity
 from tests.support.samples.screens import land, started
-from tests.support.samples.submitted import submitted
+from tests.support.samples.submitted import old_log, submitted
 from tests.support.samples.summaries import status_screen
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
@@ -207,7 +207,7 @@ def test_a_follow_up_that_has_not_begun_is_no_further_goal():
 def test_a_job_that_is_cancelled_in_its_trial_run_keeps_its_goals():
     world = JobWorld()
     world.say(
-        submitted(
+        old_log(without="overlaps_preflight")(
             spec(
                 files=(),
                 tasks=(TaskSpec(role="coder", goal="Add paging"),),

@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from codeconvoy.schemas.job_spec import CiSpec, PullRequestSpec, TaskSpec
+from codeconvoy.schemas.project_setup import CheckWrites
 from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.roles import Role
@@ -223,3 +224,11 @@ def test_the_advice_on_a_browser_needs_web_pages(path, has_pages):
 def test_only_a_slow_check_needs_a_way_to_run_some_tests(seconds, is_explained):
     task, briefing = briefed(preflight=Checked(passed=True, executed=True, exit_code=0, seconds=seconds))
     assert ("only some tests" in first_message(task, task.work, briefing)) == is_explained
+
+
+def test_the_findings_of_a_preflight_reach_an_agent_but_its_writes_no_script():
+    writes = CheckWrites(created=("results.csv",))
+    checked = Checked(passed=True, executed=True, exit_code=0, scratch_seconds=50.0, writes=writes)
+    _, briefing = briefed(preflight=checked)
+    assert (briefing.check_writes, briefing.scratch_seconds) == (writes, 50.0)
+    assert briefed(EditWork(script="make format"), checked)[1].check_writes == CheckWrites()

@@ -49,8 +49,13 @@ from codeconvoy.workers.coding.rounds.drafts import (
     load_draft,
     storing_draft,
 )
-from codeconvoy.workers.coding.rounds.finished_turns import awaits_judgement, is_of_round, may_land_as_merged
+from codeconvoy.workers.coding.rounds.finished_turns import (
+    awaits_judgement,
+    may_land_as_merged,
+    may_need_repair,
+)
 from codeconvoy.workers.coding.rounds.judgement import outside_of
+from codeconvoy.workers.coding.rounds.late_findings import take_findings
 from codeconvoy.workers.coding.rounds.others_work import OthersWork, Reconciled, change_title
 from codeconvoy.workers.coding.rounds.report_pictures import ReportPictures
 from codeconvoy.workers.coding.rounds.reporting import open_points
@@ -121,10 +126,8 @@ async def _check_for(runs: AgentRuns, run: AgentRun, ends: float) -> AgentCheck:
     briefing = run.briefing
     if briefing.borrowed_check is not None:
         commands = commands.with_setup(check=briefing.borrowed_check.check, **briefing.borrowed_check.setup)
-    measured = JobChecks(dict(briefing.durations), briefing.scratch_seconds)
-    job = tools.job_checks.setdefault(task.job_id, measured)
-    if view is not None:
-        job.scratch_seconds = max(job.scratch_seconds, view.gate.usual_seconds)
+    job = tools.job_checks.setdefault(task.job_id, JobChecks())
+    job.learn(briefing.durations, max(briefing.scratch_seconds, view.gate.usual_seconds if view else 0.0))
     # A campaign's briefing leaves out its other tasks, which are many.
     agents = math.inf if task.terms.quota else 1 + len(briefing.other_goals) + briefing.more_goals
     return AgentCheck(
@@ -227,16 +230,18 @@ class EditRound:
         else:
             message = await self._opening.start(description)
         was_sent_back = draft is not None and bool(self.task.feedback) and not self.task.was_overtaken
+        is_finished = draft and (awaits_judgement(draft, self.task) or may_land_as_merged(draft, self.task))
+        if is_finished:  # the verdict may show that the head is no longer red
+            await take_findings(self._state, waits=True)
         red_head = await self._updates.red_head_message(message)
         base = self.tools.queued_base
         unchecked = [change_title(change) for change in base.landed] if base else []
         message = paragraphs(message, stacked_message(unchecked), red_head)
-        is_retry = draft is not None and not is_of_round(draft, self.task)
+        must_read_red = draft and red_head and await may_need_repair(self.tools, draft, self.task)
         has_met = self._proposer.confirms_merges and any(met.needs_agent for met in self._state.met)
-        is_finished = draft and (awaits_judgement(draft, self.task) or may_land_as_merged(draft, self.task))
         if draft is not None and draft.edited_by:
             outcome = await self._continue_hand_edits(description, message)
-        elif draft is not None and is_finished and not (is_retry and red_head):
+        elif draft is not None and is_finished and not must_read_red:
             go_on = self._fit_together if has_met else self._continue_finished_turn
             outcome = await go_on(draft, description, message)
         elif script and self.task.script and not (script.needs_agent or was_sent_back):
@@ -271,7 +276,7 @@ class EditRound:
         try:
             verdict = await self._judge.judge(ended)
         except (Exception, asyncio.CancelledError) as error:  # the task may wait, move or be retried
-            self._is_unjudged = not isinstance(error, AgentError)
+            self._is_unjudged = not (isinstance(error, AgentError) or self._judge.has_unsent_request)
             if self._is_unjudged:  # this turn has answered it, and a retry would take it for new work
                 self._state.objection = ""
             raise
@@ -426,6 +431,7 @@ class EditRound:
     async def _store_draft(self) -> None:
         if self._proposed is None and not (self.run.has_started and self._stores_failure):
             return  # the earlier draft stays
+        await take_findings(self._state, waits=False)
         draft = await self.collect_draft(is_last=True)
         writer = self.tools.writer
         try:

@@ -79,7 +79,10 @@ def test_early_edits_are_judged_with_the_findings_after_one_install(place, signa
     assert len(place.fleet.job(job_id).prepare_runs) == 1
     signal.touch()
     job = place.fleet.ended(job_id)
-    assert landed(place, job) == ["named.csv", "own.txt"]
+    assert landed(place, job) == ["added.csv", "own.txt"]
+    printed = " ".join(place.fleet.convoy("status", job_id).out.split())
+    assert "the check creates 'added.csv', which the agent has added to git" in printed
+    assert "named.csv" in printed.partition("ignore")[2]
     assert (job.tally.turns, job.tally.reworks) == ({"first": 1}, 0)
 
 

@@ -4,12 +4,13 @@ import asyncio
 import math
 import time
 from functools import partial
-from posixpath import basename
 
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.workers.coding.rounds.briefing import read_jobs, wait_for_verdict, with_findings
 from codeconvoy.workers.coding.rounds.round_state import RoundState
-from codeconvoy.workers.snapshots.update import FileChange
+
+_PATHS_SHOWN = 3
 
 
 async def take_findings(state: RoundState, *, waits: bool) -> None:
@@ -26,12 +27,12 @@ async def take_findings(state: RoundState, *, waits: bool) -> None:
     known = run.briefing.check_writes.created
     run.briefing = with_findings(run.briefing, run.task, jobs)
     state.check.job.learn(run.briefing.durations, run.briefing.scratch_seconds)
-    # The agent could not know that it has to force these files into git, so its task decides.
-    request = "\n".join((run.task.goal, *(message.text for message in run.task.messages)))
-    created = run.briefing.check_writes.created
-    if unasked := {path for path in created if path not in known and basename(path) not in request}:
-        await asyncio.to_thread(run.checkout.ignore, unasked)
-        added = (edit for edit in (await run.checkout.collect()).edits if edit.path in unasked)
-        run.checkout.write_edits(
-            [FileChange(new.path, new.after, None, None) for new in added if not new.before]
-        )
+    if created := set(run.briefing.check_writes.created).difference(known):
+        await asyncio.to_thread(run.checkout.ignore, created)
+        # The agent may have added such a file to git on purpose, or along with everything else.
+        if added := [
+            repr(edit.path) for edit in (await run.checkout.collect()).edits if edit.path in created
+        ]:
+            run.warn(
+                f"the check creates {first_names(added, _PATHS_SHOWN)}, which the agent has added to git"
+            )

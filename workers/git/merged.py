@@ -4,6 +4,7 @@ import os
 
 import pygit2
 
+from codeconvoy.workers.git.edit_traces import EditTraces
 from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.trees import changed_files, entry_at, is_utf8
 from codeconvoy.workers.git.trial_merges import merge_commits, merge_trees
@@ -28,6 +29,8 @@ def is_merged(repo: pygit2.Repository, branch: str, ref: str) -> bool:
         return False
     changed = changed_files(repo, str(fork), branch)
     before = {path: old for path, (old, _) in changed.items() if is_utf8(path)}
+    traces = EditTraces(repo, repo[fork].peel(pygit2.Tree), repo[branch].peel(pygit2.Tree), before)
+    on_fork = _merging_on(repo, fork, branch, ref)
     tried = set()
     for commit in walk(repo, ref, [branch]):
         # Merging is slow. Only a commit in which all of the branch's files have changed can hold its work.
@@ -36,10 +39,23 @@ def is_merged(repo: pygit2.Repository, branch: str, ref: str) -> bool:
         entries = tuple(entry_at(repo, str(commit.id), path) for path in before)
         if entries not in tried:
             tried.add(entries)
+            if commit.id in on_fork and traces.rule_out(commit.tree):
+                continue
             merged = merge_commits(repo, str(commit.id), branch)
             if merged.conflicts is None and not len(merged.diff_to_tree(commit.tree)):
                 return True
     return False
+
+
+def _merging_on(repo: pygit2.Repository, fork: pygit2.Oid, branch: str, ref: str) -> set[pygit2.Oid]:
+    """Return the commits of a ref whose only merge base with a branch is `fork`."""
+    if len(list(walk(repo, branch, [str(fork)]))) > len(list(walk(repo, branch, [ref]))):
+        return set()  # each has merged a part of the other
+    descendants = {fork}
+    for commit in reversed(list(walk(repo, ref, [branch]))):
+        if not descendants.isdisjoint(commit.parent_ids):
+            descendants.add(commit.id)
+    return descendants
 
 
 def merge_on(repo: pygit2.Repository, base: str, head: str, commit: str) -> pygit2.Index:

@@ -3,7 +3,7 @@
 Paths are text as Python's file system functions give it: bytes that are not UTF-8 are surrogates.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 import pygit2
 from pygit2.enums import DiffOption, FileMode
@@ -70,27 +70,50 @@ def changed_paths(commit: pygit2.Commit) -> set[str]:
     return set(changed_entries(commit))
 
 
-def changed_entries(commit: pygit2.Commit) -> dict[str, Entry | None]:
-    """Return the changed files as a commit has them. Unlike libgit2's diff, this reads no equal folders."""
+def find_edits(commits: Iterable[pygit2.Commit], paths: set[str]) -> Iterator[tuple[pygit2.Commit, set[str]]]:
+    """Yield each commit that changes any of these files, with those files. Other folders are not read."""
+    names: dict[str, set[str]] = {}
+    for path in paths:
+        folder = ""
+        for name in path.split("/"):
+            names.setdefault(folder, set()).add(name)
+            folder += f"{name}/"
+    for commit in commits:
+        if edited := paths.intersection(changed_entries(commit, names)):
+            yield commit, edited
+
+
+def changed_entries(
+    commit: pygit2.Commit, names: Mapping[str, Collection[str]] | None = None
+) -> dict[str, Entry | None]:
+    """Return the changed files as a commit has them. Unlike libgit2's diff, this reads no equal folders.
+
+    `names` limits the search to some entries of each folder, such as `{"": {"src"}, "src/": {"a.py"}}`.
+    """
+
+    def list_folder(folder: str, tree: pygit2.Tree | None) -> dict[str, pygit2.Object]:
+        if names is None or tree is None:
+            return {_text(item.raw_name or b""): item for item in tree or ()}
+        return {name: tree[name] for name in names.get(folder, ()) if name in tree}
+
     entries: dict[str, Entry | None] = {}
-    pending: list[tuple[bytes, Iterable[pygit2.Object], Iterable[pygit2.Object]]]
-    parent_tree = commit.parents[0].tree if commit.parent_ids else ()
-    pending = [(b"", parent_tree, commit.tree)]
+    pending: list[tuple[str, pygit2.Tree | None, pygit2.Tree | None]]
+    pending = [("", commit.parents[0].tree if commit.parent_ids else None, commit.tree)]
     while pending:
         folder, before, after = pending.pop()
-        old = {item.raw_name or b"": item for item in before}
-        new = {item.raw_name or b"": item for item in after}
+        old = list_folder(folder, before)
+        new = list_folder(folder, after)
         for name in old.keys() | new.keys():
             sides = (old.get(name), new.get(name))
             present = [item for item in sides if item is not None]
             if len({(item.id, item.filemode) for item in present}) < len(present):
                 continue
             if name in new and not isinstance(new[name], pygit2.Tree):
-                entries[_text(folder + name)] = _entry(new[name].id, new[name].filemode)
+                entries[folder + name] = _entry(new[name].id, new[name].filemode)
             elif name in old and not isinstance(old[name], pygit2.Tree):
-                entries[_text(folder + name)] = None
-            first, second = (item if isinstance(item, pygit2.Tree) else () for item in sides)
-            pending.append((folder + name + b"/", first, second))
+                entries[folder + name] = None
+            first, second = (item if isinstance(item, pygit2.Tree) else None for item in sides)
+            pending.append((folder + name + "/", first, second))
     return entries
 
 

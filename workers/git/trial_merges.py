@@ -46,6 +46,11 @@ def merge_commits(
         return merged
 
 
+def may_merge_as_union(repo: pygit2.Repository, path: str) -> bool:
+    with _without_index(repo) as scratch:
+        return "union" in (scratch.get_attr(path, "merge"), *scratch.config.get_multivar("merge.default"))
+
+
 def _follow_folders(
     repo: pygit2.Repository, merged: pygit2.Index, base: pygit2.Tree, ours: pygit2.Tree, theirs: pygit2.Tree
 ) -> None:

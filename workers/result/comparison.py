@@ -14,11 +14,12 @@ import pygit2
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.schemas.votes import PERSON
 from codeconvoy.workers.git import trailers
+from codeconvoy.workers.git.edit_traces import EditTraces
 from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.merged import conflicts_of, is_merged, merge_on
 from codeconvoy.workers.git.picks import merge_change, scratch_commit, with_files_of
 from codeconvoy.workers.git.rebase.commits import base_without
-from codeconvoy.workers.git.trees import changed_paths, entry_at, is_utf8
+from codeconvoy.workers.git.trees import changed_paths, entry_at, find_edits, is_utf8
 from codeconvoy.workers.git.trial_merges import merge_commits
 from codeconvoy.workers.result.merges import is_restoration
 
@@ -327,8 +328,10 @@ class _Branch:
 
     def __init__(self, repo: pygit2.Repository, base: str, head: str) -> None:
         self._repo = repo
+        self._base = base
         self._head = head
         self._commits = list(walk(repo, head, [base]))
+        self._singles = [commit for commit in self._commits if len(commit.parent_ids) == 1]
 
     def find_copies(self, result: str, commits: Sequence[pygit2.Commit]) -> set[pygit2.Oid]:
         """Return those commits of a result, given oldest first, that the branch has under another id."""
@@ -336,8 +339,9 @@ class _Branch:
             return set()
         unsquashed = {commit.id for commit in walk(self._repo, result, [self._head, *self._squashed()])}
         copies = {commit.id for commit in commits if commit.id not in unsquashed or self._is_named(commit)}
+        edits = list(find_edits(self._singles, set[str]().union(*map(changed_paths, commits))))
         for commit in reversed(commits):
-            if commit.id in copies or not self._has_edits_of(commit):
+            if commit.id in copies or not self._has_edits_of(commit, edits):
                 continue
             copies.add(commit.id)
             # A squash holds only the last version of lines that several commits have edited.
@@ -355,38 +359,33 @@ class _Branch:
         """Return whether a commit here has the trailers of this one or, for a person's, its authorship."""
         named = trailers.parse(trailers.text_of(commit))
         if named is None:
-            paths = changed_paths(commit)
-            others = self._by_authorship.get(_authorship(commit), ())
-            return any(
-                not paths.isdisjoint(changed_paths(other)) and not self._precedes(other, commit)
-                for other in others
-            )
+            others = find_edits(self._by_authorship.get(_authorship(commit), ()), changed_paths(commit))
+            return any(other.id not in self._ancestors(commit) for other, _ in others)
         return _is_among(commit, self._changes)
 
-    def _has_edits_of(self, commit: pygit2.Commit) -> bool:
+    def _has_edits_of(self, commit: pygit2.Commit, edits: Sequence[tuple[pygit2.Commit, set[str]]]) -> bool:
         """Return whether the commits here have made all the edits of this one, at once or bit by bit."""
         paths = changed_paths(commit)
-        related = [
-            (other, edited)
-            for other, edited in self._edits
-            if not (paths.isdisjoint(edited) or self._precedes(other, commit))
-        ]
-        if paths.difference(*(edited for _, edited in related)):
+        related = [(other, edited) for other, edited in edits if not paths.isdisjoint(edited)]
+        earlier = self._ancestors(commit) if related else set()
+        related = [(other, edited) for other, edited in related if other.id not in earlier]
+        if not related or paths.difference(*(edited for _, edited in related)):
             return False
-        return any(self._completes(other, commit) for other, _ in related)
+        traces = EditTraces(self._repo, commit.parents[0].tree, commit.tree, paths)
 
-    def _completes(self, other: pygit2.Commit, commit: pygit2.Commit) -> bool:
+        def holds(holder: pygit2.Commit) -> bool:
+            tree = holder.tree
+            return not traces.rule_out(tree) and changes_nothing(merge_change(self._repo, commit, tree), tree)
+
         # Another task may have made the same edit earlier, which this one repeats after an undo.
-        head = self._repo[self._head].peel(pygit2.Commit)
-        if names_task(other) and not self._holds(head, commit):
-            return False
-        return self._holds(other, commit) and not self._holds(other.parents[0], commit)
+        others = [other for other, _ in related]
+        if any(map(names_task, others)) and not holds(self._repo[self._head].peel(pygit2.Commit)):
+            others = [other for other in others if not names_task(other)]
+        # The oldest come first, since all commits after a copy hold its edits, too.
+        return any(holds(other) and not holds(other.parents[0]) for other in reversed(others))
 
-    def _precedes(self, other: pygit2.Commit, commit: pygit2.Commit) -> bool:
-        return self._repo.descendant_of(commit.id, other.id)
-
-    def _holds(self, holder: pygit2.Commit, commit: pygit2.Commit) -> bool:
-        return changes_nothing(merge_change(self._repo, commit, holder.tree), holder.tree)
+    def _ancestors(self, commit: pygit2.Commit) -> set[pygit2.Oid]:
+        return {ancestor.id for ancestor in walk(self._repo, str(commit.id), [self._base])}
 
     @cached_property
     def _changes(self) -> set[_NamedChange]:
@@ -395,13 +394,9 @@ class _Branch:
     @cached_property
     def _by_authorship(self) -> dict[tuple[bytes, int, bytes], list[pygit2.Commit]]:
         commits: dict[tuple[bytes, int, bytes], list[pygit2.Commit]] = {}
-        for commit, _ in self._edits:
+        for commit in self._singles:
             commits.setdefault(_authorship(commit), []).append(commit)
         return commits
-
-    @cached_property
-    def _edits(self) -> list[tuple[pygit2.Commit, set[str]]]:
-        return [(commit, changed_paths(commit)) for commit in self._commits if len(commit.parent_ids) == 1]
 
 
 def _authorship(commit: pygit2.Commit) -> tuple[bytes, int, bytes]:

@@ -6,13 +6,12 @@ The user may have written the same by themselves, so the change is only presumed
 
 import re
 from collections.abc import Iterable, Sequence
-from functools import cache
 from typing import NamedTuple
 
 import pygit2
 
 from codeconvoy.workers.git.incoming import walk
-from codeconvoy.workers.git.trees import changed_paths, is_utf8
+from codeconvoy.workers.git.trees import changed_paths, find_edits, is_utf8
 from codeconvoy.workers.result.comparison import names_task
 
 _LEAST_MARKS = 3
@@ -33,20 +32,17 @@ def find_edited_copies(
     repo: pygit2.Repository, commits: Sequence[pygit2.Commit], result: str, head: str
 ) -> set[pygit2.Oid]:
     """Return those commits of a result, given oldest first, of which a commit of `head` has the most part."""
-
-    @cache
-    def differences() -> dict[pygit2.Oid, _Difference]:
-        return {commit.id: _difference(commit, changed_paths(commit)) for commit in commits}
-
     theirs = [one for one in walk(repo, head, [result]) if len(one.parent_ids) == 1 and not names_task(one)]
     if not theirs:
         return set()
-    paths = set[str]().union(*map(changed_paths, commits))
+    edits = list(find_edits(theirs, set[str]().union(*map(changed_paths, commits))))
+    differences = {commit.id: _difference(commit, changed_paths(commit)) for commit in commits if edits}
+    wanted = set[_Mark]().union(*(difference.added for difference in differences.values()))
     found: set[pygit2.Oid] = set()
-    for commit in theirs:
-        arrived = _difference(commit, paths & changed_paths(commit)).added
-        if len(arrived) >= _LEAST_MARKS:
-            found |= _mostly_among(differences(), arrived)
+    for commit, edited in edits:
+        # Few commits add any of these lines, and comparing whole files is slow.
+        if len(wanted & _marks(commit.tree, edited, commit.parents[0].tree)) >= _LEAST_MARKS:
+            found |= _mostly_among(differences, _difference(commit, edited).added)
     return found
 
 
@@ -76,11 +72,17 @@ def _difference(commit: pygit2.Commit, paths: set[str]) -> _Difference:
     return _Difference({(path, line) for path, line in after - before if line not in known}, before - after)
 
 
-def _marks(tree: pygit2.Tree, paths: Iterable[str]) -> set[_Mark]:
+def _marks(tree: pygit2.Tree, paths: Iterable[str], besides: pygit2.Tree | None = None) -> set[_Mark]:
     marks = set()
     for path in filter(is_utf8, paths):
-        if path in tree and isinstance(blob := tree[path], pygit2.Blob):
+        if path in tree and isinstance(tree[path], pygit2.Blob):
             marks.add((path, b""))
-            lines = () if blob.is_binary else (b" ".join(line.split()) for line in blob.data.splitlines())
+            lines = (b" ".join(line.split()) for line in _lines(tree, path) - _lines(besides, path))
             marks.update((path, line) for line in lines if _DISTINCTIVE.match(line))
     return marks
+
+
+def _lines(tree: pygit2.Tree | None, path: str) -> set[bytes]:
+    if tree and path in tree and isinstance(blob := tree[path], pygit2.Blob) and not blob.is_binary:
+        return set(blob.data.splitlines())
+    return set()

@@ -14,7 +14,7 @@ import json
 import struct
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from functools import cache, cached_property, lru_cache
+from functools import cache, lru_cache
 from importlib import resources
 from importlib.resources.abc import Traversable
 from io import BytesIO
@@ -140,20 +140,23 @@ class _KnownSchemas:
 
     def __init__(self, schemas: SchemaSet) -> None:
         self._schemas = schemas
+        self._found: dict[bytes, _WriterSchema] = {}
 
     def get(self, mark: bytes) -> _WriterSchema | None:
-        if mark not in self._found:
-            file = self._schemas.released.joinpath(f"{mark.hex()}.avsc")
-            if not file.is_file():
-                return None
-            text = file.read_text("utf-8")
-            kind = _KINDS[json.loads(text)["name"]]
-            self._found[mark] = _WriterSchema(kind, text, self._schemas.current[kind])
-        return self._found[mark]
+        if mark not in self._found and (schema := self._find(mark)):
+            self._found[mark] = schema
+        return self._found.get(mark)
 
-    @cached_property
-    def _found(self) -> dict[bytes, _WriterSchema]:
-        return {_fingerprint(text): _WriterSchema(kind, text) for kind, text in self._schemas.current.items()}
+    def _find(self, mark: bytes) -> _WriterSchema | None:
+        for kind, text in self._schemas.current.items():
+            if _fingerprint(text) == mark:
+                return _WriterSchema(kind, text)
+        file = self._schemas.released.joinpath(f"{mark.hex()}.avsc")
+        if not file.is_file():
+            return None
+        text = file.read_text("utf-8")
+        kind = _KINDS[json.loads(text)["name"]]
+        return _WriterSchema(kind, text, self._schemas.current[kind])
 
 
 @dataclass(frozen=True, slots=True)

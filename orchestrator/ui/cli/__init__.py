@@ -56,7 +56,7 @@ def convoy(
 def commands_for(arguments: Sequence[str]) -> Sequence[str]:
     """Return the commands that a command line needs. Importing all would take longer than most commands."""
     first = arguments[0] if arguments else ""
-    if first in ("--version", "--help", "-h"):
+    if first in ("", "--version", "--help", "-h"):
         return ()
     if first == "help":
         return (first, *commands_for(arguments[1:] or ["--help"]))

@@ -20,7 +20,7 @@ from codeconvoy.orchestrator.ui.cli.status_results import read_summary
 from codeconvoy.orchestrator.ui.cli.terminal.cells import named_row
 from codeconvoy.orchestrator.ui.cli.terminal.result_summary import REVIEW_COMMAND
 from codeconvoy.orchestrator.views.results.inbox import main_inbox, read_inbox_of, read_inboxes
-from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view, meant_clone
+from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view, select_meant
 from codeconvoy.schemas.job.state import JobState
 
 OFFER_SECONDS = 5.0
@@ -57,8 +57,8 @@ def review(job: JobState | None = None) -> None:
 async def _ask(fleet: Fleet, job: JobState | None) -> Sequence[str]:
     here = Path.cwd()
     if job is None:
-        inboxes = await read_inboxes(fleet, await jobs_in_view(fleet.jobs(), here), here)
-        inbox = main_inbox(inboxes, meant_clone(here))
+        jobs = select_meant(await jobs_in_view(fleet.jobs(), here), here)
+        inbox = main_inbox(await read_inboxes(fleet, jobs, here))
     else:
         inbox = await read_inbox_of(fleet, job, here)
     if inbox is None or not any(goal.goal_id for goal in inbox.kept_goals):

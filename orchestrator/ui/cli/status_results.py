@@ -18,15 +18,10 @@ from codeconvoy.orchestrator.views.jobs.as_json import inbox_json, job_json
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_views
 from codeconvoy.orchestrator.views.lookup import NAME_OTHER_JOB, NO_JOB_IN_CLONE
 from codeconvoy.orchestrator.views.owners import own_jobs
-from codeconvoy.orchestrator.views.results.inbox import (
-    BranchInbox,
-    by_job,
-    main_inbox,
-    read_inboxes,
-    select_results,
-)
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, by_job, main_inbox, read_inboxes
 from codeconvoy.orchestrator.views.results.summary import Summary, summarize_result
-from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view, meant_clone
+from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view, meant_clone, select_meant
+from codeconvoy.schemas.job.state import JobState
 
 ENDED_SHOWN = 5
 _LAST_ROWS_WIDTH = 80
@@ -50,8 +45,10 @@ def show_results(*, has_workers: bool) -> str:
     """Print the results. Return the page of the board that shows the current branch's."""
 
     async def read(fleet: Fleet) -> Sequence[BranchInbox]:
-        views, inboxes = await _read_results(fleet, has_workers=has_workers)
-        await _print_results(fleet, views, inboxes)
+        in_view = await jobs_in_view(fleet.jobs(), Path.cwd())
+        jobs = select_meant(in_view, Path.cwd())
+        inboxes = await _read_inboxes(fleet, jobs, has_workers=has_workers)
+        await _print_results(fleet, jobs, inboxes, has_other_projects=len(jobs) < len(in_view))
         return inboxes
 
     inboxes = read_fleet(read, may_linger=False)
@@ -70,22 +67,22 @@ async def read_summary(fleet: Fleet, inbox: BranchInbox) -> Summary:
     return await with_diff_size(fleet, summary, inbox)
 
 
-async def _print_results(fleet: Fleet, views: Sequence[JobView], inboxes: Sequence[BranchInbox]) -> None:
+async def _print_results(
+    fleet: Fleet, jobs: Sequence[JobState], inboxes: Sequence[BranchInbox], *, has_other_projects: bool
+) -> None:
     console = stdout()
-    jobs = own_jobs([view.job for view in views if not view.job.ended], current_owner())
-    if (clone := meant_clone(Path.cwd())) is not None:
-        jobs = clone.select_jobs(jobs)
+    jobs = own_jobs([job for job in jobs if not job.ended], current_owner())
     setups = [job for job in jobs if job.spec and job.spec.setup and not job.waits_for_group]
     for job in setups:
         print_row("setup", f"a job looks for settings: convoy watch {job.job_id[:SHORT_ID]}")
-    if (main := main_inbox(inboxes, clone)) is None:
+    if (main := main_inbox(inboxes)) is None:
         no_jobs = "none of yours is recent; `convoy jobs` lists others" if inboxes else "none"
-        if inboxes and clone is not None:
+        if has_other_projects or (inboxes and meant_clone(Path.cwd())):
             no_jobs = f"{NO_JOB_IN_CLONE}. {NAME_OTHER_JOB}"
         if not setups:
             print_row("jobs", no_jobs)
         return
-    others = list(other_lines(select_results(inboxes, clone), main, now_ms(), console.width))
+    others = list(other_lines(inboxes, main, now_ms(), console.width))
     reserved = len(others) + 2 * math.ceil(_LAST_ROWS_WIDTH / console.width) + 1  # one is the shell's prompt
     height = max(1, console.height - reserved) if console.is_terminal else None
     summary = await read_summary(fleet, main)
@@ -102,7 +99,8 @@ async def _read_results(
     """Return views of the open and the latest jobs, and the results of recent jobs and of this branch."""
     jobs = await jobs_in_view(fleet.jobs(), Path.cwd())
     shown = [job for job in jobs if not job.ended] + [job for job in jobs if job.ended][:ENDED_SHOWN]
-    inboxes = [
-        replace(inbox, has_workers=has_workers) for inbox in await read_inboxes(fleet, jobs, Path.cwd())
-    ]
-    return await read_job_views(fleet, shown), inboxes
+    return await read_job_views(fleet, shown), await _read_inboxes(fleet, jobs, has_workers=has_workers)
+
+
+async def _read_inboxes(fleet: Fleet, jobs: Sequence[JobState], *, has_workers: bool) -> list[BranchInbox]:
+    return [replace(inbox, has_workers=has_workers) for inbox in await read_inboxes(fleet, jobs, Path.cwd())]

@@ -24,7 +24,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     stdout,
     wrapped,
 )
-from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fleet
+from codeconvoy.orchestrator.ui.cli.connecting import read_fleet, terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.interrupts import interruptible
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier
 from codeconvoy.orchestrator.ui.cli.pull_watching import ending_line, wait_for_ci
@@ -186,10 +186,10 @@ async def _print_summary(fleet: Fleet, job: JobState, live: "LiveView | None") -
         for line in printable(brief_summary(view, inbox, result, now_ms(), console), console):
             console.print(line)
         return
+    drafts = [(label_of(state), command) for state, command in await draft_commands(fleet, job)]
     console.print()
     for line in printable(summary_lines(result, status_text(view), console.width, LOGGED_GOALS), console):
         console.print(line)
-    drafts = [(label_of(state), command) for state, command in await draft_commands(fleet, job)]
     rows = summary(view, now_ms(), drafts, inbox, result.size.moves)
     for name, value in rows:
         console.print(f"{name:<{NAME_WIDTH}}{wrapped(value, console, NAME_WIDTH)}", soft_wrap=True)
@@ -205,7 +205,7 @@ def show_job(wanted: str, output: Output) -> None:
         else:
             await _print_summary(fleet, job, None)
 
-    with_fleet(work)
+    read_fleet(work)
 
 
 def offer_review(job: JobState, output: Output, *, is_verbose: bool, waits: bool = True) -> None:

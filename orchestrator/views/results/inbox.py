@@ -4,7 +4,7 @@
 """
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache, cached_property
@@ -77,7 +77,9 @@ class BranchInbox(BranchResult):
 
 async def read_inbox(fleet: Fleet, directory: Path) -> BranchInbox | None:
     """Return the result of the branch that is checked out in a directory; None if it has had no job."""
-    inboxes = await read_inboxes(fleet, await jobs_in_view(fleet.jobs(), directory), directory)
+    jobs = await jobs_in_view(fleet.jobs(), directory)
+    jobs = await asyncio.to_thread(repository_around(directory).select_jobs, jobs)
+    inboxes = await read_inboxes(fleet, jobs, directory, lambda is_current, _: is_current)
     return next((inbox for inbox in inboxes if inbox.is_current), None)
 
 
@@ -89,7 +91,8 @@ async def read_inbox_of(fleet: Fleet, job: JobState, directory: Path | None = No
     jobs = [other for other in around if finder.repository_of(other) == repository]
     if job.spec and job.spec.issue:  # the other issues of a backlog have results of their own
         jobs = [other for other in jobs if other.spec and other.spec.ticket == job.spec.ticket]
-    return by_job(await read_inboxes(fleet, jobs, directory)).get(job.job_id)
+    inboxes = await read_inboxes(fleet, jobs, directory, lambda _, job_ids: job.job_id in job_ids)
+    return by_job(inboxes).get(job.job_id)
 
 
 def by_job(inboxes: Sequence[BranchInbox]) -> Mapping[str, BranchInbox]:
@@ -102,21 +105,17 @@ def goals_now(view: JobView, inbox: BranchInbox | None) -> list[GoalView]:
     return known or goals_of(view)
 
 
-def select_results(inboxes: Sequence[BranchInbox], clone: UserRepository | None) -> Sequence[BranchInbox]:
-    """Return the results for the repository of a clone; without a clone, all of them."""
-    if clone is None:
-        return inboxes
-    return [inbox for inbox in inboxes if inbox.is_current or clone.select_jobs([inbox.job])]
-
-
-def main_inbox(inboxes: Sequence[BranchInbox], clone: UserRepository | None = None) -> BranchInbox | None:
+def main_inbox(inboxes: Sequence[BranchInbox]) -> BranchInbox | None:
     """Return the result that a command without an id means: the current branch's, or else the latest."""
-    own = [inbox for inbox in select_results(inboxes, clone) if inbox.is_own]
+    own = [inbox for inbox in inboxes if inbox.is_own]
     return next((inbox for inbox in own if inbox.is_current), next(iter(own), None))
 
 
 async def read_inboxes(
-    fleet: Fleet, jobs: Sequence[JobState], directory: Path | None = None
+    fleet: Fleet,
+    jobs: Sequence[JobState],
+    directory: Path | None = None,
+    is_wanted: Callable[[bool, Sequence[str]], bool] = lambda is_current, job_ids: True,
 ) -> list[BranchInbox]:
     """Return the results of the branches that some jobs work for. That of the first job comes first.
 
@@ -124,6 +123,7 @@ async def read_inboxes(
         fleet: the connected fleet.
         jobs: the jobs, the latest first.
         directory: where the user is. Default: in the repository of each job.
+        is_wanted: selects the branches, by whether one is the current one, and by the ids of its jobs.
     """
     specs = [(job, job.spec) for job in jobs if job.spec is not None and not job.spec.changes_nothing]
     workspaces = await _read_workspaces(fleet, [name for job, _ in specs for name in _workspace_names(job)])
@@ -149,6 +149,8 @@ async def read_inboxes(
     current = here.meant_branch(by_branch) if here else None
     inboxes = []
     for branch, views in by_branch.items():
+        if not is_wanted(branch == current, [view.job.job_id for view in views]):
+            continue
         owners = result_owners([view.job for view in views], bases)
         meant = current_owner() if current_owner() in owners.values() else ""
         for owner in dict.fromkeys(owners.values()):

@@ -244,6 +244,12 @@ def meant_clone(directory: Path) -> UserRepository | None:
     return None
 
 
+def select_meant(jobs: Sequence[JobState], directory: Path) -> Sequence[JobState]:
+    """Return the jobs of the `meant_clone`; all of them if there is none."""
+    clone = meant_clone(directory)
+    return clone.select_jobs(jobs) if clone else jobs
+
+
 async def jobs_in_view(projection: Jobs, directory: Path) -> list[JobState]:
     """Return the recent jobs, and the user's last results for the branch in a directory, however old."""
     repository = repository_around(directory)

@@ -23,7 +23,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     stdout,
     when,
 )
-from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
+from codeconvoy.orchestrator.ui.cli.connecting import read_fleet, with_fleet
 from codeconvoy.orchestrator.views.needs_person.conflict_sides import (
     LoadedConflict,
     Side,
@@ -62,7 +62,7 @@ def list_conflicts(output: OutputOption = Output.TEXT) -> None:
     convoy conflicts list
     ```
     """
-    conflicts = with_fleet(open_conflicts)
+    conflicts = read_fleet(open_conflicts)
     if output is Output.JSON:
         print_json([conflict_json(conflict) for conflict in conflicts])
         return

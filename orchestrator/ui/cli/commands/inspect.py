@@ -19,7 +19,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     stdout,
     text_json,
 )
-from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
+from codeconvoy.orchestrator.ui.cli.connecting import read_fleet, with_fleet
 from codeconvoy.orchestrator.ui.cli.terminal.file_events import describe
 from codeconvoy.orchestrator.ui.cli.terminal.patches import escaped
 from codeconvoy.orchestrator.views.history.history import (
@@ -57,7 +57,7 @@ def state(
         last = (await versions_of(fleet, where, path, number))[-1]
         return where, (await with_contents(fleet, where, [last]))[0]
 
-    where, version = with_fleet(work)
+    where, version = read_fleet(work)
     if output is Output.JSON:
         print_json({"workspace": where, **state_json(version)})
         return

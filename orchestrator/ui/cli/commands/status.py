@@ -114,22 +114,21 @@ def _show_named(name: str, output: Output, *, is_review: bool) -> None:
     if is_review:
         raise BadInput("--review", "it is for the result of one branch", "Read a job's work: convoy diff JOB")
     with loading_modules():
-        from codeconvoy.orchestrator.ui.cli.group_names import named_group
+        from codeconvoy.orchestrator.ui.cli.group_names import is_group, named_group
+        from codeconvoy.orchestrator.ui.cli.watching import show_job
 
     name, _, row = name.partition(":")
+    if not row and _JOB_ID.fullmatch(name) and not is_group(name):
+        show_job(name, output)
+        return
     with named_group(name, output) as group:
-        if group is not None:
-            if row:
-                group.show_row(row)
-            else:
-                group.status()
-            return
-    if row or not _JOB_ID.fullmatch(name):
-        remedy = "`convoy jobs` lists the jobs. Name another owner's group as OWNER/NAME"
-        raise BadInput("GROUP", f"there is no group or job {name!r}", remedy)
-    from codeconvoy.orchestrator.ui.cli.watching import show_job  # slow to import
-
-    show_job(name, output)
+        if group is None:
+            remedy = "`convoy jobs` lists the jobs. Name another owner's group as OWNER/NAME"
+            raise BadInput("GROUP", f"there is no group or job {name!r}", remedy)
+        if row:
+            group.show_row(row)
+        else:
+            group.status()
 
 
 def _review(output: Output, *, has_jobs: bool) -> None:

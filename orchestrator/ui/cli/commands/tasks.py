@@ -22,7 +22,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     table_width,
     text_json,
 )
-from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fleet
+from codeconvoy.orchestrator.ui.cli.connecting import read_fleet, terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_lines
 from codeconvoy.orchestrator.ui.cli.terminal.model_calls import call_json, call_lines
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
@@ -79,7 +79,7 @@ def tasks(
         known = [task_id for other in (job_state, *others) for task_id in other.tasks]
         return await read_job_view(fleet, job_state), unique_length(known)
 
-    view, length = with_fleet(work)
+    view, length = read_fleet(work)
     listed = [task for task in view.tasks if state.includes(task.state.status)]
     if output is Output.JSON:
         print_json([task_json(task) | {"waiting": task.waiting} for task in listed])
@@ -215,7 +215,7 @@ def _show_diff(task: str | None, output: Output) -> None:
         _, state = await find_task(fleet.jobs(), task)
         return state, await current_patch_of(fleet, state)
 
-    state, patch = with_fleet(work)
+    state, patch = read_fleet(work)
     if not patch.is_current:
         stderr().print(plain("Note: the agent is running, and its latest edits can't be read now. Try again"))
     elif state.status.is_open and not (patch.diff or patch.missing):

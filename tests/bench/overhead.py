@@ -82,7 +82,7 @@ def measure_commands(testbed: BenchTestbed) -> Iterator[Figure]:
     rounds = testbed.count(COMMAND_ROUNDS)
 
     def measure(name: str, *arguments: str) -> Figure:
-        costs = [[_command_cpu(user, repo, arguments) for user, repo in repos.items()] for _ in range(rounds)]
+        costs = [[command_cpu(user, repo, arguments) for user, repo in repos.items()] for _ in range(rounds)]
         ours, *other = map(median, zip(*costs, strict=True))
         baseline = ("other version", *other) if other else ()
         return Figure(f"{name}, CPU", ours, "s", *baseline, how=f"median of {rounds}")
@@ -97,7 +97,7 @@ def measure_commands(testbed: BenchTestbed) -> Iterator[Figure]:
     yield measure("status with a stopped fleet", "status")
 
 
-def _command_cpu(user: User, repo: Path, arguments: Sequence[str]) -> float:
+def command_cpu(user: User, repo: Path, arguments: Sequence[str]) -> float:
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
     user.run(repo, *arguments)
     after = resource.getrusage(resource.RUSAGE_CHILDREN)

@@ -1,6 +1,6 @@
 """The goals of one result, as its jobs, its workspaces and the user's branch show them. Pure."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
@@ -89,8 +89,8 @@ class BranchResult:
     """The commit that the branch is on, if its repository is on this machine."""
     divergence: Divergence = field(default_factory=Divergence)
     """If the fleet follows the branch on a remote, how the user's differs from that."""
-    meetings: Sequence[Meeting] = ()
-    """The functions that pending goals share with commits of the branch which the result lacks."""
+    find_meetings: Callable[[], Sequence[Meeting]] = field(default=tuple, compare=False)
+    """Returns the functions that pending goals share with newer commits of the branch. It parses files."""
 
     @property
     def is_idle(self) -> bool:

@@ -175,7 +175,7 @@ def _assemble(
     workspaces = {name: replace(known[name], seen=seen) for name, seen in zip(names, observed, strict=True)}
     history = follow_goals(views, workspaces, branch.name)
     pending = {goal.workspace for goal in history if goal.awaits_apply} & workspaces.keys()
-    meetings = [one for name in sorted(pending) for one in repository.find_meetings(branch, workspaces[name])]
+    ledgers = [workspaces[name] for name in sorted(pending)]
     worktree = None if branch.is_abandoned else repository.identity.worktree_on(branch.name)
     is_checked_out = worktree is not None or branch == repository.current_branch()
     is_current = is_checked_out if current is None else branch == current
@@ -191,7 +191,7 @@ def _assemble(
         needs_switch=not (is_checked_out or branch.is_abandoned) and repository.has_branch(branch.name),
         other_worktree=worktree if is_elsewhere else None,
         head=repository.head_of(branch),
-        meetings=meetings,
+        find_meetings=lambda: [one for ledger in ledgers for one in repository.find_meetings(branch, ledger)],
         is_branch_gone=branch.is_abandoned or repository.has_lost(branch.name),
         divergence=_read_divergence(views[-1].job, workspaces, cache),
     )

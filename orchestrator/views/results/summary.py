@@ -218,7 +218,7 @@ def summarize(
 def summarize_job(view: JobView, inbox: BranchInbox | None, now: int) -> Summary:
     """Return the summary of one job. `inbox` is its result, if that is known."""
     others = [other for other in inbox.views if other.job.job_id != view.job.job_id] if inbox else []
-    meetings = inbox.meetings if inbox else ()
+    meetings = inbox.find_meetings() if inbox else ()
     summary = summarize(goals_now(view, inbox), [view], now, others=others, meetings=meetings)
     if inbox and view.job.purpose.is_update:  # it has merged the user's commits with the goals of other jobs
         points = (*summary.points, *list_unread_meetings(inbox))
@@ -242,7 +242,8 @@ def summarize_result(inbox: BranchInbox, now: int, earlier: Sequence[InboxGoal] 
     latest = [
         with_branch(last_views[name], one.view.published, one.view.gate) for name, one in ledgers.items()
     ]
-    summary = summarize([goal.view for goal in goals], views, now, latest=latest, meetings=inbox.meetings)
+    meetings = inbox.find_meetings()
+    summary = summarize([goal.view for goal in goals], views, now, latest=latest, meetings=meetings)
     if any(ledger.unsettled for ledger in ledgers.values()):
         return replace(summary, check=None)  # the last verdict is on other files
     return summary

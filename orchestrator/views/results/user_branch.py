@@ -16,7 +16,7 @@ import pygit2
 from cachetools import LRUCache, cached
 
 from codeconvoy.orchestrator.fleet.client_records import current_owner
-from codeconvoy.orchestrator.fleet.settings import find_root, load_settings
+from codeconvoy.orchestrator.fleet.settings import find_data, find_root, load_settings
 from codeconvoy.orchestrator.views.owners import own_jobs
 from codeconvoy.orchestrator.views.results.remote_results import read_result_tips
 from codeconvoy.schemas.errors import BadInput, GitUnavailable
@@ -245,9 +245,11 @@ def meant_clone(directory: Path) -> UserRepository | None:
 
 
 def select_meant(jobs: Sequence[JobState], directory: Path) -> Sequence[JobState]:
-    """Return the jobs of the `meant_clone`; all of them if there is none."""
-    clone = meant_clone(directory)
-    return clone.select_jobs(jobs) if clone else jobs
+    """Return the jobs whose results are shown in a directory. A shared fleet also has unrelated ones."""
+    settings = load_settings()
+    own = repository_around(directory).select_jobs(jobs)
+    is_shared = settings.names_fleet or settings.data.resolve() != find_data(directory).resolve()
+    return own if (own and is_shared) or meant_clone(directory) else jobs
 
 
 async def jobs_in_view(projection: Jobs, directory: Path) -> list[JobState]:

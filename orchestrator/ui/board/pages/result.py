@@ -138,7 +138,8 @@ async def show(visit: Visit) -> PageView:
         diff = replace(diff, notes=(), extras=())
     continued = continuations([view.job for view in reversed(inbox.views)])
     needs = [await read_attention(visit.fleet, view.job, continued) for view in result.views]
-    summary = summarize_result(inbox, now_ms(), result.goals if result.is_earlier else None)
+    earlier = result.goals if result.is_earlier else None
+    summary = await asyncio.to_thread(summarize_result, inbox, now_ms(), earlier)
     if chosen or since:  # the diff is only a part
         summary = replace(summary, size=DiffSize(0))
     elif files := diff.section.files:

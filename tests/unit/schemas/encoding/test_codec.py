@@ -1,6 +1,7 @@
 """The codec on chosen bytes: golden ones, broken ones, ones of other versions and framings."""
 
 import json
+from unittest.mock import Mock
 from typing import Any
 
 import avro.schema
@@ -10,6 +11,7 @@ from confluent_kafka.schema_registry import SchemaRegistryClient
 
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.dead_letters import DeadLetter
+from codeconvoy.schemas.encoding import codec as codec_module
 from codeconvoy.schemas.encoding.codec import FILES, MAX_BYTES, RELEASES, Codec, Record, SchemaSet
 from codeconvoy.schemas.encoding.schema_registry import ConfluentRegistry
 from codeconvoy.schemas.errors import Flaw, TooLarge, Unavailable, Undecodable, Unencodable
@@ -242,6 +244,16 @@ def test_a_released_schema_is_read_only_for_a_record_that_has_its_fingerprint(tm
     assert _flaw(written[:2] + b"\1" * 8 + written[10:], Event, codec) is Flaw.UNKNOWN_SCHEMA
     with pytest.raises(json.JSONDecodeError):
         codec.decode(written[:2] + bytes(8) + written[10:], Event)
+
+
+def test_reading_a_proposal_fingerprints_no_other_schema(monkeypatch) -> None:
+    proposal = next(record for record in RECORDS.values() if isinstance(record, ProposalRecord))
+    written = CODEC.encode(proposal)
+    fingerprint = Mock(wraps=codec_module._fingerprint)
+    monkeypatch.setattr(codec_module, "_fingerprint", fingerprint)
+    fresh = Codec.create()
+    assert fresh.decode(written, ProposalRecord) == fresh.decode(written, ProposalRecord)
+    assert fingerprint.call_count == 1
 
 
 @pytest.mark.extended

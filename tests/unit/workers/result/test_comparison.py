@@ -1,13 +1,14 @@
 """Which commits of a result a branch has, after what people do with plain git."""
 
 from pathlib import Path
+from unittest.mock import Mock
 
 import pygit2
 import pytest
 
-from codeconvoy.workers.git import trailers
+from codeconvoy.workers.git import merged, trailers, trees
 from codeconvoy.workers.git.trailers import parse, text_of
-from codeconvoy.workers.result import comparison
+from codeconvoy.workers.result import comparison, edited_copies
 from codeconvoy.workers.result.comparison import Comparison, compare_result
 from tests.support.samples.git_repos import commit, git, repository
 
@@ -168,3 +169,72 @@ def test_a_goal_that_is_taken_file_by_file_is_applied_with_its_last_file(repo, t
         commit(repo, {})
     commit(repo, {"code": None, "test": b"mine\n"})
     assert tasks_of(compare(repo).applied) == applied
+
+
+def pull(repo: Path, count: int) -> None:
+    """Add commits of a team, each of which edits the middle of the shared file, and a folder of its own."""
+    for number in range(count):
+        kept = (repo / "shared.txt").read_bytes().splitlines(keepends=True)
+        kept[4] = b"line number %d\n" % number
+        commit(repo, {"shared.txt": b"".join(kept), "team/file.txt": b"%d\n" % number})
+
+
+def count_calls(monkeypatch, module, name: str) -> Mock:
+    counted = Mock(wraps=getattr(module, name))
+    monkeypatch.setattr(module, name, counted)
+    return counted
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("edit", [lines(a="1"), lines()[2:], lines()[2:] + b"a\n"], ids=["edit", "cut", "move"])
+def test_pulled_commits_cost_no_trial_merge_and_their_other_files_are_not_read(repo, monkeypatch, edit):
+    git(repo, "switch", "-C", "result", "base")
+    land(repo, 1, {"shared.txt": edit})
+    git(repo, "switch", "main")
+    pull(repo, 5)
+    picks = count_calls(monkeypatch, comparison, "merge_change")
+    squashes = count_calls(monkeypatch, merged, "merge_commits")
+    names = count_calls(monkeypatch, trees, "_text")
+    differences = count_calls(monkeypatch, edited_copies, "_difference")
+    pending = compare(repo).pending
+    assert tasks_of(pending) == {"t1"}
+    tips = git(repo, "rev-parse", "result", "main").split()
+    assert not edited_copies.find_edited_copies(pygit2.Repository(repo), pending, *tips)
+    assert (picks.call_count, squashes.call_count, differences.call_count) == (0, 0, 1)
+    assert (b"team",) not in [call.args for call in names.call_args_list]
+
+
+@pytest.mark.extended
+def test_the_commits_after_a_copy_cost_no_trial_merge(repo, monkeypatch):
+    git(repo, "cherry-pick", "-n", "result")
+    commit(repo, {}, "Reworded")
+    pull(repo, 5)
+    picks = count_calls(monkeypatch, comparison, "merge_change")
+    assert tasks_of(compare(repo).applied) == {"t3"}
+    assert picks.call_count == 1
+
+
+@pytest.mark.extended
+def test_a_copy_in_a_file_that_merges_as_a_union_may_have_other_neighbours(repo):
+    commit(repo, {".gitattributes": b"shared.txt merge=union\n"})
+    git(repo, "switch", "-C", "result", "base")
+    land(repo, 1, {"shared.txt": lines() + b"goal\n"})
+    git(repo, "switch", "main")
+    commit(repo, {"shared.txt": lines() + b"mine\ngoal\n"})
+    assert tasks_of(compare(repo).applied) == {"t1"}
+
+
+@pytest.mark.extended
+def test_a_squash_is_found_after_both_sides_have_merged_a_part_of_the_other(repo):
+    git(repo, "switch", "-C", "result", "base")
+    land(repo, 1, {"shared.txt": lines(a="1")})
+    git(repo, "tag", "first")
+    git(repo, "switch", "main")
+    commit(repo, {"later.txt": b"later\n"})
+    git(repo, "merge", "--no-edit", "first")
+    git(repo, "switch", "result")
+    git(repo, "merge", "--no-edit", "main~1")
+    land(repo, 2, {"shared.txt": lines(a="1", i="2")})
+    git(repo, "switch", "main")
+    commit(repo, {"shared.txt": lines(a="mine", i="2"), "later.txt": b"edited\n"})
+    assert merged.is_merged(pygit2.Repository(repo), *git(repo, "rev-parse", "result", "main").split())

@@ -1,9 +1,11 @@
 """What commands read of a stopped fleet, and when they start one instead."""
 
 import asyncio
+from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
+from typer.testing import CliRunner
 
 from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.fleet import projection_copy
@@ -11,7 +13,7 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local import fingerprints
 from codeconvoy.orchestrator.hosting.local.data_directory import COPY, locked_data
 from codeconvoy.orchestrator.hosting.local.left_copy import CopyWriter
-from codeconvoy.orchestrator.ui.cli import connecting
+from codeconvoy.orchestrator.ui.cli import commands_for, connecting, make_app
 from codeconvoy.orchestrator.views.jobs.as_json import inbox_json
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.orchestrator.views.tasks.drafts import read_draft_diff
@@ -78,6 +80,24 @@ def test_a_copy_answers_as_the_fleet_did_until_it_may_be_outdated(stopped, monke
     assert CONTENT.encode() in stopped.seen[1]
     stopped.grow(stopped.topics.proposals)
     assert connecting.read_fleet(stopped.look) == STARTED
+
+
+@pytest.mark.extended
+def test_commands_that_only_look_start_no_fleet(stopped, monkeypatch):
+    stopped.leave_copy()
+    monkeypatch.chdir(stopped.repo)
+    monkeypatch.setattr(connecting, "reserve_stored", Mock(side_effect=AssertionError(STARTED)))
+    [author] = (task_id for task_id, state in stopped.job.tasks.items() if state.unit)
+    for command, shown in {
+        "tasks": "Add coupons",
+        "state a.txt": CONTENT,
+        "conflicts list": "No conflict",
+        f"status {stopped.job.job_id}": "1 of 1 ready",
+        f"task show {author} --diff": CONTENT,
+    }.items():
+        arguments = command.split()
+        done = CliRunner().invoke(make_app(commands_for(arguments)), arguments, catch_exceptions=False)
+        assert shown in done.output
 
 
 def test_a_damaged_copy_is_not_believed(stopped):

@@ -115,9 +115,9 @@ def test_a_command_line_loads_only_its_command() -> None:
         command = typer.main.get_command(make_app(commands_for([name, "--help"])))
         assert isinstance(command, TyperGroup)
         assert tuple(command.commands) == (name,)
-    assert commands_for(["-h"]) == ()
+    assert commands_for(["-h"]) == commands_for([]) == ()
     assert commands_for(["help", "run"]) == ("help", "run")
-    assert commands_for([]) == commands_for(["unknown"]) == tuple(COMMANDS)
+    assert commands_for(["unknown"]) == tuple(COMMANDS)
 
 
 @pytest.mark.extended

@@ -51,7 +51,7 @@ def paused():
 def test_status_and_tasks_show_why_and_until_when_a_job_is_paused(paused, monkeypatch, capsys):
     assert f"paused    {CEILING}" in status_text(paused)
     assert "working" not in status_text(paused)
-    monkeypatch.setattr(tasks, "with_fleet", lambda _: (paused, 8))
+    monkeypatch.setattr(tasks, "read_fleet", lambda _: (paused, 8))
     tasks.tasks()
     assert " ".join(capsys.readouterr().out.split()).count(CEILING) == 1
 
@@ -79,7 +79,7 @@ def test_results_in_different_repositories_name_them(paused, capsys):
     own = replace(inbox_of(paused), is_current=False)
     asyncio.run(
         status_results._print_results(
-            None, [], [own, replace(own, repository="/blog", owner="ci", is_own=False)]
+            None, [], [own, replace(own, repository="/blog", owner="ci", is_own=False)], has_other_projects=False
         )
     )
     printed = capsys.readouterr().out
@@ -150,21 +150,6 @@ def test_the_list_of_jobs_shows_why_one_is_paused(paused, monkeypatch, capsys):
     monkeypatch.setattr(jobs, "now_ms", lambda: job.updated_at)
     jobs._print_jobs([(paused, [])], {job.job_id: SimpleNamespace(owner="ann", labels={"team": "a"})})
     assert f"ann team=a paused: {CEILING}" in " ".join(capsys.readouterr().out.split())
-
-
-def test_a_clone_of_a_deployed_fleet_lists_only_its_own_repository(paused, monkeypatch, capsys):
-    clone = SimpleNamespace(select_jobs=lambda jobs: [job for job in jobs if job is paused.job])
-    monkeypatch.setattr(status_results, "meant_clone", lambda _: clone)
-    own = inbox_of(paused)
-    foreign = replace(inbox_of(JobView(started("Post")[0].state)), branch="posts", is_current=False)
-    asyncio.run(
-        status_results._print_results(
-            None, [], [own, replace(own, branch="topic", is_current=False), foreign]
-        )
-    )
-    printed = capsys.readouterr().out
-    assert "topic" in printed
-    assert "posts" not in printed
 
 
 def pass_gate(world, task):

@@ -43,6 +43,7 @@ from tests.bench import (
     pipeline,
     projection,
     pull_requests,
+    pulled,
     scaling,
     small_day,
     waiting,
@@ -83,6 +84,7 @@ ALL: Mapping[str, Measure] = {
     "features": meeting.measure_features,
     "one-line": meeting.measure_one_line,
     "commands": overhead.measure_commands,
+    "pulled": pulled.measure,
     "start": overhead.measure_start,
     "standing": overhead.measure_standing,
     "waiting": overhead.measure_waiting,
@@ -148,7 +150,7 @@ def _options(arguments: Sequence[str]) -> argparse.Namespace:
         "--against",
         type=Path,
         metavar="CONVOY",
-        help="another version's command, for `commands`, `start` and `no-fleet`",
+        help="another version's command, for `commands`, `pulled`, `start` and `no-fleet`",
     )
     parser.add_argument("--repository", type=Path, metavar="PATH", help="a Python project, for `crowd`")
     given = parser.parse_args(arguments)

@@ -1,6 +1,6 @@
 """The CPU time of commands that only look, while five goals are pending and a busy team commits.
 
-Each goal edits a line of one table of routes. Each of the team's commits edits one of 2,000 modules, and every
+Each goal edits a line of one table of routes. Each pulled commit edits one of 2,000 modules, and every
 tenth also adds a route. A second project has one job on the same fleet, which is stopped.
 """
 

@@ -26,6 +26,7 @@ _LEFT_OUT = {
     "no-fleet",
     "one-line",
     "pull-requests",  # it starts a Gitea and a Kafka of its own
+    "pulled",
     "result-page",
     "standing",
     "tickets",  # the soak of tickets has the same harness

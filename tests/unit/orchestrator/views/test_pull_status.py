@@ -260,7 +260,7 @@ def test_status_shows_a_job_whose_pull_request_has_no_report_yet(jobs, monkeypat
     job = linked_job(jobs, "a.txt", 1)
     activities = Mock(read=AsyncMock(return_value={}))
     monkeypatch.setattr(type(jobs.fleet), "activities", lambda _: activities, raising=False)
-    monkeypatch.setattr(watching, "with_fleet", lambda work: jobs.wait(work(jobs.fleet)))
+    monkeypatch.setattr(watching, "read_fleet", lambda work: jobs.wait(work(jobs.fleet)))
     status.status(name=job.job_id[:8])
     shown = capsys.readouterr().out
     assert "status    waiting for CI" in shown

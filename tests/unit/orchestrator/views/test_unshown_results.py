@@ -56,7 +56,9 @@ def test_a_diff_compares_only_its_own_branch_and_parses_no_file(jobs, compared, 
     assert compared == ["shop:main"] * 2
 
 
-def test_status_leaves_out_the_other_projects_of_a_shared_fleet(jobs, compared, tmp_path, monkeypatch, capsys):
+def test_status_leaves_out_the_other_projects_of_a_shared_fleet(
+    jobs, compared, tmp_path, monkeypatch, capsys
+):
     def show(directory, data):
         monkeypatch.chdir(directory)
         monkeypatch.setenv("CONVOY_DATA", str(data))

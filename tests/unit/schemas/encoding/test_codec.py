@@ -1,8 +1,8 @@
 """The codec on chosen bytes: golden ones, broken ones, ones of other versions and framings."""
 
 import json
-from unittest.mock import Mock
 from typing import Any
+from unittest.mock import Mock
 
 import avro.schema
 import msgspec

@@ -186,7 +186,9 @@ def count_calls(monkeypatch, module, name: str) -> Mock:
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("edit", [lines(a="1"), lines()[2:], lines()[2:] + b"a\n"], ids=["edit", "cut", "move"])
+@pytest.mark.parametrize(
+    "edit", [lines(a="1"), lines()[2:], lines()[2:] + b"a\n"], ids=["edit", "cut", "move"]
+)
 def test_pulled_commits_cost_no_trial_merge_and_their_other_files_are_not_read(repo, monkeypatch, edit):
     git(repo, "switch", "-C", "result", "base")
     land(repo, 1, {"shared.txt": edit})

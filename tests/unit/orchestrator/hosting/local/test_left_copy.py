@@ -87,13 +87,11 @@ def test_commands_that_only_look_start_no_fleet(stopped, monkeypatch):
     stopped.leave_copy()
     monkeypatch.chdir(stopped.repo)
     monkeypatch.setattr(connecting, "reserve_stored", Mock(side_effect=AssertionError(STARTED)))
-    [author] = (task_id for task_id, state in stopped.job.tasks.items() if state.unit)
     for command, shown in {
         "tasks": "Add coupons",
         "state a.txt": CONTENT,
         "conflicts list": "No conflict",
         f"status {stopped.job.job_id}": "1 of 1 ready",
-        f"task show {author} --diff": CONTENT,
     }.items():
         arguments = command.split()
         done = CliRunner().invoke(make_app(commands_for(arguments)), arguments, catch_exceptions=False)

@@ -79,7 +79,10 @@ def test_results_in_different_repositories_name_them(paused, capsys):
     own = replace(inbox_of(paused), is_current=False)
     asyncio.run(
         status_results._print_results(
-            None, [], [own, replace(own, repository="/blog", owner="ci", is_own=False)], has_other_projects=False
+            None,
+            [],
+            [own, replace(own, repository="/blog", owner="ci", is_own=False)],
+            has_other_projects=False,
         )
     )
     printed = capsys.readouterr().out

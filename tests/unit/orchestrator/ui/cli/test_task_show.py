@@ -16,7 +16,8 @@ pytestmark = pytest.mark.extended
 def jobs(tmp_path, monkeypatch):
     repo = repository(tmp_path / "shop", {"notes": b"one\n"})
     with goal_jobs(repo, lambda task, request, files: {task.goal: f"{request}\n"}, "") as running:
-        monkeypatch.setattr(tasks, "with_fleet", lambda work: running.wait(work(running.fleet)))
+        for name in ("with_fleet", "read_fleet"):
+            monkeypatch.setattr(tasks, name, lambda work: running.wait(work(running.fleet)))
         monkeypatch.setattr(tasks, "read_calls", AsyncMock(return_value=()))
         monkeypatch.setattr(type(running.fleet), "prompts", lambda _: None)
         yield running

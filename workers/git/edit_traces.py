@@ -7,7 +7,8 @@ each tree that holds it. If an edit removes `b` from `a b c`, its trace is `a c`
 With `merge=union`, other lines may come in between, so only the new lines themselves are traces.
 """
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
+from functools import cache
 from heapq import nlargest
 from itertools import pairwise
 
@@ -19,33 +20,26 @@ _TRACES_PER_FILE = 8
 """Each search reads the whole file. Any number is correct: a missed trace only costs a trial merge."""
 
 
-class EditTraces:
-    """The traces of the edits that lead from one tree to another, in these files."""
+def trace_edits(
+    repo: pygit2.Repository, before: pygit2.Tree, after: pygit2.Tree, paths: Collection[str]
+) -> Callable[[pygit2.Tree], bool]:
+    """Return a test of whether a tree certainly lacks the edits of these files between two other trees."""
 
-    def __init__(
-        self, repo: pygit2.Repository, before: pygit2.Tree, after: pygit2.Tree, paths: Collection[str]
-    ) -> None:
-        self._repo = repo
-        self._trees = (before, after)
-        self._paths = paths
-        self._traces: dict[str, list[bytes]] = {}
+    @cache
+    def find_traces(path: str, old: pygit2.Blob, new: pygit2.Blob) -> list[bytes]:
+        is_union = may_merge_as_union(repo, path)
+        return nlargest(_TRACES_PER_FILE, _pieces(new, is_union) - _pieces(old, is_union), key=len)
 
-    def rule_out(self, tree: pygit2.Tree) -> bool:
-        """Return whether a tree certainly lacks the edits. If not, only a merge shows whether it has them."""
-        return any(self._is_lacking(tree, path) for path in self._paths)
-
-    def _is_lacking(self, tree: pygit2.Tree, path: str) -> bool:
-        old, new, held = (one[path] if path in one else None for one in (*self._trees, tree))  # noqa: SIM401
+    def lacks_edit(tree: pygit2.Tree, path: str) -> bool:
+        old, new, held = (one[path] if path in one else None for one in (before, after, tree))  # noqa: SIM401
         if not (isinstance(old, pygit2.Blob) and isinstance(held, pygit2.Blob)) or held == new:
             return False  # a file that is new or gone may have been renamed
         if held == old or not isinstance(new, pygit2.Blob):
             return True
-        if path not in self._traces:
-            is_union = may_merge_as_union(self._repo, path)
-            traces = _pieces(new, is_union) - _pieces(old, is_union)
-            self._traces[path] = nlargest(_TRACES_PER_FILE, traces, key=len)
         text = b"\n\n%b\n" % held.data
-        return not all(b"\n%b\n" % trace in text for trace in self._traces[path])
+        return not all(b"\n%b\n" % trace in text for trace in find_traces(path, old, new))
+
+    return lambda tree: any(lacks_edit(tree, path) for path in paths)
 
 
 def _pieces(blob: pygit2.Blob, is_union: bool) -> set[bytes]:

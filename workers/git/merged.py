@@ -4,7 +4,7 @@ import os
 
 import pygit2
 
-from codeconvoy.workers.git.edit_traces import EditTraces
+from codeconvoy.workers.git.edit_traces import trace_edits
 from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.trees import changed_files, entry_at, is_utf8
 from codeconvoy.workers.git.trial_merges import merge_commits, merge_trees
@@ -29,7 +29,7 @@ def is_merged(repo: pygit2.Repository, branch: str, ref: str) -> bool:
         return False
     changed = changed_files(repo, str(fork), branch)
     before = {path: old for path, (old, _) in changed.items() if is_utf8(path)}
-    traces = EditTraces(repo, repo[fork].peel(pygit2.Tree), repo[branch].peel(pygit2.Tree), before)
+    lacks_edits = trace_edits(repo, repo[fork].peel(pygit2.Tree), repo[branch].peel(pygit2.Tree), before)
     on_fork = _merging_on(repo, fork, branch, ref)
     tried = set()
     for commit in walk(repo, ref, [branch]):
@@ -39,7 +39,7 @@ def is_merged(repo: pygit2.Repository, branch: str, ref: str) -> bool:
         entries = tuple(entry_at(repo, str(commit.id), path) for path in before)
         if entries not in tried:
             tried.add(entries)
-            if commit.id in on_fork and traces.rule_out(commit.tree):
+            if commit.id in on_fork and lacks_edits(commit.tree):
                 continue
             merged = merge_commits(repo, str(commit.id), branch)
             if merged.conflicts is None and not len(merged.diff_to_tree(commit.tree)):

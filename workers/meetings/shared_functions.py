@@ -69,12 +69,9 @@ class SourceFiles:
     def has(self, name: str) -> bool:
         return bool(name) and any(self.find(name))
 
-    def has_verbatim(self, path: str, function: Function) -> bool:
-        return (function.node.text or b"") in self._files.get(path, b"") and not _has_decorators(function)
-
     def knows(self, path: str, function: Function, before: "SourceFiles", after: "SourceFiles") -> bool:
         """Return whether these files have a function, apart from trifles. The other two show the renames."""
-        if self.has_verbatim(path, function):
+        if (function.node.text or b"") in self._files.get(path, b"") and not _has_decorators(function):
             return True
 
         def is_rename(old: bytes, new: bytes) -> bool:
@@ -111,8 +108,6 @@ def find_shared_functions(
     """
 
     def is_known(path: str, function: Function) -> bool:
-        if theirs.has_verbatim(path, function):  # then `ours` need not be parsed
-            return True
         return ours.knows(path, function, base, theirs) or theirs.knows(path, function, base, ours)
 
     shared = []

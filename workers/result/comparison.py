@@ -14,7 +14,7 @@ import pygit2
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.schemas.votes import PERSON
 from codeconvoy.workers.git import trailers
-from codeconvoy.workers.git.edit_traces import EditTraces
+from codeconvoy.workers.git.edit_traces import trace_edits
 from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.merged import conflicts_of, is_merged, merge_on
 from codeconvoy.workers.git.picks import merge_change, scratch_commit, with_files_of
@@ -371,11 +371,11 @@ class _Branch:
         related = [(other, edited) for other, edited in related if other.id not in earlier]
         if not related or paths.difference(*(edited for _, edited in related)):
             return False
-        traces = EditTraces(self._repo, commit.parents[0].tree, commit.tree, paths)
+        lacks_edits = trace_edits(self._repo, commit.parents[0].tree, commit.tree, paths)
 
         def holds(holder: pygit2.Commit) -> bool:
             tree = holder.tree
-            return not traces.rule_out(tree) and changes_nothing(merge_change(self._repo, commit, tree), tree)
+            return not lacks_edits(tree) and changes_nothing(merge_change(self._repo, commit, tree), tree)
 
         # Another task may have made the same edit earlier, which this one repeats after an undo.
         others = [other for other, _ in related]

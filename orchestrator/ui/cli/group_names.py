@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.cli.common import Output
-from codeconvoy.orchestrator.ui.cli.connecting import read_fleet, stored_fleet, terminal_control, with_fleet
+from codeconvoy.orchestrator.ui.cli.connecting import stored_fleet, terminal_control, with_fleet
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.record import NAME, JobGroup
 from codeconvoy.workers.job_projection.job_search import jobs_matching
@@ -37,11 +37,6 @@ def named_group(
             yield GroupCommands(group.owner, name, output)
         else:
             yield None
-
-
-def is_group(name: str) -> bool:
-    """Return whether the user has a group of this name. The copy of a stopped fleet is enough for that."""
-    return read_fleet(lambda fleet: find_group(fleet.jobs(), name)) is not None
 
 
 async def find_group(jobs: Jobs, argument: str | None, *, may_be_task: bool = False) -> JobGroup | None:

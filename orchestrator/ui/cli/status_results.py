@@ -3,7 +3,6 @@
 import math
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 from codeconvoy.orchestrator.fleet.client_records import current_owner
@@ -29,7 +28,12 @@ _LAST_ROWS_WIDTH = 80
 
 
 def results_json(*, has_workers: bool) -> dict[str, object]:
-    views, inboxes = read_fleet(partial(_read_results, has_workers=has_workers), may_linger=False)
+    async def read(fleet: Fleet) -> tuple[Sequence[JobView], Sequence[BranchInbox]]:
+        jobs = await jobs_in_view(fleet.jobs(), Path.cwd())
+        shown = [job for job in jobs if not job.ended] + [job for job in jobs if job.ended][:ENDED_SHOWN]
+        return await read_job_views(fleet, shown), await _read_inboxes(fleet, jobs, has_workers=has_workers)
+
+    views, inboxes = read_fleet(read, may_linger=False)
     results = by_job(inboxes)
     current = next((inbox for inbox in inboxes if inbox.is_current), None)
     return {
@@ -91,15 +95,6 @@ async def _print_results(
     lines = inbox_lines(main, summary, now_ms(), console.width, height, can_review=has_live_view())
     for line in printable([*lines, *others], console):
         console.print(line)
-
-
-async def _read_results(
-    fleet: Fleet, *, has_workers: bool
-) -> tuple[Sequence[JobView], Sequence[BranchInbox]]:
-    """Return views of the open and the latest jobs, and the results of recent jobs and of this branch."""
-    jobs = await jobs_in_view(fleet.jobs(), Path.cwd())
-    shown = [job for job in jobs if not job.ended] + [job for job in jobs if job.ended][:ENDED_SHOWN]
-    return await read_job_views(fleet, shown), await _read_inboxes(fleet, jobs, has_workers=has_workers)
 
 
 async def _read_inboxes(fleet: Fleet, jobs: Sequence[JobState], *, has_workers: bool) -> list[BranchInbox]:

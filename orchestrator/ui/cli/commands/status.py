@@ -114,11 +114,12 @@ def _show_named(name: str, output: Output, *, is_review: bool) -> None:
     if is_review:
         raise BadInput("--review", "it is for the result of one branch", "Read a job's work: convoy diff JOB")
     with loading_modules():
-        from codeconvoy.orchestrator.ui.cli.group_names import is_group, named_group
+        from codeconvoy.orchestrator.ui.cli.connecting import read_fleet
+        from codeconvoy.orchestrator.ui.cli.group_names import find_group, named_group
         from codeconvoy.orchestrator.ui.cli.watching import show_job
 
     name, _, row = name.partition(":")
-    if not row and _JOB_ID.fullmatch(name) and not is_group(name):
+    if not row and _JOB_ID.fullmatch(name) and not read_fleet(lambda fleet: find_group(fleet.jobs(), name)):
         show_job(name, output)
         return
     with named_group(name, output) as group:

@@ -78,7 +78,7 @@ class BranchInbox(BranchResult):
 async def read_inbox(fleet: Fleet, directory: Path) -> BranchInbox | None:
     """Return the result of the branch that is checked out in a directory; None if it has had no job."""
     jobs = await jobs_in_view(fleet.jobs(), directory)
-    jobs = await asyncio.to_thread(repository_around(directory).select_jobs, jobs)
+    jobs = await asyncio.to_thread(repository_around(directory).select_jobs, jobs, with_unknown=True)
     inboxes = await read_inboxes(fleet, jobs, directory, lambda is_current, _: is_current)
     return next((inbox for inbox in inboxes if inbox.is_current), None)
 

@@ -81,13 +81,16 @@ class UserRepository:
             return []
         return list(remotes_of(self._repo))
 
-    def select_jobs(self, jobs: Sequence[JobState]) -> list[JobState]:
+    def select_jobs(self, jobs: Sequence[JobState], *, with_unknown: bool = False) -> list[JobState]:
         """Return the jobs that name this repository, by a worktree's path or by a remote's URL."""
         finder = BranchFinder()
         names = {job.job_id: finder.repository_of(job) for job in jobs}
         remotes = self.remotes
         urls = filter(is_url, set(names.values()))
         own = {self.identity.name, *(url for url in urls if any(remote.is_of(url) for remote in remotes))}
+        if with_unknown:  # if an old job's worktree is gone, only its workspace knows the repository
+            old = (names[job.job_id] for job in jobs if job.imported and not job.branch_identity)
+            own.update(name for name in old if os.path.isabs(name) and not os.path.exists(name))
         return [job for job in jobs if names[job.job_id] in own]
 
     def current_branch(self) -> UserBranch:
@@ -247,7 +250,7 @@ def meant_clone(directory: Path) -> UserRepository | None:
 def select_meant(jobs: Sequence[JobState], directory: Path) -> Sequence[JobState]:
     """Return the jobs whose results are shown in a directory. A shared fleet also has unrelated ones."""
     settings = load_settings()
-    own = repository_around(directory).select_jobs(jobs)
+    own = repository_around(directory).select_jobs(jobs, with_unknown=True)
     is_shared = settings.names_fleet or settings.data.resolve() != find_data(directory).resolve()
     return own if (own and is_shared) or meant_clone(directory) else jobs
 

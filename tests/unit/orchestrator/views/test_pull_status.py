@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.service.pull_metrics import PullMetrics
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.ui.board.visit import PageView
-from codeconvoy.orchestrator.ui.cli import fix_watching, group_commands, watching
+from codeconvoy.orchestrator.ui.cli import connecting, fix_watching, group_commands, watching
 from codeconvoy.orchestrator.ui.cli.commands import status
 from codeconvoy.orchestrator.ui.cli.common import Output
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines
@@ -260,7 +260,8 @@ def test_status_shows_a_job_whose_pull_request_has_no_report_yet(jobs, monkeypat
     job = linked_job(jobs, "a.txt", 1)
     activities = Mock(read=AsyncMock(return_value={}))
     monkeypatch.setattr(type(jobs.fleet), "activities", lambda _: activities, raising=False)
-    monkeypatch.setattr(watching, "read_fleet", lambda work: jobs.wait(work(jobs.fleet)))
+    for module in (connecting, watching):
+        monkeypatch.setattr(module, "read_fleet", lambda work: jobs.wait(work(jobs.fleet)))
     status.status(name=job.job_id[:8])
     shown = capsys.readouterr().out
     assert "status    waiting for CI" in shown

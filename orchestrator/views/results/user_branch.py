@@ -249,10 +249,12 @@ def meant_clone(directory: Path) -> UserRepository | None:
 
 def select_meant(jobs: Sequence[JobState], directory: Path) -> Sequence[JobState]:
     """Return the jobs whose results are shown in a directory. A shared fleet also has unrelated ones."""
+    if clone := meant_clone(directory):
+        return clone.select_jobs(jobs)
     settings = load_settings()
     own = repository_around(directory).select_jobs(jobs, with_unknown=True)
     is_shared = settings.names_fleet or settings.data.resolve() != find_data(directory).resolve()
-    return own if (own and is_shared) or meant_clone(directory) else jobs
+    return own if own and is_shared else jobs
 
 
 async def jobs_in_view(projection: Jobs, directory: Path) -> list[JobState]:

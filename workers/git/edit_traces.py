@@ -3,7 +3,6 @@
 A tree holds an edit if merging the edit changes nothing. git merges two edits of a file only if they are
 equal, or have an unchanged line between them. So lines that an edit has made neighbours are neighbours in
 each tree that holds it. If an edit removes `b` from `a b c`, its trace is `a c`.
-
 With `merge=union`, other lines may come in between, so only the new lines themselves are traces.
 """
 

@@ -52,8 +52,11 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
         baseline = ("other version", *other) if other else ()
         return Figure(f"{command} {when}, CPU", ours, "s", *baseline, how=f"median of {rounds}")
 
-    for command in ("status", "diff", "tasks"):
+    for command in ("status", "diff"):
         yield figure(command, "with a stopped fleet")
+    # If a command starts a fleet, its own CPU time does not show that.
+    ours, *other = (_seconds(user, folder / "shop", "tasks") for folder, user in users.items())
+    yield Figure("tasks with a stopped fleet", ours, "s", *(("other version", *other) if other else ()))
     count = testbed.count(COMMITS)
     for folder in users:
         _pull(folder / "shop", count, len(modules))
@@ -63,6 +66,12 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     for folder, user in users.items():
         if "5 of 5 ready" not in user.run(folder / "shop", "status"):
             raise Wrong("the goals are no longer ready")
+
+
+def _seconds(user: User, repo: Path, command: str) -> float:
+    began = time.monotonic()
+    user.run(repo, command)
+    return time.monotonic() - began
 
 
 def _module(number: int) -> str:

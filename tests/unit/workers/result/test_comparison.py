@@ -240,3 +240,14 @@ def test_a_squash_is_found_after_both_sides_have_merged_a_part_of_the_other(repo
     git(repo, "switch", "main")
     commit(repo, {"shared.txt": lines(a="mine", i="2"), "later.txt": b"edited\n"})
     assert merged.is_merged(pygit2.Repository(repo), *git(repo, "rev-parse", "result", "main").split())
+
+
+def test_a_new_file_that_is_taken_with_an_edit_is_an_edited_copy(repo):
+    text = b"the first long line\nthe second long line\nthe third long line\n"
+    git(repo, "switch", "result")
+    land(repo, 4, {"notes.txt": text})
+    git(repo, "switch", "main")
+    commit(repo, {"notes.txt": text.replace(b"third", b"edited")})
+    tips = git(repo, "rev-parse", "result", "main").split()
+    copies = edited_copies.find_edited_copies(pygit2.Repository(repo), compare(repo).pending, *tips)
+    assert [str(copy) for copy in copies] == tips[:1]

@@ -212,3 +212,11 @@ def test_a_job_that_is_cancelled_in_its_trial_run_keeps_its_goals():
     shown = " ".join(status_text(JobView(world.state)).split())
     assert "Add paging not started" in shown
     assert "next convoy retry j" in shown
+
+
+@pytest.mark.parametrize("has_ended", [False, True])
+def test_only_an_open_job_is_shown_as_looking_for_settings(has_ended, monkeypatch, capsys):
+    monkeypatch.setattr(status_results, "own_jobs", lambda listed, _: listed)
+    job = SimpleNamespace(job_id="j", ended=has_ended, spec=SimpleNamespace(setup=True), waits_for_group=False)
+    asyncio.run(status_results._print_results(None, [job], [], has_other_projects=False))
+    assert ("looks for settings" in capsys.readouterr().out) is not has_ended

@@ -186,7 +186,8 @@ async def _print_summary(fleet: Fleet, job: JobState, live: "LiveView | None") -
         for line in printable(brief_summary(view, inbox, result, now_ms(), console), console):
             console.print(line)
         return
-    drafts = [(label_of(state), command) for state, command in await draft_commands(fleet, job)]
+    unsettled = inbox.without_settled(job) if inbox else job
+    drafts = [(label_of(state), command) for state, command in await draft_commands(fleet, unsettled)]
     console.print()
     for line in printable(summary_lines(result, status_text(view), console.width, LOGGED_GOALS), console):
         console.print(line)

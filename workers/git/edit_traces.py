@@ -1,0 +1,46 @@
+"""Finds the trees that can't hold an edit, by searching their text. A trial merge costs a hundred times more.
+
+A tree holds an edit if merging the edit changes nothing. git merges two edits of a file only if they are
+equal, or have an unchanged line between them. So lines that an edit has made neighbours are neighbours in
+each tree that holds it. If an edit removes `b` from `a b c`, its trace is `a c`.
+With `merge=union`, other lines may come in between, so only the new lines themselves are traces.
+"""
+
+from collections.abc import Callable, Collection
+from functools import cache
+from heapq import nlargest
+from itertools import pairwise
+
+import pygit2
+
+from codeconvoy.workers.git.trial_merges import may_merge_as_union
+
+_TRACES_PER_FILE = 8
+"""Each search reads the whole file. Any number is correct: a missed trace only costs a trial merge."""
+
+
+def trace_edits(
+    repo: pygit2.Repository, before: pygit2.Tree, after: pygit2.Tree, paths: Collection[str]
+) -> Callable[[pygit2.Tree], bool]:
+    """Return a test of whether a tree certainly lacks the edits of these files between two other trees."""
+
+    @cache
+    def find_traces(path: str, old: pygit2.Blob, new: pygit2.Blob) -> list[bytes]:
+        is_union = may_merge_as_union(repo, path)
+        return nlargest(_TRACES_PER_FILE, _pieces(new, is_union) - _pieces(old, is_union), key=len)
+
+    def lacks_edit(tree: pygit2.Tree, path: str) -> bool:
+        old, new, held = (one[path] if path in one else None for one in (before, after, tree))  # noqa: SIM401
+        if not (isinstance(old, pygit2.Blob) and isinstance(held, pygit2.Blob)) or held == new:
+            return False  # a file that is new or gone may have been renamed
+        if held == old or not isinstance(new, pygit2.Blob):
+            return True
+        text = b"\n\n%b\n" % held.data
+        return not all(b"\n%b\n" % trace in text for trace in find_traces(path, old, new))
+
+    return lambda tree: any(lacks_edit(tree, path) for path in paths)
+
+
+def _pieces(blob: pygit2.Blob, is_union: bool) -> set[bytes]:
+    lines = [b"", *blob.data.split(b"\n")]  # the first line needs a neighbour, too
+    return set(lines if is_union else map(b"\n".join, pairwise(lines)))

@@ -101,7 +101,7 @@ def test_only_commands_that_have_never_started_hold_the_agents(place, signal, mo
     signal.touch()
     told = place.files(place.fleet.ended(job_id).published.branch)["told"].decode()
     assert "Before an earlier task, the check has failed: adds failed" in told
-    assert "The check creates added.csv, results.csv" in told
+    assert "what the check creates: added.csv, results.csv" in told
 
 
 @pytest.mark.parametrize("last_words", ["", "QUESTION: Which one?"])

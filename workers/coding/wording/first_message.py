@@ -211,7 +211,7 @@ def _created_note(writes: CheckWrites) -> str:
     if not writes.created:
         return ""
     paths = first_names(writes.created, _WRITES_SHOWN)
-    return f"The check creates {paths}, so git ignores them here. `git add --force` any that your task needs."
+    return f"Git ignores what the check creates: {paths}. `git add --force` any file that your task needs."
 
 
 def _rewrites_note(writes: CheckWrites) -> str:

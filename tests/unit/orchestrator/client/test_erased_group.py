@@ -5,6 +5,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
 from codeconvoy.orchestrator.client.tickets import fleet_log, fleet_writer
 from codeconvoy.schemas.deprecated.group_copies import ErasedGroup, convert_history
 from codeconvoy.schemas.group_records import GroupHistory
@@ -24,6 +25,7 @@ from tests.support.worlds.offline_fleet import OfflineFleet
 @pytest.mark.parametrize("is_old", [False, True])
 def test_only_a_new_option_undoes_a_change_of_the_budget(tmp_path, monkeypatch, owner, asked, usd, is_old):
     monkeypatch.setattr(fleet_writer, "submit", AsyncMock())
+    monkeypatch.setattr(fleet_writer, "open_source", lambda *_: None)
     history = GroupHistory(number=1, group=GroupSpec(name="backlog", usd=5, asked_usd=30))
     old_mark = dump_erased([ErasedGroup("ann", "backlog", "job", history).key, "a foreign key"], 0, 1)
     own_record = dump_record(group_key("ann", "backlog"), convert_history(history))
@@ -38,7 +40,9 @@ def test_only_a_new_option_undoes_a_change_of_the_budget(tmp_path, monkeypatch, 
 
     async def start():
         async with log.locked() as writer:
-            await writer.start(TicketIssue(name="acme/shop#1", event=1), Mock())
+            await writer.start(
+                TicketIssue(name="acme/shop#1", event=1), IssueGoal(1, "ann", "Add a cart", "")
+            )
 
     asyncio.run(start())
     assert fleet_writer.submit.await_args.args[1].group.usd == usd

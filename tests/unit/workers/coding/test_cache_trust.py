@@ -7,6 +7,7 @@ import pytest
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.gate_records import CacheMisled
+from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.coding.rounds.cache_trust import LoggedCacheTrust
 
 TASK = Mock(workspace="w", job_id="job")
@@ -18,11 +19,12 @@ OUTAGE = Unavailable("Kafka", "away", "Wait")
     [
         (None, True),
         (OUTAGE, True),
-        (Mock(gate=Mock(misled_jobs=["other"])), True),
-        (Mock(gate=Mock(misled_jobs=["job"])), False),
+        (Mock(gate=GateState(misled_jobs=("other",))), True),
+        (Mock(gate=GateState(misled_jobs=("job",))), False),
+        (Mock(gate=GateState(distrusts_caches=True)), False),
     ],
 )
-def test_only_a_record_of_the_same_job_ends_its_trust(view, is_trusted):
+def test_only_a_record_of_the_same_job_or_its_result_ends_its_trust(view, is_trusted):
     writer = AsyncMock(**{"workspaces.view.side_effect": [view]})
     assert run(LoggedCacheTrust(writer, TASK).is_trusted()) is is_trusted
 

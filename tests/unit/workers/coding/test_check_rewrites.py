@@ -116,7 +116,7 @@ def test_a_new_file_of_the_check_lands_if_the_agent_forces_it(tmp_path):
 def test_an_agent_is_told_how_to_keep_these_files(tmp_path):
     task = Agent(tmp_path).task
     told = first_message(task, task.work, Briefing(check_writes=WRITES))
-    assert "The check creates results.csv, so git ignores them here. `git add --force`" in told
+    assert "Git ignores what the check creates: results.csv. `git add --force`" in told
     assert "the check rewrites db/schema.rb, old.py." in told
     assert KEEPS_REWRITES in told
     assert "rewrites" not in first_message(

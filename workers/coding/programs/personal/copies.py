@@ -13,9 +13,9 @@ from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from typing import Any, NamedTuple
 
-import msgspec
 import tomli_w
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Mode
 from codeconvoy.workers.coding.programs.agent_settings import read_settings
@@ -85,7 +85,7 @@ class PersonalCopies:
             self.files |= {HOME / path: Copy(text.encode()) for path, text in personal.files.items()}
         self._follow_imports()
         if (stored := self._home / OF_HOST / personal.directory).is_file():
-            of_host = msgspec.json.decode(stored.read_bytes(), type=dict[str, Copy] | tuple[str, str, str])
+            of_host = decoding.from_json(stored.read_bytes(), type=dict[str, Copy] | tuple[str, str, str])
             if isinstance(of_host, tuple):
                 raise BadInput(*of_host)
             self.files |= {PurePosixPath(place): copy for place, copy in of_host.items()}

@@ -54,7 +54,7 @@ MAX_PLAN_BYTES = 500_000
 """The room for the list in a record of the job's log."""
 _PROJECTION_SECONDS = 10.0
 _FAILS_FROM_SCRATCH = (
-    "Make your change install and pass the check in a fresh clone. The merged work has passed only with an "
+    "Make your change install and pass the check in a fresh clone. So far it has passed only with an "
     "earlier install and its caches, which your copy may have too."
 )
 _LINE_NUMBER = re.compile(r'\.\w+(?::\[?|\(|", line )\d')

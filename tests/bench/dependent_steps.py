@@ -25,7 +25,7 @@ from tests.bench.testbed import BenchTestbed
 from tests.bench.timeline import Timeline
 from tests.bench.user import User, standing_user
 from tests.bench.waiting import ROLES
-from tests.support.samples.git_repos import git, repository
+from tests.support.samples.git_repos import commit, git, repository
 
 INSTALL_SECONDS = 30
 CHECK_SECONDS = 20
@@ -70,7 +70,7 @@ def measure_morning(testbed: BenchTestbed) -> Iterator[Figure]:
     with user.fleet("script"):
         _run_job(user, repo, [Goal("first", 0)])
         for name, (goals, before_the_end) in jobs.items():
-            git(repo, "commit", "--allow-empty", "-m", "The user's own commit")
+            commit(repo, {"notes.txt": name.encode()})  # else the trial run knows these files already
             first_agent, seconds = _run_job(user, repo, goals)
             waits.append(first_agent)
             limit = before_the_end + install + check

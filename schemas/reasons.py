@@ -19,6 +19,8 @@ _NAMED_TESTS = 3
 _NAMED_PATHS = 5
 _MAX_SHORT_CHARS = 500
 
+HOOK_REFUSES = "pre-commit hook refuses its edits"
+
 
 class FailedTests(msgspec.Struct, frozen=True, kw_only=True):
     """The tests that fail in a run of the check."""

@@ -20,13 +20,13 @@ from codeconvoy.schemas.proposals import (
     describe_unapplied,
     select_patches,
 )
+from codeconvoy.schemas.reasons import HOOK_REFUSES
 from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.agents.size_limits import excess_of
 from codeconvoy.workers.coding.turns.activities import RedisActivities
-from codeconvoy.workers.coding.turns.failures import HOOK_REFUSES
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.merge.lines.markers import has_conflict, original_of
 from codeconvoy.workers.merge.object_store import object_store

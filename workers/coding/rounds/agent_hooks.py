@@ -12,6 +12,7 @@ from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.reasons import HOOK_REFUSES
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.checkouts.checkout import Checkout
@@ -27,7 +28,7 @@ from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.coding.programs.personal.filters import shareable_files
 from codeconvoy.workers.coding.programs.personal.git_hooks import find_own_hooks
 from codeconvoy.workers.coding.programs.personal.lost_guards import refuse_without
-from codeconvoy.workers.coding.turns.failures import HOOK_REFUSES, Objection
+from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.snapshots.path_rules import stays_inside

@@ -13,8 +13,6 @@ from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.ecosystems.failures import Fault, find_symptom
 from codeconvoy.workers.presets.presets import Preset
 
-HOOK_REFUSES = "pre-commit hook refuses its edits"
-
 
 @dataclass(frozen=True, slots=True)
 class Objection:

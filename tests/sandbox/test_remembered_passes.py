@@ -254,7 +254,9 @@ def test_a_failure_stops_no_other_command(project: Project) -> None:
     assert ended.failed_commands == {"lint", "test"}
 
 
-@pytest.mark.parametrize("broken", ["no-such-linter .", "if lint"])
+@pytest.mark.parametrize(
+    "broken", ["no-such-linter .", "if lint", "python3 -m unittest test_a && no-such-linter"]
+)
 def test_the_preflight_finds_a_command_that_cannot_start_among_others(project: Project, broken: str) -> None:
     test = "import unittest\nclass T(unittest.TestCase):\n    def test(self): pass\n"
     line = {"lint": broken, "unit": "python3 -m unittest test_a", "red": "seq 9999; false"}

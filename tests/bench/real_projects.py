@@ -91,7 +91,8 @@ PROJECTS: Mapping[str, Project] = {
     ),
     "node": Project(
         "split2 4.2.0, by Matteo Collina (ISC)",
-        f'npm pack -s split2@4.2.0; {_UNPACK}; cd "$TO"; npm install -s --package-lock-only',
+        f'npm pack -s split2@4.2.0; {_UNPACK}; cd "$TO"; '
+        "npm install -s --package-lock-only --no-omit-lockfile-registry-resolved",
         "npm ci",
         "npm test",
         "echo '// A note.' >> bench.js",

@@ -179,7 +179,7 @@ def _durations(ended: Mapping[str, CommandOutcome]) -> dict[str, float]:
 
 
 def _looks_unstarted(command: str, outcome: CommandOutcome) -> bool:
-    if outcome.status is not CheckOutcome.FAILED or outcome.tests_passed:
+    if outcome.status is not CheckOutcome.FAILED or outcome.has_ended_in_tests:
         return False
     return not diagnose_check(command, outcome.exit_code, outcome.output).has_started
 

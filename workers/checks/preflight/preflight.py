@@ -173,18 +173,16 @@ def _judge_red(
 ) -> Checked:
     code = outcome.exit_code
     problem = outcome.junit.problem if outcome.junit else ""
-    # Tests may print any error. But in `pytest && flake8`, the exit status shows that a later command failed.
-    has_ended_in_tests = outcome.tests_passed and not outcome.may_lack_tool
-    if not (has_ended_in_tests or find_failed_tests(outcome.excerpt)) and (
-        tool := find_missing_tool(outcome.excerpt)
-    ):
+    # Tests may print any error.
+    has_run_tests = outcome.has_ended_in_tests or find_failed_tests(outcome.excerpt)
+    if not has_run_tests and (tool := find_missing_tool(outcome.excerpt)):
         reason = f"the check can't start (exit status {code}): {shorten(str(tool))}"
         return red(executed=False, reason=reason, remedy=tool.remedy)
     packages = declared_packages(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
     diagnosis = diagnose_check(
         shell_line(setup.check), code, outcome.output, packages, is_prepared=bool(setup.prepare)
     )
-    if not (diagnosis.has_started or outcome.tests_passed):
+    if not (diagnosis.has_started or outcome.has_ended_in_tests):
         reason = f"the check can't start (exit status {code}): {diagnosis.cause}"
         remedy = ". ".join(filter(None, (diagnosis.remedy, problem and _REPORT_REMEDY)))
         return red(executed=False, reason=reason, remedy=remedy, needs_report=bool(problem))

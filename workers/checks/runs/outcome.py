@@ -144,6 +144,11 @@ class CommandOutcome:
         return self.status is CheckOutcome.TIMED_OUT
 
     @property
+    def has_ended_in_tests(self) -> bool:
+        """Whether tests have passed, and no later program was missing, as it may be in `pytest && flake8`."""
+        return bool(self.tests_passed) and not self.may_lack_tool
+
+    @property
     def may_lack_tool(self) -> bool:
         """Whether the command, or a program that it calls, could not start."""
         is_unstarted = self.status is CheckOutcome.NOT_STARTED and self.failed_prerequisite is None

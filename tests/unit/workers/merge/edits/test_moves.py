@@ -75,10 +75,12 @@ def test_a_helper_that_was_copied_to_several_files_follows_to_none(copies):
     assert base["all.py"][block.old.start].startswith(b"class Shape")
 
 
-def test_common_lines_alone_do_not_show_where_code_went():
+@pytest.mark.parametrize("holders", [8, 9])
+def test_common_lines_alone_do_not_show_where_code_went(holders):
     first, second = b"import logging\n", b"logger = logging.getLogger(__name__)\n"
-    mover = {f"{n}.py": [second if n % 2 else first] for n in range(20)}
-    assert not find_moved_blocks({"a.py": [first, second]}, {"both.py": [first, second], **mover}, ["a.py"])
+    mover = {f"{n}.py": [second if n % 2 else first] for n in range(2 * (holders - 1))}
+    blocks = find_moved_blocks({"a.py": [first, second]}, {"both.py": [first, second], **mover}, ["a.py"])
+    assert bool(blocks) == (holders == 8)
 
 
 def test_after_the_time_limit_an_edit_of_moved_code_is_an_ordinary_conflict(monkeypatch):

@@ -196,7 +196,11 @@ def subscribed(shared, kafka, redis_server, tmp_path_factory):
 
 
 def test_claude_code_sends_a_subscriptions_token_itself_and_its_reports_end_the_budget(place, subscribed):
-    place.server.model = lambda asked: replace(editor(asked), usage=(1_000, 0, 100_000))
+    def model(asked):  # a costly call of a tool would be stopped within its turn, unless that ends at once
+        said = editor(asked)
+        return replace(said, usage=(1_000, 0, 10 if said.call else 100_000))
+
+    place.server.model = model
     ignored = json.dumps({"env": {"ANTHROPIC_BASE_URL": f"{place.server.url}/elsewhere"}})
     repository(place.directory / "repo", {".claude/settings.json": ignored.encode()})
     goals = ("RUN touch first", "RUN touch second")
@@ -214,7 +218,7 @@ def test_claude_code_sends_a_subscriptions_token_itself_and_its_reports_end_the_
     assert "the agent can read the subscription's token" in " ".join(done.err.split())
     assert ended["status"] == "budget_exhausted", ended
     assert ended["spent"]["usd"] > 0.5, ended
-    assert ended["spent"]["tokens"] == 101_000 * len(place.server.asked)
+    assert ended["spent"]["tokens"] == 101_000 + 1_010 * (len(place.server.asked) - 1)
     tree = place.files(ended["branch"])
     assert "first" in tree
     assert "second" not in tree

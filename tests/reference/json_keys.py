@@ -771,7 +771,7 @@ class TranscriptEntry(Shape):
     at: int = "The time."
     round: int = CommonKeys.round
     kind: Literal[*(kind.value for kind in prompt_store.EntryKind), "status"] = (
-        "A message to or from the agent, a tool call, its output, or a new status of the task."
+        "A message to or from the agent, a tool call, its output or edit, or a new status of the task."
     )
     text: str = "The text."
 

@@ -132,6 +132,7 @@ class EntryKind(StrEnum):
     AGENT = "agent"
     TOOL = "tool"
     OUTPUT = "output"
+    EDIT = "edit"
 
 
 class TranscriptEntry(msgspec.Struct, frozen=True, kw_only=True):

@@ -48,3 +48,5 @@ class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     output, the input that was written to the cache, and the part of that which stays there for an hour."""
     urgent: str = ""
     """A message that is meant for the user, although the program may go on."""
+    edit: str = ""
+    """The edit that a tool has made, as a list: the old text, and the new one. It replaces `output`."""

@@ -32,11 +32,13 @@ def interruptible(job_id: str, then: Interrupted = Interrupted.GOES_ON) -> Itera
         raise
 
 
-async def attend(fleet: Fleet, submitting: Awaitable[str], watch: Watch, then: Interrupted) -> JobState:
+async def attend(
+    fleet: Fleet, submitting: Awaitable[str], watch: Watch, then: Interrupted, show_end: Watch
+) -> JobState:
     """Watch a job from its submission to its end.
 
     A fleet on demand stops with its commands. There, SIGINT, SIGTERM and SIGHUP cancel the job, which
-    publishes what has landed, and the command waits for that. A further Ctrl-C ends the wait.
+    publishes what has landed, and `show_end` follows when it has. A further Ctrl-C ends the wait.
 
     Raises:
         typer.Exit: the job was interrupted. The exit code is 128 plus the signal's number.
@@ -56,7 +58,7 @@ async def attend(fleet: Fleet, submitting: Awaitable[str], watch: Watch, then: I
             _report("Stopping the agents, and publishing what is ready. Press Ctrl-C again to skip that.")
             if await cancel_and_wait(fleet, job_id):
                 with suppress(OSError):  # the terminal may be gone
-                    if (await watch(job_id)).status is not JobStatus.SUCCEEDED:
+                    if (await show_end(job_id)).status is not JobStatus.SUCCEEDED:
                         _report(then.describe(job_id))
             else:
                 _report(unfinished.describe(job_id))

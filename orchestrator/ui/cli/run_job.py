@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 
 import typer
 from msgspec.structs import replace
@@ -66,20 +67,17 @@ def run_spec(
         return begun
 
     async def work(fleet: Fleet) -> tuple[JobState, CiState | None]:
-        ended = await attend(
+        show = partial(
+            show_to_end,
             fleet,
-            show_link(begin(fleet)),
-            lambda begun: show_to_end(
-                fleet,
-                begun,
-                output,
-                is_new=True,
-                is_joined=bool(job_id),
-                is_verbose=is_verbose,
-                has_own_summary=has_own_summary,
-            ),
-            FATES[job.fleet_kind],
+            output=output,
+            is_new=True,
+            is_joined=bool(job_id),
+            is_verbose=is_verbose,
+            has_own_summary=has_own_summary,
         )
+        watch = partial(show, shows_branch=offers_review)
+        ended = await attend(fleet, show_link(begin(fleet)), watch, FATES[job.fleet_kind], show)
         return ended, await show_ci(fleet, ended, output, is_verbose=is_verbose) if waits_for_ci else None
 
     with (

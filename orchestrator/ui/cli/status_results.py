@@ -60,8 +60,7 @@ def show_results(*, has_workers: bool) -> str:
     return "/"
 
 
-async def read_summary(fleet: Fleet, inbox: BranchInbox) -> Summary:
-    """Return the summary that `convoy status` and its review show."""
+async def _read_summary(fleet: Fleet, inbox: BranchInbox) -> Summary:
     summary = summarize_result(inbox, now_ms())
     if not inbox.to_apply or inbox.part_with(inbox.result_job) is not inbox:  # no one diff has all goals
         return summary
@@ -88,7 +87,7 @@ async def _print_results(fleet: Fleet, views: Sequence[JobView], inboxes: Sequen
     others = list(other_lines(select_results(inboxes, clone), main, now_ms(), console.width))
     reserved = len(others) + 2 * math.ceil(_LAST_ROWS_WIDTH / console.width) + 1  # one is the shell's prompt
     height = max(1, console.height - reserved) if console.is_terminal else None
-    summary = await read_summary(fleet, main)
+    summary = await _read_summary(fleet, main)
     if not main.is_current and main.is_local:
         console.print(f"You have no job for this branch. The latest result is in {plain(main.repository)}:")
     lines = inbox_lines(main, summary, now_ms(), console.width, height, can_review=has_live_view())

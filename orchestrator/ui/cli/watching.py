@@ -3,7 +3,7 @@
 import asyncio
 import os
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -29,14 +29,14 @@ from codeconvoy.orchestrator.ui.cli.interrupts import interruptible
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier
 from codeconvoy.orchestrator.ui.cli.pull_watching import ending_line, wait_for_ci
 from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import brief_summary, is_worth_review
-from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH, printable
+from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH, named_row, printable
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import (
     everyday_events,
     lasting_notices,
     verbose_events,
 )
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
-from codeconvoy.orchestrator.ui.cli.terminal.result_summary import summary_lines
+from codeconvoy.orchestrator.ui.cli.terminal.result_summary import REVIEW_COMMAND, summary_lines
 from codeconvoy.orchestrator.ui.cli.terminal.screen import status_text
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.as_json import gate_json, job_json
@@ -109,11 +109,13 @@ async def show_to_end(
     is_joined: bool = False,
     is_verbose: bool = False,
     has_own_summary: bool = False,
+    shows_branch: bool = False,
 ) -> JobState:
     """Show a job until it has ended, and return it. The end of an `is_new` job is always notified of.
 
     A new job `is_joined` if this command has not submitted it, so that its first events may be old.
-    A caller that `has_own_summary` gets one only if the job does not succeed.
+    A caller that `has_own_summary` gets one only if the job does not succeed. A live view that
+    `shows_branch` may stay after the job's end, as `follow_branch` decides.
 
     Raises:
         typer.Exit: the user has detached, and the job goes on.
@@ -153,7 +155,7 @@ async def show_to_end(
             on_pilot=show_pilot,
             on_standstill=live.show_standstill if live else None,
         )
-        ended = await (following if live is None else live.until_detached(following))
+        ended = await (following if live is None else _until_left(live, following, notifier, shows_branch))
     if ended is None:
         await _detach(job_id)
     if output is Output.JSON:
@@ -167,7 +169,19 @@ async def show_to_end(
 def _live_view(fleet: Fleet) -> "AbstractAsyncContextManager[LiveView]":
     from codeconvoy.orchestrator.ui.cli.live.terminal import live_view  # slow to import
 
-    return live_view(terminal_control().steering(fleet))
+    return live_view(fleet)
+
+
+async def _until_left(
+    live: "LiveView", following: Coroutine[None, None, JobState], notifier: Notifier, shows_branch: bool
+) -> JobState | None:
+    """Return the job at its end; None if the user leaves before."""
+    from codeconvoy.orchestrator.ui.cli.live.branch import follow_branch, until_left  # slow to import
+
+    await until_left(live, following, *([follow_branch(live, notifier)] if shows_branch else []))
+    if live.job is not None and live.job.job.ended:
+        return live.job.job
+    return None
 
 
 async def _detach(job_id: str) -> NoReturn:
@@ -180,7 +194,7 @@ async def _print_summary(fleet: Fleet, job: JobState, live: "LiveView | None") -
     console = stdout()
     view = await terminal_control().read_through_outage(lambda: read_job_view(fleet, job))
     inbox = await read_ended_result(fleet, job, Path.cwd())
-    view = replace(view, timeline=live.timeline if live else None)
+    view = replace(view, timeline=live.job.timeline if live and live.job else None)
     result = await with_diff_size(fleet, summarize_job(view, inbox, now_ms()), job)
     if live is not None:
         for line in printable(brief_summary(view, inbox, result, now_ms(), console), console):
@@ -209,12 +223,10 @@ def show_job(wanted: str, output: Output) -> None:
     with_fleet(work)
 
 
-def offer_review(job: JobState, output: Output, *, is_verbose: bool, waits: bool = True) -> None:
-    """End the summary of the live view with the way to the review. If it `waits`, one key opens that."""
+def offer_review(job: JobState, output: Output, *, is_verbose: bool) -> None:
+    """End the summary of the live view with the way back to it."""
     if has_live_view(output, is_verbose=is_verbose) and is_worth_review(job):
-        from codeconvoy.orchestrator.ui.cli import reviewing  # slow to import
-
-        reviewing.offer_review(job, reviewing.OFFER_SECONDS if waits else 0)
+        stdout().print(named_row("review", REVIEW_COMMAND))
 
 
 async def _show_pilot(fleet: Fleet, job: JobState, live: "LiveView | None") -> None:
@@ -229,8 +241,8 @@ async def _show_pilot(fleet: Fleet, job: JobState, live: "LiveView | None") -> N
         diff.append(f"… and {len(lines) - PILOT_LINES:,} more lines\n")
     if live is None:
         stdout().print(diff, soft_wrap=True, end="")
-    else:
-        live.open_text("The pilot's diff", diff)
+    elif not (live.has_page or live.form.prompt):
+        live.open_text("The pilot's diff", [diff])
 
 
 async def print_watched_job(fleet: Fleet, job: JobState) -> None:
@@ -362,7 +374,6 @@ def watch_job(
     job: str | None, output: Output, *, is_verbose: bool = False, waits_for_ci: bool = True
 ) -> None:
     was_down = not terminal_control().is_working
-    began = now_ms()
 
     async def work(fleet: Fleet) -> tuple[JobState, CiState | None]:
         projection = fleet.jobs()
@@ -373,11 +384,11 @@ def watch_job(
         whole = job if job is not None and len(job) == ID_LENGTH and ":" not in job else ""
         job_id = whole or (await find_job(projection, job)).job_id
         with interruptible(job_id):
-            ended = await show_to_end(fleet, job_id, output, is_verbose=is_verbose)
+            ended = await show_to_end(fleet, job_id, output, is_verbose=is_verbose, shows_branch=not was_down)
         return ended, await show_ci(fleet, ended, output, is_verbose=is_verbose) if waits_for_ci else None
 
     ended, ci = with_fleet(work)
-    offer_review(ended, output, is_verbose=is_verbose, waits=ended.updated_at >= began)
+    offer_review(ended, output, is_verbose=is_verbose)
     exit_with(ended, ci)
 
 

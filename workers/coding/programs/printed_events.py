@@ -1,5 +1,6 @@
 """Parses the events that a coding agent prints: JSON lines, with paths from its preset."""
 
+import difflib
 import json
 import re
 from collections.abc import Iterator
@@ -21,6 +22,8 @@ from codeconvoy.workers.presets.event_paths import EventPaths
 
 MAX_STEP_CHARS = 200
 MAX_SUMMARY_CHARS = 2_000
+MAX_EDIT_CHARS = 20_000
+"""Only so much of an edit is compared, since comparing takes quadratic time at worst."""
 PLAIN_LINES = 5
 """The lines of plain output that count as a message, before its first heading or its end."""
 MAX_ENDINGS = 20
@@ -217,7 +220,18 @@ def _printed(before: Progress, fields: dict[str, Any]) -> Iterator[tuple[EntryKi
         yield EntryKind.AGENT, before.summary
     yield EntryKind.AGENT, _text(fields.get("text", fields.get("summary")))
     yield EntryKind.TOOL, _text(fields.get("step"))
-    yield EntryKind.OUTPUT, _text(fields.get("output")) or _text(fields.get("failure"))
+    match fields.get("edit"):
+        case [str(old), str(new)]:
+            yield EntryKind.EDIT, _diff_of(old, new)
+        case _:
+            yield EntryKind.OUTPUT, _text(fields.get("output")) or _text(fields.get("failure"))
+
+
+def _diff_of(old: str, new: str) -> str:
+    """Return the hunks of an edit. They have no line numbers, since the texts may be parts of a file."""
+    before, after = (_encodable(text[:MAX_EDIT_CHARS]).splitlines() for text in (old, new))
+    lines = list(difflib.unified_diff(before, after, lineterm=""))[2:]  # without the names of the files
+    return "\n".join("@@" if line.startswith("@@") else line for line in lines)
 
 
 def _limited(message: str) -> str:

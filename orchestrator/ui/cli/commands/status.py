@@ -35,7 +35,7 @@ _NO_RESULTS = {"jobs": (), "result": None, "other_results": ()}
 def status(
     output: OutputOption = Output.TEXT,
     is_review: Annotated[
-        bool, typer.Option("--review", "-r", help="Read each goal's diff, and drop, tell, open or apply.")
+        bool, typer.Option("--review", "-r", help="Open the live screen, to read, steer and apply goals.")
     ] = False,
     name: Annotated[
         str | None,

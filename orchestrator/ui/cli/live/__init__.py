@@ -1,4 +1,5 @@
-"""The live view of a running job. It loads prompt_toolkit, so it is imported only when it is shown.
+"""The live view of a branch's goals. It loads prompt_toolkit, so it is imported only when it is shown.
 
-`view` and `review` hold the state of the two screens. `keys` binds their keys, and `terminal` shows them.
+`view` holds its state, and `branch` keeps that up to date. `keys` binds the keys, `actions` passes them to
+the client, and `terminal` shows the view.
 """

@@ -1,33 +1,34 @@
-"""The keys of the live view and the review, and their layout. One table gives the bindings and the hints."""
+"""The keys of the live view, and their layout. One table gives the bindings and the hints."""
 
 import os
 import signal
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import partial, singledispatch
+from functools import partial
 from itertools import groupby
 from operator import itemgetter
 
 from cachetools import LRUCache, cached
 from prompt_toolkit.application import Application, get_app
-from prompt_toolkit.buffer import Buffer
-from prompt_toolkit.document import Document
 from prompt_toolkit.filters import Condition
 from prompt_toolkit.formatted_text import ANSI, StyleAndTextTuples, fragment_list_to_text, to_formatted_text
 from prompt_toolkit.input import Input
 from prompt_toolkit.key_binding import KeyBindings, KeyPressEvent
-from prompt_toolkit.layout import BufferControl, FormattedTextControl, HSplit, Layout, Window
+from prompt_toolkit.layout import BufferControl, FormattedTextControl, HSplit, Layout, VSplit, Window
 from prompt_toolkit.layout.containers import ConditionalContainer
 from prompt_toolkit.layout.dimension import Dimension
 from prompt_toolkit.layout.processors import BeforeInput
 from prompt_toolkit.output import Output
 from rich.text import Text
 
-from codeconvoy.orchestrator.ui.cli.live.dialogs import FullScreenView
-from codeconvoy.orchestrator.ui.cli.live.review import Review
-from codeconvoy.orchestrator.ui.cli.live.view import LiveView
+from codeconvoy.orchestrator.client.further_goals import CHOICES
+from codeconvoy.orchestrator.ui.cli.live.actions import Actions
+from codeconvoy.orchestrator.ui.cli.live.prompts import TEXT
+from codeconvoy.orchestrator.ui.cli.live.view import Details, LiveView
+from codeconvoy.orchestrator.ui.cli.terminal.cells import printable
 
 INPUT_ROWS = 4
+MESSAGE_ROWS = 6
 ESCAPE_SECONDS = 0.05
 """How long Esc may be the start of another key's sequence."""
 _CACHED_LINES = 500
@@ -44,96 +45,82 @@ class Key:
     hint: tuple[str, str] | None = None
 
 
-def _without_dialog(view: FullScreenView, is_possible: Callable[[], object]) -> Callable[[], object]:
-    return lambda: view.page is None and view.prompt is None and is_possible()
+def _keys_of_view(view: LiveView, actions: Actions) -> Sequence[Key]:
+    """Return the keys that work while no prompt is open, beside the list of goals and on every page."""
 
+    def move(offset: int) -> None:
+        if view.has_page:
+            view.page.scroll(rows=offset)
+        else:
+            view.choose(offset)
 
-@singledispatch
-def _own_keys(view: FullScreenView) -> Sequence[Key]:
-    raise TypeError(f"{type(view).__name__} has no keys")
+    def interrupt() -> None:
+        if view.job is None or view.job.job.ended:
+            view.is_left.set()
+        else:
+            os.kill(0, signal.SIGINT)  # the terminal is raw, so it sends no signals itself
 
+    def key(
+        name: str, action: Callable[[], object], is_possible: Callable[[], object], hint: str = ""
+    ) -> Key:
+        def is_active() -> object:
+            return view.form.prompt is None and is_possible()
 
-@_own_keys.register
-def _keys_of_job(view: LiveView) -> Sequence[Key]:
-    when = partial(_without_dialog, view)
-    has_choice = when(lambda: len(view.choices) > 1)
+        return Key(name, action, is_active, ("↑↓" if name == "up" else name, hint) if hint else None)
+
+    def can_move() -> bool:
+        return view.has_page or len(view.choices) > 1
+
     return (
-        Key("a", view.ask_for_answer, when(lambda: view.asking), ("a", "answer")),
-        Key("up", partial(view.choose, -1), has_choice, ("↑↓", "choose")),
-        Key("down", partial(view.choose, 1), has_choice),
-        Key("t", view.open_transcript, when(lambda: view.chosen), ("t", "transcript")),
-        Key("s", view.ask_to_stop, when(lambda: view.can_stop), ("s", "stop")),
-        Key("+", view.ask_for_goal, when(lambda: view.can_add), ("+", "add goal")),
-        Key("d", view.detached.set, when(lambda: view.steering), ("d", "detach")),
-        Key("i", view.open_notes, when(lambda: True), ("i", "notes")),
-        # The terminal is raw, so it sends no signals itself.
-        Key("c-c", lambda: os.kill(0, signal.SIGINT), when(lambda: True)),
+        key("a", actions.answer, lambda: actions.asking, "answer"),
+        key("up", partial(move, -1), can_move, "move"),
+        key("down", partial(move, 1), can_move),
+        key("t", partial(view.enlarge, Details.TRANSCRIPT), lambda: view.chosen, "transcript"),
+        key("f", view.toggle_folding, lambda: view.enlarged is Details.TRANSCRIPT, "fold"),
+        key("d", partial(view.enlarge, Details.DIFF), lambda: view.chosen, "diff"),
+        key("m", actions.tell, lambda: view.chosen, "message"),
+        key("!", partial(actions.tell, interrupts=True), lambda: actions.can_stop, "interrupt"),
+        key("s", actions.stop, lambda: actions.can_stop, "stop"),
+        key("r", actions.retry, lambda: actions.can_retry, "retry"),
+        key("x", actions.drop, lambda: actions.can_drop, "drop"),
+        key("o", actions.open_worktree, lambda: actions.can_open, "open"),
+        key("+", actions.add_goal, lambda: actions.can_add, "add goal"),
+        key("u", actions.update, lambda: actions.can_update, "update"),
+        key("A", actions.apply, lambda: actions.can_apply, "apply"),
+        key("i", view.open_notes, lambda: True, "notes"),
+        key("q", view.is_left.set, lambda: view.fleet, "quit"),
+        key("c-c", interrupt, lambda: not view.has_page),
     )
 
 
-@_own_keys.register
-def _keys_of_review(view: Review) -> Sequence[Key]:
-    when = partial(_without_dialog, view)
-    always = when(lambda: True)
-    has_choice = when(lambda: len(view.goals) > 1)
-    return (
-        Key("up", partial(view.choose, -1), has_choice, ("↑↓", "choose")),
-        Key("down", partial(view.choose, 1), has_choice),
-        Key("enter", view.enlarge_diff, always, ("Enter", "diff")),
-        Key("pageup", lambda: view.diff.scroll(pages=-1), always),
-        Key("pagedown", lambda: view.diff.scroll(pages=1), always),
-        Key("d", view.ask_to_drop, when(lambda: view.can_drop), ("d", "drop")),
-        Key("t", view.ask_for_message, always, ("t", "tell")),
-        Key("c", view.ask_to_continue, when(lambda: view.can_continue), ("c", "continue")),
-        Key("o", view.open_worktree, always, ("o", "open")),
-        Key("u", view.ask_to_update, when(lambda: view.can_update), ("u", "update")),
-        Key("a", view.ask_to_apply, when(lambda: view.can_apply), ("a", "apply")),
-        Key("q", view.leave, always, ("q", "quit")),
-        Key("escape", view.leave, always),
-        Key("c-c", view.leave, always),
-    )
-
-
-def _keys_of_dialogs(view: FullScreenView, typed: Buffer) -> Sequence[Key]:
-    def scroll(rows: int = 0, pages: int = 0) -> None:
-        if view.page is not None:
-            view.page.scroll(rows, pages)
-
-    def send() -> None:
-        if typed.text.strip() or is_confirming():
-            view.submit(typed.text.strip())
-            go_back()
-
-    def go_back() -> None:
-        view.go_back()
-        typed.set_document(Document(), bypass_readonly=True)
+def _keys_of_dialogs(view: LiveView) -> Sequence[Key]:
+    form = view.form
 
     def is_confirming() -> bool:
-        return view.prompt is not None and view.prompt.is_confirmation
+        return form.prompt is not None and not form.fields
+
+    def has_dialog() -> bool:
+        return view.has_page or form.prompt is not None
 
     return (
-        Key("enter", send, partial(_is_typing, view), ("Enter", "send")),
-        Key("y", send, is_confirming, ("y", "yes")),
-        Key("n", go_back, is_confirming, ("n", "no")),
-        Key("up", partial(scroll, rows=-1), lambda: view.page, ("↑↓ PgUp PgDn", "scroll")),
-        Key("down", partial(scroll, rows=1), lambda: view.page),
-        Key("pageup", partial(scroll, pages=-1), lambda: view.page),
-        Key("pagedown", partial(scroll, pages=1), lambda: view.page),
-        Key("q", go_back, lambda: view.page and not view.prompt),
-        Key("escape", go_back, lambda: view.page or view.prompt, ("Esc", "back")),
-        Key("c-c", go_back, lambda: view.page or view.prompt),
+        Key("enter", view.submit, lambda: form.fields, ("Enter", "send")),
+        Key("tab", partial(form.move, 1), lambda: form.fields[1:], ("Tab", "next field")),
+        Key("s-tab", partial(form.move, -1), lambda: form.fields[1:]),
+        Key("y", view.submit, is_confirming, ("y", "yes")),
+        Key("n", view.go_back, is_confirming, ("n", "no")),
+        Key("pageup", lambda: view.page.scroll(pages=-1), lambda: True),
+        Key("pagedown", lambda: view.page.scroll(pages=1), lambda: True),
+        Key("escape", view.go_back, has_dialog, ("Esc", "back")),
+        Key("c-c", partial(view.go_back, keeps_text=False), has_dialog),
         Key("c-z", lambda: get_app().exit(result=signal.SIGTSTP), lambda: True),
     )
 
 
-def _is_typing(view: FullScreenView) -> bool:
-    return view.prompt is not None and not view.prompt.is_confirmation
-
-
-def _bindings(view: FullScreenView, keys: Sequence[Key]) -> KeyBindings:
-    def press(key: Key, _: KeyPressEvent) -> None:
-        view.message = Text()
+def _bindings(view: LiveView, keys: Sequence[Key]) -> KeyBindings:
+    def press(key: Key, event: KeyPressEvent) -> None:
+        view.note_key()
         key.action()
+        event.app.layout.focus(view.form.focused)
 
     bindings = KeyBindings()
     for key in keys:
@@ -154,17 +141,17 @@ def _hints(keys: Sequence[Key], width: int) -> list[Text]:
 
 
 def application(
-    view: FullScreenView, output: Output, keyboard: Input | None = None
+    actions: Actions, output: Output, keyboard: Input | None = None
 ) -> Application[signal.Signals]:
     """Return the application of a view. It ends only with a signal, which its caller then delivers."""
-    is_typing = Condition(partial(_is_typing, view))
-    typed = Buffer(read_only=~is_typing, on_text_changed=lambda buffer: setattr(view, "draft", buffer.text))
-    keys = (*_own_keys(view), *_keys_of_dialogs(view, typed))
+    view = actions.view
+    form = view.form
+    keys = (*_keys_of_view(view, actions), *_keys_of_dialogs(view))
 
     @cached(LRUCache(_CACHED_LINES), key=lambda line: (line.plain, line.style, *line.spans))
     def fragments_of(line: Text) -> StyleAndTextTuples:
         with view.console.capture() as capture:
-            view.console.print(*view.printable([line]), end="", soft_wrap=True)
+            view.console.print(*printable([line], view.console), end="", soft_wrap=True)
         characters = to_formatted_text(ANSI(capture.get()))
         return [
             (style, fragment_list_to_text(list(run))) for style, run in groupby(characters, itemgetter(0))
@@ -173,31 +160,35 @@ def application(
     def formatted(lines: list[Text]) -> StyleAndTextTuples:
         return [fragment for line in lines for fragment in (("", "\n"), *fragments_of(line))][1:]
 
-    def footer() -> list[Text]:
-        is_confirming = view.prompt is not None and view.prompt.is_confirmation
-        above = Text(view.prompt.label, "bold yellow") if view.prompt and is_confirming else view.message
-        return [above, *_hints(keys, output.get_size().columns)]
+    def status() -> list[Text]:
+        text = Text(form.prompt.label, "bold yellow") if form.prompt else view.message
+        return list(text.wrap(view.console, output.get_size().columns))[:MESSAGE_ROWS]
+
+    def hints() -> list[Text]:
+        return _hints(keys, output.get_size().columns)
 
     def body() -> StyleAndTextTuples:
         rows, columns = output.get_size()
-        input_rows = INPUT_ROWS if is_typing() else 0
-        return formatted(view.lines(columns, max(1, rows - len(footer()) - input_rows)))
+        input_rows = INPUT_ROWS * (TEXT in form.fields) + (CHOICES[0] in form.fields)
+        return formatted(view.lines(columns, max(1, rows - len(status()) - input_rows - len(hints()))))
 
-    label = BeforeInput(lambda: [("bold", view.prompt.label if view.prompt else "")])
-    entry = Window(
-        BufferControl(typed, [label]),
-        height=Dimension(max=INPUT_ROWS),
-        dont_extend_height=True,
-        wrap_lines=True,
-    )
+    def field(name: str, label: str, rows: int) -> ConditionalContainer:
+        control = BufferControl(form.buffers[name], [BeforeInput(label, "bold")])
+        window = Window(control, height=Dimension(min=1, max=rows), wrap_lines=rows > 1)
+        return ConditionalContainer(window, Condition(lambda: name in form.fields))
+
     windows = (
         Window(FormattedTextControl(body), dont_extend_height=True),
-        ConditionalContainer(entry, is_typing),
-        Window(FormattedTextControl(lambda: formatted(footer())), dont_extend_height=True),
-        Window(),
+        Window(FormattedTextControl(lambda: formatted(status())), dont_extend_height=True),
+        field(TEXT, "> ", INPUT_ROWS),
+        ConditionalContainer(
+            VSplit([field(name, f"{name}: ", 1) for name in CHOICES], padding=1),
+            Condition(lambda: CHOICES[0] in form.fields),
+        ),
+        Window(FormattedTextControl(lambda: formatted(hints())), dont_extend_height=True),
     )
     app: Application[signal.Signals] = Application(
-        Layout(HSplit(windows), focused_element=entry),
+        Layout(HSplit(windows), focused_element=form.focused),
         key_bindings=_bindings(view, keys),
         full_screen=True,
         input=keyboard,

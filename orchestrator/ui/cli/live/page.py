@@ -19,6 +19,11 @@ class Page:
         self._width = 0
         self._height = 0
 
+    def clear(self) -> None:
+        self.texts = []
+        self._rows = []
+        self._wrapped = 0
+
     def scroll(self, rows: int = 0, pages: int = 0) -> None:
         last = max(0, len(self._rows) - self._height)
         top = max(0, (last if self._top is None else self._top) + rows + pages * self._height)

@@ -7,48 +7,36 @@ into the scrollback, where no program can erase them.
 import asyncio
 import io
 import os
-import select
 import signal
 import sys
 import termios
-import tty
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, redirect_stderr, redirect_stdout, suppress
 
 from prompt_toolkit.application import Application
 from prompt_toolkit.output import create_output
 from rich.console import Console
 
-from codeconvoy.orchestrator.client.steering import Steering
+from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.cli.common import PRINTED_NOTES, print_note, wrapped
-from codeconvoy.orchestrator.ui.cli.live.dialogs import FullScreenView
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control
+from codeconvoy.orchestrator.ui.cli.live.actions import Actions
 from codeconvoy.orchestrator.ui.cli.live.keys import application
 from codeconvoy.orchestrator.ui.cli.live.view import LiveView
 
 FOREGROUND_POLL_SECONDS = 0.2
-_KEY_BYTES = 32
-"""The bytes read for one key press: enough for the escape sequence of an arrow or a function key."""
-
-
-def own_console() -> Console:
-    """Return a console that stays on the terminal while a view holds all other output back."""
-    return Console(file=sys.stdout, highlight=False, markup=False, emoji=False)
 
 
 @asynccontextmanager
-async def live_view(steering: Steering | None = None) -> AsyncIterator[LiveView]:
-    """Yield the live view of a job. Without `steering`, no key changes the job."""
-    view = LiveView(own_console(), steering, PRINTED_NOTES)
-    async with full_screen(view):
-        yield view
-
-
-@asynccontextmanager
-async def full_screen(view: FullScreenView) -> AsyncIterator[asyncio.Task[None]]:
-    """Show a view as soon as it has content. The task that is yielded ends early if the terminal is gone."""
-    showing = asyncio.create_task(_show(view, application(view, output=create_output(sys.stdout))))
+async def live_view(fleet: Fleet | None = None) -> AsyncIterator[LiveView]:
+    """Show a view as soon as it has content. Without a fleet, no key changes a job."""
+    # This console stays on the terminal while the view holds all other output back.
+    console = Console(file=sys.stdout, highlight=False, markup=False, emoji=False)
+    view = LiveView(console, fleet, PRINTED_NOTES)
+    app = application(Actions(view, terminal_control()), create_output(sys.stdout))
+    showing = asyncio.create_task(_show(view, app))
     try:
-        yield showing
+        yield view
         await view.finish_actions()
     finally:
         showing.cancel()
@@ -59,24 +47,7 @@ async def full_screen(view: FullScreenView) -> AsyncIterator[asyncio.Task[None]]
                 print_note(text)
 
 
-def read_key(ask: Callable[[], None], seconds: float) -> str:
-    """Call `ask`, and return the key that is pressed in time; empty if there is none, or if it is Ctrl-C."""
-    if not _is_in_foreground():
-        return ""
-    with suppress(KeyboardInterrupt, OSError, termios.error):
-        keyboard = sys.stdin.fileno()
-        before = termios.tcgetattr(keyboard)
-        try:
-            tty.setcbreak(keyboard)  # it also discards what was typed ahead
-            ask()
-            if select.select([keyboard], [], [], seconds)[0]:
-                return os.read(keyboard, _KEY_BYTES).decode(errors="replace")
-        finally:
-            termios.tcsetattr(keyboard, termios.TCSADRAIN, before)
-    return ""
-
-
-async def _show(view: FullScreenView, app: Application[signal.Signals]) -> None:
+async def _show(view: LiveView, app: Application[signal.Signals]) -> None:
     await view.has_content.wait()
     with suppress(EOFError, OSError, termios.error):  # the terminal is gone
         while True:
@@ -87,6 +58,7 @@ async def _show(view: FullScreenView, app: Application[signal.Signals]) -> None:
                 number = await app.run_async(set_exception_handler=False, handle_sigint=False)
             # Ctrl-Z stops the whole pipeline, as the terminal would. `fg` or `bg` continues here.
             os.kill(0 if number is signal.SIGTSTP else os.getpid(), number)
+    view.is_used = False  # nobody is left to quit
 
 
 def _is_in_foreground() -> bool:
@@ -97,7 +69,7 @@ def _is_in_foreground() -> bool:
 
 
 @contextmanager
-def _holding_output(view: FullScreenView) -> Iterator[None]:
+def _holding_output(view: LiveView) -> Iterator[None]:
     """Show all other output in the view, and print it when the normal screen is back."""
     view.output = io.StringIO()
     try:

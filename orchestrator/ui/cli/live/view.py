@@ -1,270 +1,285 @@
-"""The state of the live view: the job, the chosen goal, and an open page or prompt."""
+"""The state of the live view: the goals of a branch, the chosen one, and an open page or prompt."""
 
 import asyncio
-from collections.abc import Coroutine, Iterable, Sequence
-from pathlib import Path
+import io
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from enum import StrEnum
 
 from redis.exceptions import RedisError
 from rich.console import Console
 from rich.text import Text
-from typing_extensions import override
 
-from codeconvoy.orchestrator.actions.project.attaching import TypedText, attach_to_message
-from codeconvoy.orchestrator.client.steering import Steering, Stopped
-from codeconvoy.orchestrator.fleet.fleet import now_ms
-from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.fleet.wording import SHORT_ID, Routine, plain
-from codeconvoy.orchestrator.ui.cli.live.dialogs import FullScreenView, InputRequest
+from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
+from codeconvoy.orchestrator.fleet.wording import Routine, counted, plain
+from codeconvoy.orchestrator.ui.cli.live.goal_pages import diff_texts, transcript_texts
 from codeconvoy.orchestrator.ui.cli.live.page import Page
-from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
-from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
-from codeconvoy.orchestrator.views.history.conversations import follow_transcript
-from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of
+from codeconvoy.orchestrator.ui.cli.live.prompts import TEXT, Form, Prompt, Values
+from codeconvoy.orchestrator.ui.cli.terminal.cells import one_line, printable
+from codeconvoy.orchestrator.ui.cli.terminal.screen import branch_screen, screen
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
-from codeconvoy.orchestrator.views.tasks.timeline import Timeline
-from codeconvoy.orchestrator.views.titles import subject_of
-from codeconvoy.schemas.attachments import Attachment
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox
+from codeconvoy.orchestrator.views.results.result_goals import InboxGoal, follow_goals
+from codeconvoy.orchestrator.views.results.summary import Summary
 from codeconvoy.schemas.errors import ConvoyError
-from codeconvoy.schemas.job.state import JobState, TaskState
-from codeconvoy.schemas.job.steering.added_goals import listed_goals
-from codeconvoy.schemas.job.steering.task_commands import takes_messages
-from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
 
-_ENTRY_STYLES = {EntryKind.PROMPT: "yellow", EntryKind.TOOL: "cyan", EntryKind.OUTPUT: "dim"}
 _NOTES_SHARE = 4
 """Notes take at most the terminal's height divided by this."""
+_DETAILS_SHARE = 3
+"""The details of the chosen goal get at least the height divided by this."""
 
 
-class LiveView(FullScreenView):
-    """Lays the view out, and passes the user's actions to `Steering`."""
+class Details(StrEnum):
+    """What is shown about the chosen goal."""
 
-    def __init__(self, console: Console, steering: Steering | None, notes: Iterable[str] = ()) -> None:
-        super().__init__(console)
-        self.steering = steering
-        self.detached = asyncio.Event()
-        self.goals: Sequence[GoalView] = ()
+    TRANSCRIPT = "transcript"
+    DIFF = "diff"
+
+
+class LiveView:
+    """Lays the view out. Without a fleet, it only lists the goals of a job."""
+
+    def __init__(self, console: Console, fleet: Fleet | None, notes: Iterable[str] = ()) -> None:
+        self.console = console
+        self.fleet = fleet
+        self.output = io.StringIO()
+        """All that the command has printed while the view is shown."""
+        self.has_content = asyncio.Event()
+        self.is_left = asyncio.Event()
+        self.is_stale = asyncio.Event()
+        """The branch has changed since it was read."""
+        self.is_used = False
+        """The user has pressed a key."""
+        self.job: JobView | None = None
+        """The job that the command watches."""
+        self.inbox: BranchInbox | None = None
+        self.goals: Sequence[InboxGoal] = ()
+        self.form = Form()
+        self.message = Text()
+        """The outcome of the last action."""
+        self.enlarged: Details | None = None
+        self.folds = True
+        self.trouble = ""
+        """Why the goals that are shown may be out of date."""
+        self._text_page: Page | None = None
+        self._details = Page("")
+        self._details_version: tuple[object, ...] = ()
+        self._filling: asyncio.Task[None] | None = None
+        self._summary: Summary | None = None
         self._notes = list(notes)
-        self._job: JobView | None = None
+        self._read_notes: set[str] = set()
         self._version: object = None
         self._frame: object = None
         self._chosen = ""
         self._standstill = ""
-        self._following: asyncio.Task[None] | None = None
+        self._redraw: Callable[[], None] = lambda: None
+        self._actions: set[asyncio.Task[None]] = set()
 
     # What is shown
 
+    @contextmanager
+    def shown(self, redraw: Callable[[], None]) -> Iterator[None]:
+        self._redraw = redraw
+        try:
+            yield
+        finally:
+            self._redraw = lambda: None
+
     def show(self, job: JobView) -> None:
+        """Show the watched job. Its goals are listed until the branch's are known."""
+        if self.job is None or self.job.job.facts != job.job.facts:
+            self.is_stale.set()
+        self.job = job
         # The phrases for checks count seconds, while nothing else changes.
         version = job.job.facts, job.observed, job.observed.checks, job.timeline and job.timeline.job.facts
-        if version != self._version:
-            self._version = version
-            self.goals = goals_of(job)
-        self._job = job
+        if version != self._version and self.inbox is None:
+            self.goals = follow_goals([job], {}, "")
+        self._version = version
         if not job.job.ended:
             self.has_content.set()
         # Drawing costs far more than a poll, and while agents think, only the clock moves.
         frame = version, int(job.elapsed_seconds(now_ms())), self.output.tell()
         if frame != self._frame:
             self._frame = frame
-            self._changed()
+            self._redraw()
+
+    def show_branch(self, inbox: BranchInbox, summary: Summary) -> None:
+        self.inbox = inbox
+        self.goals = inbox.goals
+        self._summary = summary
+        if inbox.open_views or self.is_used:
+            self.has_content.set()
+        self._redraw()
 
     def show_standstill(self, reason: str) -> None:
         """Show why nothing happens, in place of the last reason. It does not stay in the scrollback."""
         self._standstill = reason
 
-    @override
     def lines(self, width: int, height: int) -> list[Text]:
-        if self.page is not None:
-            return self.page.lines(self.console, width, height)
-        if self._job is None:
-            return []
-        rows = self._latest_notes(width, height // _NOTES_SHARE)
-        chosen = self.chosen.goal_id if self.chosen and self.steering else ""
-        return rows + screen(self._job, self.goals, now_ms(), width, max(1, height - len(rows)), chosen)
+        """Return what is shown above the prompt and the hints."""
+        if self.has_page:
+            lines = self.page.lines(self.console, width, height)
+        else:
+            lines = self._latest_notes(width, height // _NOTES_SHARE)
+            reserved = height // _DETAILS_SHARE if self.chosen else 0
+            lines += self._overview(width, max(1, height - len(lines) - reserved))
+            if self.chosen:
+                lines.append(Text("─" * width, "dim"))
+                lines += self.page.lines(self.console, width, height - len(lines))
+        return (lines + [Text()] * height)[:height]  # the hints stay in place from goal to goal
 
-    @property
-    def timeline(self) -> Timeline | None:
-        if self._job:
-            return self._job.timeline
-        return None
+    def _overview(self, width: int, height: int) -> list[Text]:
+        chosen = self.chosen.goal_id if self.chosen else ""
+        if self.inbox is not None and self._summary is not None:
+            return branch_screen(self.inbox, self._summary, now_ms(), width, height, chosen)
+        if self.job is None:
+            return []
+        return screen(self.job, [goal.view for goal in self.goals], now_ms(), width, height, chosen)
 
     def last_lines(self) -> list[Text]:
         """Return the screen that stays in the scrollback; none if the job goes on, since it would get old."""
-        if self._job is None or not self._job.job.ended:
+        if self.job is None or not self.job.job.ended:
             return []
         width, height = self.console.size
-        return self.printable(screen(self._job, self.goals, now_ms(), width, max(1, height - 1)))
+        return printable(self._overview(width, max(1, height - 1)), self.console)
 
     def _all_notes(self) -> list[str]:
         return [
             *self._notes,
             *plain(self.output.getvalue()).splitlines(),
             *plain(self._standstill).splitlines(),
+            *plain(self.trouble).splitlines(),
         ]
 
     def _latest_notes(self, width: int, height: int) -> list[Text]:
-        """Return the latest notes that fit whole, or else the start of the last one."""
+        """Return the latest unread notes that fit whole, or else the start of the last one."""
         rows: list[Text] = []
         for note in reversed(self._all_notes()):
-            if not isinstance(note, Routine):
+            if not (isinstance(note, Routine) or note in self._read_notes):
                 wrapped = list(Text(note, "dim").wrap(self.console, width))
                 if len(rows) + len(wrapped) > height:
                     return rows or wrapped[:height]
                 rows = wrapped + rows
         return rows
 
-    # What is possible
+    # The chosen goal, and pages
 
     @property
-    def choices(self) -> list[GoalView]:
-        if self.steering:
-            return [goal for goal in self.goals if goal.task_id]
-        return []
+    def choices(self) -> list[InboxGoal]:
+        if self.fleet is None:
+            return []
+        return [goal for goal in self.goals if goal.goal_id]
 
     @property
-    def chosen(self) -> GoalView | None:
+    def chosen(self) -> InboxGoal | None:
         """The goal that the keys apply to: the first one, until the user chooses another."""
         choices = self.choices
-        return next((goal for goal in choices if goal.task_id == self._chosen), next(iter(choices), None))
-
-    @property
-    def author(self) -> TaskState | None:
-        """The task of the chosen goal: the one that is open, if it has several."""
-        states = [task.state for task in self.chosen.authors] if self.chosen else []
-        return next((state for state in states if state.status.is_open), next(iter(states), None))
-
-    @property
-    def asking(self) -> TaskState | None:
-        """The task whose question is answered next: that of the chosen goal, or else the first."""
-        goals = [self.chosen, *self.choices] if self.chosen else []
-        states = (task.state for goal in goals for task in goal.authors)
-        return next((state for state in states if state.open_question and state.status.is_open), None)
-
-    @property
-    def can_stop(self) -> bool:
-        return (author := self.author) is not None and author.status.is_open and not author.is_stopped
-
-    @property
-    def can_add(self) -> bool:
-        job = self._job.job if self._job and self.steering else None
-        return job is not None and takes_messages(job) and bool(listed_goals(job))
-
-    # Actions
+        return next((goal for goal in choices if goal.goal_id == self._chosen), next(iter(choices), None))
 
     def choose(self, offset: int) -> None:
         if (chosen := self.chosen) is not None:
-            task_ids = [goal.task_id for goal in self.choices]
-            self._chosen = task_ids[(task_ids.index(chosen.task_id) + offset) % len(task_ids)]
+            goal_ids = [goal.goal_id for goal in self.choices]
+            self._chosen = goal_ids[(goal_ids.index(chosen.goal_id) + offset) % len(goal_ids)]
 
-    def open_text(self, title: str, text: Text) -> None:
-        """Show a text from its start, unless the user is busy with another."""
-        if self.page is None and self.prompt is None:
-            self.page = Page(title, [text], follows=False)
-            self._changed()
+    @property
+    def has_page(self) -> bool:
+        """Whether a page takes the whole screen."""
+        return bool(self._text_page or self.enlarged)
 
-    @override
-    def go_back(self) -> None:
-        if self._following is not None:
-            self._following.cancel()
-        self._following = None
-        super().go_back()
+    @property
+    def page(self) -> Page:
+        """The open text, or else the details of the chosen goal, which are read when they are first shown."""
+        if self._text_page is not None or (goal := self.chosen) is None or self.fleet is None:
+            return self._text_page or self._details
+        is_open = goal.view.state.is_open
+        kind = self.enlarged or (Details.TRANSCRIPT if is_open else Details.DIFF)
+        rounds = [(author.state.task.task_id, author.state.task.round) for author in goal.view.authors]
+        version = (goal.goal_id, kind, self.folds, is_open, goal.state.is_pending, rounds)
+        if version != self._details_version:
+            if version[:2] != self._details_version[:2]:  # else the reader keeps their place
+                self._details = Page(one_line(goal.title), follows=kind is Details.TRANSCRIPT)
+            self._details_version = version
+            texts = transcript_texts(self.fleet, goal, folds=self.folds)
+            if kind is Details.DIFF:
+                texts = diff_texts(self.fleet, goal, self._summary.points if self._summary else ())
+            if self._filling is not None:
+                self._filling.cancel()
+            self._filling = asyncio.create_task(self._fill(self._details, kind, texts))
+        return self._details
+
+    async def _fill(self, page: Page, kind: Details, texts: AsyncIterator[Sequence[Text]]) -> None:
+        page.clear()
+        try:
+            async for more in texts:
+                page.texts += more
+                self._redraw()
+        except (ConvoyError, RedisError) as error:
+            page.texts.append(Text(plain(f"The {kind} can't be read now: {error}"), "red"))
+            self._redraw()
+
+    def enlarge(self, details: Details) -> None:
+        self._text_page = None
+        self.enlarged = details
+        self._details_version = ()  # a draft may have changed
+
+    def toggle_folding(self) -> None:
+        self.folds = not self.folds
+
+    def open_text(self, title: str, texts: Iterable[Text], *, follows: bool = False) -> None:
+        self._text_page = Page(title, texts, follows=follows)
+        self._redraw()
 
     def open_notes(self) -> None:
-        self.page = Page("Notes", map(Text, self._all_notes()))
+        self.open_text("Notes", map(Text, self._all_notes()), follows=True)
 
-    def open_transcript(self) -> None:
-        if (author := self.author) is not None:
-            self.page = Page(f"The agent of “{one_line(subject_of(author.task))}”")
-            self._following = asyncio.create_task(self._follow(author.task, self.page))
+    def go_back(self, *, keeps_text: bool = True) -> None:
+        if self.form.prompt is None:
+            self.enlarged = None
+        self._text_page = None
+        self.form.close(keeps_text=keeps_text)
 
-    async def _follow(self, task: Task, page: Page) -> None:
-        assert self.steering is not None, "goals are chosen only with it"
+    # Actions
+
+    def note_key(self) -> None:
+        """Make room when a key is pressed: the user has seen the notes and the message."""
+        self.is_used = True
+        self.message = Text()
+        if (chosen := self.chosen) is not None:  # the first goal may change
+            self._chosen = chosen.goal_id
+        if not (self.has_page or self.form.prompt):
+            self._read_notes.update(self._notes, plain(self.output.getvalue()).splitlines())
+
+    def submit(self) -> None:
+        """Send the fields of the open prompt in the background, unless its text is missing."""
+        values = self.form.values
+        if (prompt := self.form.prompt) is not None and values.get(TEXT) != "":
+            self.go_back(keeps_text=False)
+            self.message = Text("Working on it…", "dim")
+            self._actions.add(action := asyncio.create_task(self._send(prompt, values)))
+            action.add_done_callback(self._actions.discard)
+
+    async def _send(self, prompt: Prompt, values: Values) -> None:
+        assert self.fleet is not None, "prompts are opened only with it"
         try:
-            async for news in follow_transcript(self.steering.fleet, task):
-                if isinstance(news, TranscriptEntry):
-                    page.texts.append(_entry_text(news, task, is_first=not page.texts))
-                elif not news.status.is_open:
-                    page.texts.append(Text(f"Its work has ended: {news.status}", "bold"))
-                self._changed()
+            self.message = Text(plain(await prompt.send(values)), "green")
         except (ConvoyError, RedisError) as error:
-            page.texts.append(Text(plain(f"The transcript can't be read now: {error}"), "red"))
+            self.form.keep(prompt, values)
+            kept = "\nYour text is kept: press the same key again" if TEXT in values else ""
+            self.message = Text(plain(self.fleet.redact(f"Error: {error}{kept}")), "red")
+        self._notes.append(Routine(self.message.plain))
+        self.is_stale.set()
+        self._redraw()
 
-    def ask_for_answer(self) -> None:
-        if (state := self.asking) is None or (question := state.open_question) is None:
-            return
-        task_id = state.task.task_id
-        steering = self.steering
+    async def finish_actions(self) -> None:
+        await asyncio.gather(*self._actions)
 
-        async def send(text: str) -> str:
-            assert steering is not None, "goals are chosen only with it"
-            pictures, notes = _pictures_in(text)
-            sent = await steering.tell(
-                task_id, text, is_answer=True, question=question.number, attachments=pictures
-            )
-            if sent.successor is not None:
-                raise ConvoyError(
-                    f"the job has ended. Continue it: convoy answer {state.task.goal_id[:SHORT_ID]}"
-                )
-            return ". ".join(("The agent has your answer", *notes))
-
-        texts = (Text(plain(text)) for text in (question.preamble, question.text) if text)
-        self.page = Page(f"The agent of “{one_line(subject_of(state.task))}” asks", texts)
-        self.prompt = InputRequest("Answer: ", send)
-
-    def ask_to_stop(self) -> None:
-        if (state := self.author) is None or (steering := self.steering) is None:
-            return
-        task_id = state.task.task_id
-
-        async def send(_: str) -> str:
-            stopped = await steering.cancel(task_id, waits=False)
-            assert isinstance(stopped, Stopped), "the id is a task's"
-            resume = f"Its edits are kept. To continue it: convoy retry {state.task.goal_id[:SHORT_ID]}"
-            if stopped.is_stopped:
-                return resume
-            return stopped.summary
-
-        title = fitted(one_line(subject_of(state.task)), self.console.width // 2).rstrip()
-        self.prompt = InputRequest(f"Stop the agent of “{title}”?", send, is_confirmation=True)
-
-    def ask_for_goal(self) -> None:
-        if (job := self._job) is None or (steering := self.steering) is None:
-            return
-
-        async def send(text: str) -> str:
-            pictures, notes = _pictures_in(text)
-            await steering.add_goal(job.job.job_id, text, pictures)
-            return ". ".join(("The job has the goal", *notes))
-
-        self.prompt = InputRequest("New goal: ", send)
-
-    async def until_detached(self, following: Coroutine[None, None, JobState]) -> JobState | None:
-        """Return the job at its end; None if the user detaches before."""
-        watch = asyncio.create_task(following)
-        detach = asyncio.create_task(self.detached.wait())
-        try:
-            await asyncio.wait((watch, detach), return_when=asyncio.FIRST_COMPLETED)
-            if watch.done():
-                return watch.result()
-            return None
-        finally:
-            watch.cancel()
-            detach.cancel()
-
-
-def _entry_text(entry: TranscriptEntry, task: Task, *, is_first: bool) -> Text:
-    """Format an entry of a transcript. The first prompt is mostly instructions that every agent gets."""
-    style = _ENTRY_STYLES.get(entry.kind, "")
-    if is_first and entry.kind is EntryKind.PROMPT:
-        request = task.messages[-1].text if task.continues and task.messages else task.goal
-        hint = f"\nThe whole prompt: convoy task show {task.task_id[:SHORT_ID]} --follow"
-        return Text.assemble((plain(request), style), (hint, "dim"))
-    return Text(plain(entry.text), style)
-
-
-def _pictures_in(text: str) -> tuple[tuple[Attachment, ...], list[str]]:
-    """Return the pictures that a typed text names, and the first line of each note about its files."""
-    notes: list[str] = []
-    pictures = attach_to_message(TypedText(text, (Path.cwd(),)), (), load_settings().cache, notes.append)
-    return pictures, [note.partition("\n")[0] for note in notes]
+    def close(self) -> list[str]:
+        """End the work in the background. Return notes on unsent texts, and on the goals of other jobs."""
+        self.go_back()
+        for task in filter(None, (*self._actions, self._filling)):
+            task.cancel()
+        notes = [f"Not sent: {values[TEXT]}" for values in self.form.unsent.values() if values.get(TEXT)]
+        watched = self.job.job.job_id if self.job else ""
+        if others := [goal for goal in self.goals if goal.view.state.is_open and goal.job.job_id != watched]:
+            notes.append(f"Work on {counted(len(others), 'goal')} goes on. Come back: convoy watch")
+        return notes

@@ -1,4 +1,4 @@
-"""Lays goals out as a table: in the live view, in the summary, in `convoy status` and in the review."""
+"""Lays goals out as a table: in the live view, in the summary and in `convoy status`."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -49,16 +49,17 @@ _GROUPED_LINES = 10
 _GAP = "  "
 
 
-def goal_lines(
-    goals: Sequence[GoalView], width: int, height: int, chosen: str = "", *, is_live: bool = False
+def row_lines(
+    rows: Sequence[GoalRow], width: int, height: int, chosen: str = "", *, is_live: bool = False
 ) -> list[Text]:
     """Return a line for each goal. If they don't fit, show the most urgent ones, and count the rest.
 
     The goal whose id is `chosen` is marked, and never left out. If the table `is_live`, its columns don't
     move when the states change.
     """
-    if len(goals) <= height:
-        return _table([GoalRow(goal, goal.phrase, goal.usd) for goal in goals], width, chosen, is_live)
+    if len(rows) <= height:
+        return _table(rows, width, chosen, is_live)
+    goals = [row.goal for row in rows]
     states = [_shown_state(goal) for goal in goals]
     ranked = sorted(range(len(goals)), key=lambda index: _URGENCY[states[index]])
     room = max(0, height - 1)
@@ -71,8 +72,8 @@ def goal_lines(
     hidden = Counter(goals[index].label for index in sorted(ranked[room:], key=lambda i: _URGENCY[states[i]]))
     counts = ", ".join(f"{count} {label}" for label, count in hidden.items())
     more = Text(f"  … {counted(hidden.total(), 'other')}: {counts}", "dim")
-    shown = [goals[index] for index in sorted(ranked[:room])]
-    return [*goal_lines(shown, width, room, chosen, is_live=is_live), more]
+    shown = [rows[index] for index in sorted(ranked[:room])]
+    return [*row_lines(shown, width, room, chosen, is_live=is_live), more]
 
 
 def summary_table(summary: Summary, width: int, height: int) -> list[Text]:

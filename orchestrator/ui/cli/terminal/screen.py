@@ -1,4 +1,4 @@
-"""Lays a job out on one screen: a headline, a line for each goal, and last what needs the user."""
+"""Lays a job or a branch out on one screen: a headline, a line for each goal, and last what needs the user."""
 
 from collections.abc import Iterator, Sequence
 
@@ -9,13 +9,16 @@ from codeconvoy.orchestrator.fleet.wording import clock
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line, outlook
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.gate import describe_red
-from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
+from codeconvoy.orchestrator.ui.cli.terminal.goal_table import row_lines
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_lines, requests_of
+from codeconvoy.orchestrator.ui.cli.terminal.result_summary import verdict_line
 from codeconvoy.orchestrator.views.jobs.cost import spending
 from codeconvoy.orchestrator.views.jobs.gate import describe_flaky
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, ResultState, progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import asks_for_ci
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox
+from codeconvoy.orchestrator.views.results.summary import GoalRow, Summary
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.reasons import short_form
@@ -36,19 +39,48 @@ def screen(
     view: JobView, goals: Sequence[GoalView], now: int, width: int, height: int, chosen: str = ""
 ) -> list[Text]:
     """Return at most `height` lines. The goal whose id is `chosen` is marked, and never left out."""
-    top = [headline(view, goals, now, width), *_job_lines(view)]
-    if reason := view.job.pause_reason(now):
-        top.append(Text(f"  paused: {one_line(short_form(reason))}", "yellow"))
+    rows = [GoalRow(goal, goal.phrase, goal.usd) for goal in goals]
+    return _layout([headline(view, goals, now, width)], [view], rows, now, width, height, chosen)
+
+
+def branch_screen(
+    inbox: BranchInbox, summary: Summary, now: int, width: int, height: int, chosen: str
+) -> list[Text]:
+    """Do what `screen` does, for the goals of all jobs of a branch."""
+    views = inbox.open_views
+    rows = [GoalRow(row.goal, row.goal.phrase, row.usd) for row in summary.rows]
+    if len(views) == 1 and all(job is views[0].job for goal in inbox.goals for job in goal.jobs):
+        top = [headline(views[0], [row.goal for row in rows], now, width, inbox.branch)]
+    else:
+        top = [verdict_line(summary, Text(one_line(inbox.branch), "bold"))]
+        top += (Text(f"  {count_line(view.campaign)}") for view in views if view.campaign)
+    if inbox.problem:
+        top.append(Text(f"  {one_line(inbox.problem)}", "red"))
+    return _layout(top, views, rows, now, width, height, chosen)
+
+
+def _layout(
+    top: list[Text],
+    views: Sequence[JobView],
+    rows: Sequence[GoalRow],
+    now: int,
+    width: int,
+    height: int,
+    chosen: str,
+) -> list[Text]:
+    # The jobs of a branch share a check and a vendor, so they often have the same line.
+    top += {line.plain: line for view in views for line in _job_lines(view, now)}.values()
     room = height - len(top)
-    requests = request_lines(requests_of(view), width, max(room - len(goals), room // 2))
-    table = goal_lines(goals, width, room - len(requests), chosen, is_live=True)
+    open_requests = [request for view in views for request in requests_of(view)]
+    requests = request_lines(open_requests, width, max(room - len(rows), room // 2))
+    table = row_lines(rows, width, room - len(requests), chosen, is_live=True)
     lines = [*top, *table, *requests][:height]
     for line in lines:
         line.truncate(width, overflow="ellipsis")
     return lines
 
 
-def headline(view: JobView, goals: Sequence[GoalView], now: int, width: int) -> Text:
+def headline(view: JobView, goals: Sequence[GoalView], now: int, width: int, branch: str = "") -> Text:
     """Return the branch, progress, check, cost and time of a job. The branch is cut to fit `width`."""
     job = view.job
     gate = view.observed.gate
@@ -71,7 +103,7 @@ def headline(view: JobView, goals: Sequence[GoalView], now: int, width: int) -> 
         parts.append(Text(f"{passes} with caches", "yellow") if is_warm else Text(passes, "green"))
     parts += (Text(part) for part in (spending(view), clock(view.elapsed_seconds(now))) if part)
     rest = Text(" · ").join(parts)
-    branch = one_line(view.branch)
+    branch = one_line(branch or view.branch)
     room = min(cell_len(branch), width - rest.cell_len - 3)
     if branch and room >= min(len(branch), _LEAST_BRANCH_WIDTH):
         return Text.assemble((fitted(branch, room), "bold"), " · ", rest)
@@ -85,7 +117,7 @@ def status_text(view: JobView) -> Text:
     return Text(view.status, "green" if status is JobStatus.SUCCEEDED else "red")
 
 
-def _job_lines(view: JobView) -> Iterator[Text]:
+def _job_lines(view: JobView, now: int) -> Iterator[Text]:
     if (campaign := view.campaign) is not None and (parts := outlook(campaign)):
         yield Text(f"  {' · '.join(parts)}")
     if view.job.ended:
@@ -106,3 +138,5 @@ def _job_lines(view: JobView) -> Iterator[Text]:
         yield Text(f"  {one_line(describe_red(gate))}", "red")
     elif gate is not None and gate.flaky:
         yield Text(f"  {one_line(describe_flaky(gate))}", "yellow")
+    if reason := view.job.pause_reason(now):
+        yield Text(f"  paused: {one_line(short_form(reason))}", "yellow")

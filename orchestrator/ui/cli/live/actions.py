@@ -1,0 +1,258 @@
+"""Opens the prompts of the live view, and passes what the user enters to the client."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from rich.text import Text
+
+from codeconvoy.orchestrator.actions.applying.apply import ApplyOptions
+from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, check_here
+from codeconvoy.orchestrator.actions.applying.record_applied import after_apply
+from codeconvoy.orchestrator.actions.applying.record_refusal import after_refusal
+from codeconvoy.orchestrator.actions.applying.selection import apply_together, prepare_wanted
+from codeconvoy.orchestrator.actions.project.attaching import TypedText, attach_to_message
+from codeconvoy.orchestrator.actions.publishing.choices import GoalNeeded
+from codeconvoy.orchestrator.client.control import JobControl
+from codeconvoy.orchestrator.client.further_goals import CHOICES, joins, start_goal_like, typed_choices
+from codeconvoy.orchestrator.client.steering import Steering, Stopped
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
+from codeconvoy.orchestrator.ui.cli.live.prompts import TEXT, Prompt, Values
+from codeconvoy.orchestrator.ui.cli.live.view import LiveView
+from codeconvoy.orchestrator.ui.cli.terminal.cells import one_line
+from codeconvoy.orchestrator.views.jobs.goals import ResultState
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox
+from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
+from codeconvoy.orchestrator.views.titles import subject_of
+from codeconvoy.schemas.attachments import Attachment
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.options.table import JobOptions
+from codeconvoy.workers.sandbox.command_log import CommandLog
+
+_NO_CHOICES = dict.fromkeys(CHOICES, "")
+
+
+@dataclass(frozen=True, slots=True)
+class Actions:
+    """What the keys do. A prompt acts on the goal that was chosen when it was opened."""
+
+    view: LiveView
+    control: JobControl
+
+    # What is offered. The client decides whether it is done.
+
+    @property
+    def asking(self) -> TaskState | None:
+        """The task whose question is answered next: that of the chosen goal, or else the first."""
+        goals = [self._goal, *self.view.choices] if self.view.chosen else []
+        waiting = (goal for goal in goals if goal.state.is_pending)
+        states = (task.state for goal in waiting for task in goal.view.authors)
+        return next((state for state in states if state.open_question), None)
+
+    @property
+    def can_stop(self) -> bool:
+        return (goal := self.view.chosen) is not None and goal.view.state.is_open
+
+    @property
+    def can_retry(self) -> bool:
+        goal = self.view.chosen
+        return goal is not None and (goal.state is ResultState.DROPPED or not goal.view.state.is_done)
+
+    @property
+    def can_drop(self) -> bool:
+        goal = self.view.chosen
+        return goal is not None and goal.state not in (ResultState.DONE, ResultState.DROPPED)
+
+    @property
+    def can_open(self) -> bool:
+        return bool(self.view.inbox and self.view.chosen) and not self.can_stop
+
+    @property
+    def can_add(self) -> bool:
+        inbox = self.view.inbox
+        return inbox is not None and (inbox.is_current or joins(self._job, inbox))
+
+    @property
+    def can_update(self) -> bool:
+        inbox = self.view.inbox
+        return inbox is not None and bool(inbox.to_update or any(goal.has_conflict for goal in inbox.goals))
+
+    @property
+    def can_apply(self) -> bool:
+        inbox = self.view.inbox
+        if inbox is None or self.can_update:
+            return False
+        return bool(inbox.to_apply) and inbox.is_local and not inbox.needs_switch
+
+    # One goal
+
+    def answer(self) -> None:
+        if (state := self.asking) is None or (question := state.open_question) is None:
+            return
+
+        async def send(values: Values) -> str:
+            tell = partial(Steering.tell, wanted=state.task.task_id, text=values[TEXT], is_answer=True)
+            pictures = self._pictures_in(values[TEXT])
+            await self.control.steer(partial(tell, question=question.number, attachments=pictures))
+            return "The agent has your answer"
+
+        agent = f"agent of “{one_line(subject_of(state.task))}”"
+        texts = (Text(plain(text)) for text in (question.preamble, question.text) if text)
+        self.view.open_text(f"The {agent} asks", texts, follows=True)
+        self.view.form.open(Prompt(f"Answer the {agent}:", {TEXT: ""}, send))
+
+    def tell(self, *, interrupts: bool = False) -> None:
+        task_id = self._task_id
+
+        async def send(values: Values) -> str:
+            tell = partial(Steering.tell, wanted=task_id, text=values[TEXT], interrupts=interrupts)
+            pictures = self._pictures_in(values[TEXT])
+            await self.control.steer(partial(tell, attachments=pictures, limits=_options_of(values)))
+            return "Sent"
+
+        label = f"Interrupt {self._title} with:" if interrupts else f"Message for {self._title}:"
+        self.view.form.open(Prompt(label, {TEXT: ""} | _NO_CHOICES, send))
+
+    def retry(self) -> None:
+        task_id = self._task_id
+
+        async def send(values: Values) -> str:
+            await self.control.steer(partial(Steering.retry, wanted=task_id, limits=_options_of(values)))
+            return "The goal goes on"
+
+        self.view.form.open(Prompt(f"Retry {self._title}. An empty field stays as it is:", _NO_CHOICES, send))
+
+    def stop(self) -> None:
+        task_id = self._task_id
+
+        async def act(steering: Steering) -> str:
+            stopped = await steering.cancel(task_id)
+            assert isinstance(stopped, Stopped), "the id is a task's"
+            return "Its edits are kept, and r continues it" if stopped.is_stopped else stopped.summary
+
+        self._confirm(f"Stop the agent of {self._title}?", act)
+
+    def drop(self) -> None:
+        goal = self._goal
+        task_id = self._task_id
+
+        async def act(steering: Steering) -> str:
+            await steering.cancel(task_id)
+            try:
+                await steering.undo(goal.drop_id, keeps_drop=True)
+            except GoalNeeded as needed:
+                choices = "u has agents adapt that work, x drops it too, and r restores this goal"
+                return f"Dropped, but other work needs it: {needed.cause}\n{choices}"
+            return "Dropped. r restores it"
+
+        stop = "stop its agent, and " if self.can_stop else ""
+        self._confirm(f"{self._title}: {stop}drop {goal.dropped_part}?", act)
+
+    def open_worktree(self) -> None:
+        """Open the result, or the draft of a goal that has not got into it."""
+        goal = self._goal
+        wanted = goal.goal_id if goal.view.is_unfinished else self._inbox.result_job.job_id
+
+        async def act(steering: Steering) -> str:
+            opened = await steering.open(wanted, Path.cwd())
+            for note in filter(None, (*opened.notes, opened.command, f"Worktree: {opened.path}")):
+                steering.on_note(note)
+            return "Edit it, and r hands your edits back" if opened.goal_id else "The worktree is ready"
+
+        subject = "its draft" if goal.view.is_unfinished else "the result"
+        self._confirm(f"Make a worktree with {subject}?", act)
+
+    # The branch
+
+    def add_goal(self) -> None:
+        job = self._job
+        is_joining = joins(job, self._inbox)
+
+        async def send(values: Values) -> str:
+            if is_joining:
+                async with self.control.visit(writes=True) as visit:
+                    pictures = self._pictures_in(values[TEXT])
+                    await self.control.steering(visit.fleet).add_goal(job.job_id, values[TEXT], pictures)
+            else:
+                await start_goal_like(self.control, job, values[TEXT], _options_of(values))
+            return "The goal is added"
+
+        choices = {} if is_joining else _NO_CHOICES | typed_choices(job)
+        self.view.form.open(Prompt("New goal:", {TEXT: ""} | choices, send))
+
+    def update(self) -> None:
+        job_id = self._inbox.job_to_update.job_id
+
+        async def send(_: Values) -> str:
+            await self.control.steer(partial(Steering.update, wanted=job_id, here=Path.cwd()))
+            return "The result is being updated"
+
+        self.view.form.open(Prompt(f"Carry the result onto {one_line(self._inbox.branch)}?", {}, send))
+
+    def apply(self) -> None:
+        inbox = self._inbox
+        wanted = inbox.result_job.job_id[:SHORT_ID] if inbox.needs_id else None
+
+        async def act(steering: Steering) -> str:
+            fleet = steering.fleet
+            parts = await prepare_wanted(fleet, wanted, Path.cwd())
+            check = ApplyCheck(partial(check_here, steering.settings, CommandLog()), steering.on_note)
+            options = ApplyOptions(check, leaves_conflicts=False)
+            try:
+                applied = await asyncio.to_thread(apply_together, parts, options)
+            except (BadInput, Unavailable) as error:
+                await after_refusal(fleet, parts, error)
+                raise
+            for note in (*applied.notes, *await after_apply(fleet, parts[-1].changes.latest)):
+                steering.on_note(note)
+            return applied.summary
+
+        self._confirm(f"Apply {counted(len(inbox.to_apply), 'goal')} to {one_line(inbox.branch)}?", act)
+
+    # Their parts
+
+    @property
+    def _goal(self) -> InboxGoal:
+        assert self.view.chosen is not None, "the key needs a goal"
+        return self.view.chosen
+
+    @property
+    def _inbox(self) -> BranchInbox:
+        assert self.view.inbox is not None, "the key needs a branch"
+        return self.view.inbox
+
+    @property
+    def _job(self) -> JobState:
+        """The job whose settings a new goal gets."""
+        return self.view.job.job if self.view.job else self._inbox.job
+
+    @property
+    def _task_id(self) -> str:
+        """The task of the chosen goal: the one that is open, if it has several."""
+        states = [task.state for task in self._goal.view.authors]
+        return next((state for state in states if state.status.is_open), states[0]).task.task_id
+
+    @property
+    def _title(self) -> str:
+        return f"“{one_line(self._goal.title)}”"
+
+    def _confirm(self, question: str, act: Callable[[Steering], Awaitable[str]]) -> None:
+        async def send(_: Values) -> str:
+            async with self.control.visit(writes=True) as visit:
+                return await act(self.control.steering(visit.fleet))
+
+        self.view.form.open(Prompt(question, {}, send))
+
+    def _pictures_in(self, text: str) -> tuple[Attachment, ...]:
+        typed = TypedText(text, (Path.cwd(),))
+        return attach_to_message(typed, (), self.control.settings.cache, self.control.on_note)
+
+
+def _options_of(values: Values) -> JobOptions:
+    agent = values.get("agent")
+    return JobOptions(
+        agent=(agent,) if agent else None, model=values["model"] or None, effort=values["effort"] or None
+    )

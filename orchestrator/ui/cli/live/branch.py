@@ -1,0 +1,72 @@
+"""Keeps the goals of the live view up to date, and decides when the view ends."""
+
+import asyncio
+from collections.abc import Coroutine
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control
+from codeconvoy.orchestrator.ui.cli.live.view import LiveView
+from codeconvoy.orchestrator.ui.cli.notifications import Notifier
+from codeconvoy.orchestrator.views.pull_requests.pull_status import asks_for_ci
+from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
+from codeconvoy.orchestrator.views.results.summary import summarize_result
+from codeconvoy.schemas.errors import ConvoyError
+from codeconvoy.schemas.job.life_cycle.preflight import needs_confirmation
+from codeconvoy.schemas.job.state import JobState
+
+BUSY_SECONDS = 1.0
+IDLE_SECONDS = 3.0
+"""The time between readings while no job is open. Only commits and other terminals change something then."""
+_REST_FACTOR = 2
+"""After a reading, the view rests this many times as long, so that a huge job does not take a whole core."""
+_MAX_REST_SECONDS = 10.0
+
+
+async def follow_branch(view: LiveView, notifier: Notifier) -> None:
+    """Show the goals of all jobs of the branch, until none is open and no person uses the view."""
+    control = terminal_control()
+    clock = asyncio.get_running_loop().time
+    fleet = view.fleet
+    assert fleet is not None, "a branch is shown only with it"
+    while True:
+        view.is_stale.clear()
+        began = clock()
+        watched = view.job.job if view.job else None
+        job = watched or (view.inbox and view.inbox.job)
+        try:
+            inbox = job and await control.read_through_outage(partial(read_inbox_of, fleet, job, Path.cwd()))
+            if inbox:
+                view.trouble = ""
+                view.show_branch(inbox, summarize_result(inbox, fleet.now()))
+                for member in inbox.views:
+                    notifier.update(member.job)
+        except ConvoyError as error:  # the agents go on, and the next reading may succeed
+            view.trouble = f"The goals can't be read now: {error}"
+        is_busy = bool(view.inbox and view.inbox.open_views)
+        if job and job.ended and not is_busy and not (view.is_used and _may_stay(watched)):
+            return
+        await asyncio.sleep(min(_REST_FACTOR * (clock() - began), _MAX_REST_SECONDS))
+        with suppress(TimeoutError):
+            await asyncio.wait_for(view.is_stale.wait(), BUSY_SECONDS if is_busy else IDLE_SECONDS)
+
+
+def _may_stay(watched: JobState | None) -> bool:
+    """Return whether the command has nothing left to do: no question to ask, and no CI to wait for."""
+    return watched is None or not (needs_confirmation(watched) or asks_for_ci(watched))
+
+
+async def until_left(view: LiveView, *work: Coroutine[None, None, object]) -> None:
+    """Run the coroutines that feed a view, until all have ended, one fails, or the user quits."""
+    tasks = [asyncio.create_task(coroutine) for coroutine in work]
+    feeding = asyncio.gather(*tasks)
+    leaving = asyncio.create_task(view.is_left.wait())
+    try:
+        await asyncio.wait((feeding, leaving), return_when=asyncio.FIRST_COMPLETED)
+        if feeding.done():
+            feeding.result()
+    finally:
+        for task in (*tasks, leaving):
+            task.cancel()
+        await asyncio.gather(feeding, return_exceptions=True)

@@ -1,0 +1,65 @@
+"""The prompt of the live view: a text, the choice of an agent, or a confirmation."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+
+from prompt_toolkit.buffer import Buffer
+from prompt_toolkit.document import Document
+
+from codeconvoy.orchestrator.client.further_goals import CHOICES
+
+TEXT = "text"
+Values = Mapping[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class Prompt:
+    """A request for some fields. Without any, it asks for a confirmation."""
+
+    label: str
+    fields: Values
+    """The first value of each field."""
+    send: Callable[[Values], Awaitable[str]]
+    """Acts on the fields, and returns the outcome for the user."""
+
+
+class Form:
+    """Holds what the user types. A text that was not sent returns when its prompt is opened again."""
+
+    def __init__(self) -> None:
+        self.prompt: Prompt | None = None
+        self.buffers = {name: Buffer(read_only=lambda: not self.fields) for name in (TEXT, *CHOICES)}
+        self.unsent: dict[str, Values] = {}
+        """By the label of the prompt."""
+        self._position = 0
+
+    @property
+    def fields(self) -> list[str]:
+        return list(self.prompt.fields) if self.prompt else []
+
+    @property
+    def values(self) -> Values:
+        return {name: self.buffers[name].text.strip() for name in self.fields}
+
+    @property
+    def focused(self) -> Buffer:
+        names = self.fields or [TEXT]
+        return self.buffers[names[self._position % len(names)]]
+
+    def open(self, prompt: Prompt) -> None:
+        self.prompt = prompt
+        self._position = 0
+        for name, value in self.unsent.pop(prompt.label, prompt.fields).items():
+            self.buffers[name].reset(Document(value))
+
+    def move(self, offset: int) -> None:
+        self._position += offset
+
+    def close(self, *, keeps_text: bool) -> None:
+        if self.prompt is not None and keeps_text:
+            self.keep(self.prompt, self.values)
+        self.prompt = None
+
+    def keep(self, prompt: Prompt, values: Values) -> None:
+        if values != prompt.fields:
+            self.unsent[prompt.label] = values

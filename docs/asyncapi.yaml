@@ -2456,6 +2456,10 @@ components:
           items:
             $ref: '#/components/schemas/ReviewComment'
           default: []
+        interrupts:
+          description: Stop a running agent's present command or reply. Its edits and its conversation are kept.
+          type: boolean
+          default: false
       required:
       - command
       - job_id
@@ -2585,6 +2589,10 @@ components:
           items:
             $ref: '#/components/schemas/ReviewComment'
           default: []
+        interrupts:
+          description: A running agent is stopped for the message, also in the middle of a command or a reply.
+          type: boolean
+          default: false
       required:
       - number
       - text

@@ -42,6 +42,8 @@ class TellCommand(_OfTask, frozen=True, kw_only=True, tag="tell"):
     attachments: tuple[Attachment, ...] = ()
     comments: tuple[ReviewComment, ...] = ()
     """If the message is a review, the comments that its text asks the agent to answer."""
+    interrupts: bool = False
+    """Stop a running agent's present command or reply. Its edits and its conversation are kept."""
 
 
 class AnswerCommand(_OfTask, frozen=True, kw_only=True, tag="answer"):
@@ -134,4 +136,5 @@ def action_of(command: TaskCommand) -> CommandAction:
                 question=question,
                 attachments=command.attachments,
                 comments=command.comments if isinstance(command, TellCommand) else (),
+                interrupts=isinstance(command, TellCommand) and command.interrupts,
             )

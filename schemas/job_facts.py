@@ -353,6 +353,8 @@ class MessageSent(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
     attachments: tuple[Attachment, ...] = ()
     comments: tuple[ReviewComment, ...] = ()
     """If the message is a review, the comments that its text asks the agent to answer."""
+    interrupts: bool = False
+    """See `UserMessage.interrupts`."""
 
 
 class StopRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.StopRequested"):

@@ -79,6 +79,8 @@ class UserMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """The files that were sent with the message."""
     comments: tuple[ReviewComment, ...] = ()
     """If the message is a review, the comments that its text asks the agent to answer."""
+    interrupts: bool = False
+    """A running agent is stopped for the message, also in the middle of a command or a reply."""
 
     @property
     def title_text(self) -> str:

@@ -238,6 +238,7 @@ class Steering:
         is_answer: bool = False,
         seen: int | None = None,
         question: int = 0,
+        interrupts: bool = False,
         attachments: Sequence[Attachment] = (),
         limits: JobOptions | None = None,
     ) -> Continuation:
@@ -271,6 +272,7 @@ class Steering:
                 usd=budget,
                 seen=seen,
                 question=question,
+                interrupts=interrupts,
                 attachments=attachments,
             )
         )

@@ -44,6 +44,7 @@ async def tell(
     seen: int | None = None,
     question: int = 0,
     attachments: Sequence[Attachment] = (),
+    interrupts: bool = False,
 ) -> Continuation:
     """Send a text to the agent of a task, or of the latest task that continues it.
 
@@ -56,6 +57,7 @@ async def tell(
         seen: the number of the last message that the user has seen. With it, a repeated call has no effect.
         question: the number of the question that the user has read, if it must still be the open one.
         attachments: the files that go with the text.
+        interrupts: a running agent is stopped for the message, and continues with it.
 
     Raises:
         BadInput: the text is empty or too long, or the task can't take it.
@@ -68,7 +70,7 @@ async def tell(
         return Continuation(job, state, is_repeated=True)
     if question and (state.question is None or state.question.number != question):
         raise BadInput("question", "it is not open any more", "Send a message to the agent instead")
-    command = _command_for(state, text, user_name(), is_answer=is_answer)
+    command = _command_for(state, text, user_name(), is_answer=is_answer, interrupts=interrupts)
     check_recipient(fleet.roles.get(task.role), attachments)
     command = replace(command, attachments=without_contents(attachments))
     if not takes_messages(job):
@@ -134,7 +136,7 @@ async def add_rules(
 
 
 def _command_for(
-    state: TaskState, text: str, by: str, *, is_answer: bool = False
+    state: TaskState, text: str, by: str, *, is_answer: bool, interrupts: bool
 ) -> TellCommand | AnswerCommand:
     """Return the command that sends a text to a task.
 
@@ -150,7 +152,7 @@ def _command_for(
     with_message(state, MessageSent(task_id=task_id, text=text, by=by, question=question))
     if is_answer:
         return AnswerCommand(job_id=job_id, task_id=task_id, text=text, by=by, question=question)
-    return TellCommand(job_id=job_id, task_id=task_id, text=text, by=by)
+    return TellCommand(job_id=job_id, task_id=task_id, text=text, by=by, interrupts=interrupts)
 
 
 def plan_follow_up(

@@ -23,6 +23,7 @@ from codeconvoy.schemas.job.branch.carrying import own_units
 from codeconvoy.schemas.job.state import GIT_ROLE, JobState, Stage, TaskStatus, Unit
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_settings import listed_tasks
+from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.reasons import TakenOver, short_form
 from codeconvoy.schemas.reports import INCOMPLETE, AgentReport
 from codeconvoy.schemas.titles import title_of
@@ -250,6 +251,11 @@ class GoalView:
     def caveats(self) -> tuple[str, ...]:
         report = self.report
         return report.caveats if report else ()
+
+    @property
+    def pending_messages(self) -> tuple[UserMessage, ...]:
+        """The user's messages that its agent has yet to read, oldest first."""
+        return tuple(message for task in self.authors for message in task.pending_messages)
 
     @property
     def blocker(self) -> str:

@@ -20,6 +20,7 @@ from codeconvoy.orchestrator.views.titles import first_line
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState, TaskState, TaskStatus
+from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.results import Checked, Reviewed, Tested, Worked
 from codeconvoy.schemas.votes import Ballot
 from codeconvoy.workers.coding.turns.activities import Activity
@@ -55,6 +56,11 @@ class TaskView:
     @property
     def activity(self) -> Activity | None:
         return self.observed.activities.get(self.state.task.task_id)
+
+    @property
+    def pending_messages(self) -> tuple[UserMessage, ...]:
+        """The messages that its agent has yet to read."""
+        return self.state.unread
 
     @cached_property
     def wait(self) -> Wait | None:

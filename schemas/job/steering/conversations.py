@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.attachments import Attachment, check_attachments, joined
+from codeconvoy.schemas.attachments import check_attachments, joined
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.campaign.tasks import without_claims
 from codeconvoy.schemas.job.reviews.stages import advance
@@ -26,7 +26,6 @@ from codeconvoy.schemas.messages import (
     MAX_QUESTIONS,
     MAX_UNREAD_BYTES,
     AgentQuestion,
-    ReviewComment,
     UserMessage,
     new_rule,
     size_of_comments,
@@ -50,7 +49,7 @@ def with_message(state: TaskState, sent: MessageSent) -> TaskState:
     if sum(map(_size, state.unread)) + size > MAX_UNREAD_BYTES:
         reason = f"the messages of this round would have more than {MAX_UNREAD_BYTES:,} bytes"
         raise BadInput("text", reason, "Send it when the agent has finished")
-    return _append(state, sent.text, sent.by, sent.attachments, sent.comments)
+    return _append(state, sent)
 
 
 def with_result(state: TaskState, result: Worked | Asked) -> TaskState:
@@ -65,7 +64,8 @@ def with_result(state: TaskState, result: Worked | Asked) -> TaskState:
 
 def without_answer(state: TaskState) -> TaskState:
     if state.question:
-        return _append(state, TRY_AGAIN if state.question.is_blocker else NO_ANSWER, "")
+        text = TRY_AGAIN if state.question.is_blocker else NO_ANSWER
+        return _append(state, MessageSent(task_id=state.task.task_id, text=text, by=""))
     return state
 
 
@@ -86,22 +86,17 @@ def _check_recipient(state: TaskState, sent: MessageSent) -> None:
         raise BadInput("task_id", f"task {task.task_id} was {state.status}", remedy)
 
 
-def _append(
-    state: TaskState,
-    text: str,
-    by: str,
-    attachments: tuple[Attachment, ...] = (),
-    comments: tuple[ReviewComment, ...] = (),
-) -> TaskState:
+def _append(state: TaskState, sent: MessageSent) -> TaskState:
     question = state.question.text if state.question else ""
     new = UserMessage(
         number=state.task.last_message + 1,
-        text=text,
-        by=by,
+        text=sent.text,
+        by=sent.by,
         question=question,
         is_follow_up=state.status is TaskStatus.DONE,
-        attachments=attachments,
-        comments=comments,
+        attachments=sent.attachments,
+        comments=sent.comments,
+        interrupts=sent.interrupts,
     )
     messages = (*state.task.messages, new)
     # Read messages stay while there is room, for reviewers and for agents without a conversation.

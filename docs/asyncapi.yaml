@@ -1959,6 +1959,10 @@ components:
           - $ref: '#/components/schemas/AgentReport'
           - type: 'null'
           default: null
+        delivered:
+          description: The number of the last of `messages` that the agent has read.
+          type: integer
+          default: 0
       required:
       - index
       additionalProperties: false

@@ -200,6 +200,8 @@ class MergeBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """See `Worked.failed_turns`. The round's answer may lack the result."""
     is_deferred: bool = False
     """Another task has reserved `files`. The job dispatches the merge once they are free."""
+    delivered: int = 0
+    """See `Worked.delivered`."""
 
 
 class Queued(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Queued"):
@@ -213,6 +215,8 @@ class Queued(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvo
     """The number of the round's latest try to merge. It orders this fact among those of merges."""
     failed_turns: int = 0
     """See `Worked.failed_turns`. The round's answer may lack the result."""
+    delivered: int | None = None
+    """See `Worked.delivered`. If it is unknown, as in old logs, no message takes the proposal back."""
 
 
 class ClaimAnswered(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ClaimAnswered"):

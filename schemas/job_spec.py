@@ -217,6 +217,8 @@ class RetriedTask(_Spec, frozen=True, kw_only=True):
     """The task begins with the job's script, whose edits have not landed."""
     report: AgentReport | None = None
     """The report of the task's agent so far."""
+    delivered: int = 0
+    """The number of the last of `messages` that the agent has read."""
 
 
 class CarriedAnswer(_Spec, frozen=True, kw_only=True):

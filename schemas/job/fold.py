@@ -31,7 +31,11 @@ from codeconvoy.schemas.job.scheduling.membership import on_group_changed, on_ta
 from codeconvoy.schemas.job.scheduling.needs import follow_needs
 from codeconvoy.schemas.job.scheduling.parallel import count_goal_cost, limit_agents
 from codeconvoy.schemas.job.state import JobState, TaskStatus
-from codeconvoy.schemas.job.steering.conversations import deliver_messages, give_up_questions
+from codeconvoy.schemas.job.steering.conversations import (
+    deliver_messages,
+    give_up_questions,
+    withdraw_proposals,
+)
 from codeconvoy.schemas.job.steering.stopping import (
     count_call,
     on_dropped,
@@ -95,6 +99,7 @@ from codeconvoy.schemas.job_facts import (
 
 PASSES: tuple[Callable[[Step], None], ...] = (
     stop_costly_rounds,  # first: the units that it ends may get a message, and have dependants
+    withdraw_proposals,  # only the answer to its void begins a round
     deliver_messages,  # a unit that it reopens must not count as a need that is met
     stop_costly_rounds,  # again, for the rounds that messages have begun
     follow_needs,  # the tasks that it starts are work to do, so a question may stay open

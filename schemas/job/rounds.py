@@ -31,7 +31,13 @@ from codeconvoy.schemas.job.scheduling.claiming import note_collision
 from codeconvoy.schemas.job.scheduling.parallel import is_paused, queue_paused
 from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.features import ClaimState
-from codeconvoy.schemas.job.steering.conversations import note_missed_rules, on_asked, with_result
+from codeconvoy.schemas.job.steering.conversations import (
+    is_outdated,
+    note_missed_rules,
+    on_asked,
+    on_withdrawn,
+    with_result,
+)
 from codeconvoy.schemas.job.steering.stopping import end_stopped, with_cost_stop
 from codeconvoy.schemas.job.step import Step, more, strategies_for
 from codeconvoy.schemas.job.timing.deadlines import current
@@ -91,6 +97,8 @@ def _on_outcome(step: Step, state: TaskState, fact: RoundAnswered) -> None:
         end_stopped(step, state)
     elif is_paused(step, state, answer):
         queue_paused(step, state)
+    elif answer.kind is AnswerKind.VOID and state.status is TaskStatus.VOIDED and is_outdated(step, state):
+        on_withdrawn(step, state)
     elif has_landed and isinstance(fact.result, Asked) and kind_of(state.task.work).takes_messages:
         on_asked(step, state, fact.result)
     elif has_landed:

@@ -304,8 +304,13 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
 
     @property
     def unread(self) -> tuple[UserMessage, ...]:
-        """The messages that its agent had not read when its last round ended."""
+        """The messages that its agent had not read when it last proposed a change, or asked."""
         return tuple(message for message in self.task.messages if message.number > self.delivered)
+
+    def with_delivered(self, number: int) -> "TaskState":
+        """Return the task after its agent has read the messages up to this number."""
+        conversation = self.conversation.updated(delivered=max(number, self.delivered))
+        return msgspec.structs.replace(self, conversation=conversation)
 
     @property
     def weakened_tests(self) -> tuple[CheckFinding, ...]:

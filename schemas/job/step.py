@@ -308,9 +308,9 @@ class Step:
             )
             discussion = Discussion(votes=(veto,) if veto.voter else ())
             state = msgspec.structs.replace(state, changed=earlier.changed, discussion=discussion)
+            state = state.with_delivered(task.last_message if earlier.is_done else earlier.delivered)
             if earlier.is_done:
-                conversation = state.conversation.updated(delivered=task.last_message)
-                self.move(state, TaskEvent.LANDED, change=self.job.change, conversation=conversation)
+                self.move(state, TaskEvent.LANDED, change=self.job.change)
                 return
         self.put_task(state := with_rules(state, self.job.rules))
         self.commands.append(Dispatch(state.task))

@@ -11,7 +11,9 @@ from pathlib import Path
 import psutil
 import pytest
 
+from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.job_file.loading import load
+from codeconvoy.schemas.commands import TellCommand
 from tests.support.agents.agent_roles import (
     COSTLY,
     KEYS,
@@ -20,10 +22,10 @@ from tests.support.agents.agent_roles import (
     real_roles,
     sed,
 )
-from tests.support.models.agent_model import Held, editor, results
+from tests.support.models.agent_model import Held, call_shell, editor, results
 from tests.support.models.llm_server import Asked, ModelServer
 from tests.support.models.llm_shapes import Said, ToolCall
-from tests.support.processes.agent_jobs import CALC, FILES, KEY, Place, state_of
+from tests.support.processes.agent_jobs import CALC, FILES, KEY, Place, activity, state_of
 from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix, until
 from tests.support.samples.git_repos import git
 from tests.support.servers.services import erase_prefix
@@ -197,6 +199,36 @@ def test_a_planner_corrects_its_plan_in_its_session_and_survives_a_kill(place: P
     path = place.directory / "plan.yaml"
     fleet.convoy("plan", "--job", job_id, "--file", str(path)).good()
     assert [task.needs for task in load(path).tasks] == [("a",), ()]
+
+
+@pytest.mark.parametrize("is_thinking", [False, True])
+@pytest.mark.parametrize("role", REAL_ROLES)
+def test_an_interrupted_agent_keeps_its_edits_and_its_conversation(place, role, is_thinking):
+    """It is in its first call of the model, or in a command that would never end."""
+    held = Held(lambda asked: is_thinking)
+    heard = []
+
+    def model(asked: Asked) -> Said:
+        if "Leave that" not in str(asked.messages):
+            return held(asked)
+        heard.append(str(asked.messages))
+        if len(heard) > 1:
+            return Said("The edit is done.")
+        return call_shell(asked, "echo told >> count")
+
+    fleet = place.fleet
+    place.server.model = model
+    job_id = fleet.submit(place.job({"role": role, "goal": "Count\nRUN echo own >> count; sleep 1000"}))
+    task_id, _, _ = state_of(fleet.wait_job(job_id, lambda job: bool(job.units), "it has tasks"), "Count")
+    until(lambda: held.held or activity(fleet, task_id).files), "the agent is busy")
+    command = TellCommand(job_id=job_id, task_id=task_id, text="Leave that", interrupts=True)
+    fleet.ask(lambda parts: send_command(parts, command))
+    job = fleet.ended(job_id)
+    held.release.set()
+    assert (job.status, job.tasks[task_id].task.round) == ("succeeded", 1), fleet.logs()
+    assert place.files(job.published.branch)["count"] == (b"told\n" if is_thinking else b"own\ntold\n")
+    assert "echo own" in heard[0]
+    assert heard[0].count("Leave that") == heard[0].count("The user has interrupted you") == 1
 
 
 @pytest.mark.parametrize("role", REAL_ROLES)

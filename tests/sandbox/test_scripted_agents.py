@@ -504,3 +504,24 @@ def test_dependent_steps_install_from_scratch_once(place: Place) -> None:
     job = place.fleet.run_job(place.job(*steps, check="test -e ~/installed", **install))
     assert job["status"] == "succeeded", job["reason"]
     assert ["from scratch" in run["reason"] for run in job["prepare_runs"]] == [False, True]
+
+
+@pytest.mark.parametrize("is_queued", [False, True])
+def test_a_goal_that_is_told_during_the_check_lands_only_with_the_correction(place, signal, is_queued):
+    """The first version's check never ends: either after the agent's turn, or at the gate."""
+    fleet = place.fleet
+    check = "if test -e first && ! test -e second; then sleep 1000; fi"
+    spec = place.job(sed("echo one > first"), sed(wait_for(signal), "echo two > other"), check=check)
+    job_id = fleet.submit(spec)
+    job = fleet.wait_job(job_id, lambda job: len(authors(job)) == 2, "it has its tasks")
+    task_id = next(state.task.task_id for state in job.tasks.values() if "> first" in state.task.goal)
+    if is_queued:
+        fleet.wait_job(job_id, lambda job: job.tasks[task_id].status is TaskStatus.QUEUED, "it is queued")
+    else:
+        until(lambda: activity(fleet, task_id).check_since, "its check runs")
+    assert "pending" in fleet.convoy("tell", task_id, "RUN cp first second").good().out
+    signal.touch()
+    job = fleet.ended(job_id)
+    assert (job.status, job.tally.changes) == ("succeeded", 2), job.reason
+    assert job.tasks[task_id].task.round == 1 + is_queued
+    assert place.files(job.published.branch)["second"] == b"one\n"

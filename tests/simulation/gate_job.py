@@ -19,7 +19,7 @@ from codeconvoy.schemas.job.state import RUNNER_ROLE, TaskStatus
 from codeconvoy.schemas.job.state_parts.features import Following, Switches
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage
-from codeconvoy.schemas.proposals import Edit, FilesClaimed, FilesReleased, Proposed, Terms
+from codeconvoy.schemas.proposals import Edit, FilesClaimed, FilesReleased, Proposed, Terms, Void
 from codeconvoy.schemas.results import Checked, Worked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.checks.time_limits import PATIENCE_SECONDS
@@ -179,7 +179,16 @@ class GateJob(GateWorld):
         self._working.discard(path)
         self.log.add(self.record(proposed, path, round_))
         self._work.put_nowait(self.state.queue[-1].proposal)
-        return await self._answers[path]
+        if math.inf > goal.corrected_at > self.loop.time():
+            self.loop.call_at(goal.corrected_at, self._withdraw, path, round_)
+        answer = await self._answers[path]
+        if answer.kind is AnswerKind.LANDED and self.loop.time() > goal.corrected_at and not worked.delivered:
+            self.problems.append(f"{path} has landed without its correction")
+        return answer
+
+    def _withdraw(self, path: str, round_: int) -> None:
+        """Do what a job does if a message comes. The void of a round that is over has no effect."""
+        self.log.add(self.record(Void(reason="a message"), path, round_))
 
     async def _are_checking(self, paths: Sequence[str]) -> bool:
         spans = (goal.checks for goal in self.goals if goal.path in paths)
@@ -192,9 +201,10 @@ class GateJob(GateWorld):
         """See `Jobs`."""
         statuses = dict.fromkeys((entry.task_id for entry in self.state.queue), TaskStatus.QUEUED)
         statuses |= dict.fromkeys(self._working, TaskStatus.DISPATCHED)
-        task = a_task(EditWork())
         tasks = {
-            goal.path: SimpleNamespace(status=statuses[goal.path], task=task, unread=self._messages_for(goal))
+            goal.path: SimpleNamespace(
+                status=statuses[goal.path], task=a_task(EditWork(messages=tuple(self._messages_for(goal))))
+            )
             for goal in self.goals
             if goal.path in statuses
         }
@@ -241,6 +251,8 @@ class GateJob(GateWorld):
             self._judge_rejection(path, payload)
             if not payload.is_head_red:
                 self._working.add(path)
+        elif isinstance(payload, Void):
+            self._working.add(path)
         else:
             if payload.stamp.position == 1:
                 self._before_batch = (dict(self._tree), was_green)
@@ -287,17 +299,14 @@ class GateJob(GateWorld):
 
     def _judge_early_failure(self, path: str, failed: CheckFailed) -> None:
         self.shown_early.append(path)
-        messages = [
-            message for goal in self.goals if goal.path == path for message in self._messages_for(goal)
-        ]
         heads = [*self._earlier_heads, self._tree]
         if not any(head | {path: self._queued[path]} in self._failed_trees for head in heads):
             self.problems.append(f"{path} is sent back, and no run points to it")
         if not failed.is_free:
             self.problems.append(f"{path} loses a round without proof")
-        if self.state.flaky and not messages:
+        if self.state.flaky:
             self.problems.append(f"{path} is sent back early, although the check is flaky")
-        if self.shown_early.count(path) > 1 + len(messages) + len(self._lives):
+        if self.shown_early.count(path) > 1 + len(self._lives):
             self.problems.append(f"{path} is sent back early too often")
 
 

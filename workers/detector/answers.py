@@ -52,6 +52,7 @@ def fact_of(record: ProposalRecord, verdict: Verdict, offset: int) -> JobFact | 
     if answer is not None:
         fact_id = ids.answer_id(job_id, "round", task_id, round_)
         return _fact(record, fact_id, _round_answered(record, verdict, offset))
+    worked = payload.result if isinstance(payload, Proposed) and isinstance(payload.result, Worked) else None
     if (waiting := verdict.queued) is not None:
         merges = waiting.conflict.merge.number if waiting.conflict else 0
         queued = Queued(
@@ -59,7 +60,8 @@ def fact_of(record: ProposalRecord, verdict: Verdict, offset: int) -> JobFact | 
             round=round_,
             proposal=waiting.queued,
             merges=merges,
-            failed_turns=_failed_turns(record),
+            failed_turns=worked.failed_turns if worked else 0,
+            delivered=worked.delivered if worked else None,
         )
         return _fact(record, ids.answer_id(job_id, "queue", task_id, round_, waiting.queued), queued)
     if conflict is None:
@@ -74,7 +76,8 @@ def fact_of(record: ProposalRecord, verdict: Verdict, offset: int) -> JobFact | 
         files=conflict.files[:MAX_FILES],
         tried=conflict.tried,
         is_deferred=conflict.is_deferred,
-        failed_turns=_failed_turns(record),
+        failed_turns=worked.failed_turns if worked else 0,
+        delivered=worked.delivered if worked else 0,
     )
     return _fact(record, fact_id, begun)
 
@@ -92,12 +95,6 @@ def answer_claims(record: ProposalRecord, verdict: Verdict, change: int, offset:
         )
         fact_id = ids.answer_id(claim.job_id, "claim", claim.task_id, claim.round, offset)
         yield msgspec.structs.replace(_fact(record, fact_id, answered), job_id=claim.job_id)
-
-
-def _failed_turns(record: ProposalRecord) -> int:
-    if isinstance(record.payload, Proposed) and isinstance(record.payload.result, Worked):
-        return record.payload.result.failed_turns
-    return 0
 
 
 def shortened(fact: JobFact) -> JobFact:

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from cachetools import LRUCache
 
 from codeconvoy.schemas.proposals import Proposed
-from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.workspace.state import QueueEntry
 from codeconvoy.workers.checks.time_limits import pause_after
 from codeconvoy.workers.gate.collisions import list_grown_folders
@@ -32,8 +31,6 @@ class _Ticket:
     """A fingerprint of its edits, which is the same if it comes again unchanged."""
     since: int
     """See `Standing.since`."""
-    delivered: int
-    """The number of the last message that its agent has read."""
     due: float | None = None
     """The time of its next try; None if it was never postponed."""
 
@@ -73,10 +70,6 @@ class Backlog:
     """The contested folders of those failures."""
     _crowded: set[str] = field(default_factory=set)
     """The folders that were contested twice. One failure may be a plain bug in a change that adds a test."""
-    _messages: dict[int, int] = field(default_factory=dict)
-    """The number of the latest message of a user, for each proposal that answers or awaits one."""
-    _returned_for: LRUCache[object, float] = field(default_factory=_remember)
-    """The number of the latest message for which each task was sent back."""
     _urgent: set[int] = field(default_factory=set)
     """The proposals that overtake the proof of another one's blame."""
     _vacated: LRUCache[str, _Place] = field(default_factory=lambda: LRUCache(MAX_REMEMBERED))
@@ -89,11 +82,7 @@ class Backlog:
         self._tickets = {
             entry.proposal: ticket for entry in queue if (ticket := self._tickets.get(entry.proposal))
         }
-        proposals = {entry.proposal for entry in queue}
-        self._messages = {
-            proposal: last for proposal, last in self._messages.items() if proposal in proposals
-        }
-        self._urgent &= proposals
+        self._urgent &= {entry.proposal for entry in queue}
         queue = sorted(queue, key=lambda entry: self._regained.get(entry.proposal, entry.proposal))
         quick = [entry for entry in queue if not self.is_slow(entry)]
         if new := tuple(entry for entry in quick if self._due(entry) == -math.inf):
@@ -107,8 +96,7 @@ class Backlog:
         for item in items:
             queued = item.record.payload
             assert isinstance(queued, Proposed), "only proposals are queued"
-            delivered = queued.result.delivered if isinstance(queued.result, Worked) else 0
-            self._tickets.setdefault(item.entry.proposal, _Ticket(_fingerprint(queued), order, delivered))
+            self._tickets.setdefault(item.entry.proposal, _Ticket(_fingerprint(queued), order))
 
     def has_vacated_place(self, entry: QueueEntry) -> bool:
         place = self._vacated.get(entry.task_id)
@@ -148,7 +136,6 @@ class Backlog:
             free=free,
             has_agent=has_agent,
             is_slow=self.is_slow(entry),
-            has_unread_message=self._has_unread_message(entry),
             may_collide=Doubt.EARLY in free and bool(self._crowded & list_grown_folders(item.changed)),
         )
 
@@ -166,9 +153,6 @@ class Backlog:
         """Note that a proposal is sent back in spite of a doubt."""
         if run.is_warm:
             self._failed_warm[self._tickets[entry.proposal].edits] = now
-        if doubt is Doubt.EARLY and self._has_unread_message(entry):
-            self._returned_for[entry.task_id] = self._messages[entry.proposal]
-            return
         self._asked[entry.task_id, doubt] = now
         if doubt is Doubt.SLOW:
             self._slow[self._tickets[entry.proposal].edits] = now
@@ -188,24 +172,15 @@ class Backlog:
     def note_landed(self, task_id: str) -> None:
         self._asked.pop((task_id, Doubt.EARLY), None)  # a follow-up is new work
 
-    def note_message(self, entry: QueueEntry, number: int) -> None:
-        self._messages[entry.proposal] = number
-
-    def give_way(self, suspect: QueueEntry) -> bool:
+    def give_way(self, suspect: QueueEntry, corrections: set[int]) -> bool:
         """Let users' corrections overtake the proof of a suspect's blame. Return whether one is new."""
-        if self._has_unread_message(suspect):
-            return True
-        others = self._messages.keys() - self._urgent - {suspect.proposal}
+        others = corrections - self._urgent - {suspect.proposal}
         self._urgent |= others
         return bool(others)
 
     def unblock(self) -> None:
         """Note that the head has passed, or a change has landed."""
         self._blocked.clear()
-
-    def _has_unread_message(self, entry: QueueEntry) -> bool:
-        read = max(self._tickets[entry.proposal].delivered, self._returned_for.get(entry.task_id, 0))
-        return self._messages.get(entry.proposal, 0) > read
 
     def _due(self, entry: QueueEntry) -> float:
         ticket = self._tickets.get(entry.proposal)

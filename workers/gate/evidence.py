@@ -67,8 +67,6 @@ class Standing:
     has_agent: bool = True
     is_slow: bool = False
     """A run with the same edits was cut short, perhaps on an older head."""
-    has_unread_message: bool = False
-    """A user has sent its agent a message, which is delivered only after the proposal has left the queue."""
     may_collide: bool = False
     """It is not repaired yet, and adds files to a folder in which the proposals before it have collided."""
 

@@ -49,7 +49,6 @@ from codeconvoy.workers.checks.time_limits import (
     wait_alone,
     wait_for_others,
 )
-from codeconvoy.workers.gate.authors import follow_authors
 from codeconvoy.workers.gate.checker import CheckRequest, task_for
 from codeconvoy.workers.gate.collisions import find_contested_folders
 from codeconvoy.workers.gate.evidence import CheckRun, Doubt, Evidence
@@ -672,8 +671,14 @@ class Gate:
 
     async def _gives_way(self, stack: Stack, memory: CheckMemory) -> bool:
         """Return whether a user's correction would wait behind the proof of the first proposal's blame."""
-        await follow_authors(self._jobs, await self._read_queue(stack.head), memory.backlog)
-        return memory.backlog.give_way(stack.items[0].entry)
+        queue = await self._read_queue(stack.head)
+        jobs = {job_id: await self._job(job_id) for job_id in sorted({entry.job_id for entry in queue})}
+        corrections = set()
+        for entry in queue:
+            job = jobs[entry.job_id]
+            if job and (state := job.tasks.get(entry.task_id)) and state.task.messages:
+                corrections.add(entry.proposal)
+        return memory.backlog.give_way(stack.items[0].entry, corrections)
 
     async def _is_current(self, stack: Stack, size: int) -> bool:
         """Return whether the first proposals of a stack are still queued, on the same head."""
@@ -694,7 +699,6 @@ class Gate:
         with self._forgetting_if_repeated(head):
             current_relocation().check_cache()
         self._suspect_tools(_change_step(stack), stack, 1, move.run)
-        await follow_authors(self._jobs, head.gate.queue, memory.backlog)
         contested = await self._find_collision(stack, move) if evidence.first.has_agent else ()
         failed = rejection_of(move, evidence, head.changes, entry.proposal, self._checks.clean)
         failed = msgspec.structs.replace(failed, contested=contested)

@@ -319,8 +319,6 @@ def _prove_blame(evidence: Evidence) -> Move:
 
 
 def _may_show_early(evidence: Evidence) -> bool:
-    if evidence.first.has_unread_message:  # its agent gets another turn in any case
-        return True
     has_passed = evidence.is_green or evidence.is_head_warm
     return has_passed and Doubt.EARLY in evidence.first.free and not evidence.is_flaky
 
@@ -331,11 +329,10 @@ def _show_early(evidence: Evidence) -> Move | None:
     if not (failures and _may_show_early(evidence)):
         return None
     run = failures[-1]
-    if not evidence.first.has_unread_message:
-        if run.order < evidence.first.since:  # the user may have removed the cause, and retried
-            return _RUN_ALONE
-        if run.tests and (move := _confirm_recheck(evidence, run)):
-            return move
+    if run.order < evidence.first.since:  # the user may have removed the cause, and retried
+        return _RUN_ALONE
+    if run.tests and (move := _confirm_recheck(evidence, run)):
+        return move
     regressions = Regressions(failed=run.failed_tests) if run.tests else evidence.regressions(1, run)
     return SendBack(run, Doubt.EARLY, regressions)
 

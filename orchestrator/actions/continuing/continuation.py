@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job_spec import JobSpec
 
 
@@ -35,6 +35,13 @@ class Continuation:
         if self.successor is None:
             return self.job.spec, self.job_id
         return self.successor, ""
+
+    @property
+    def receipt(self) -> str:
+        """The answer to a user who has sent a message to the task."""
+        if self.state is not None and self.state.status is TaskStatus.QUEUED:
+            return "The message is pending. The goal leaves the queue for it, unless it has just passed."
+        return "The message is pending until the agent has read it."
 
     @property
     def is_in_new_job(self) -> bool:

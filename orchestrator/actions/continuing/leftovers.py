@@ -150,6 +150,7 @@ class Leftovers:
             feedback=kept_feedback,
             report=task.report,
             has_script=state.has_open_script,
+            delivered=state.delivered,
         )
         return with_veto(self.job, state, progress)
 

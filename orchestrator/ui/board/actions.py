@@ -230,7 +230,7 @@ async def send_message(visit: Visit, form: Form) -> ActionResult:
         question=question,
         attachments=joined(form.files.get("attach", ())),
     )
-    return await _steer(visit, tell, "Sent.")
+    return await _steer(visit, tell)
 
 
 async def stop_task(visit: Visit, form: Form) -> ActionResult:
@@ -332,7 +332,7 @@ async def steer_checked(visit: Visit, steer: Steer) -> Continuation:
     return await visit.control.steer(checked)
 
 
-async def _steer(visit: Visit, steer: Steer, message: str) -> ActionResult:
+async def _steer(visit: Visit, steer: Steer, message: str = "") -> ActionResult:
     continuation = await steer_checked(visit, steer)
     state = continuation.state
     url = job_url(continuation.job_id)
@@ -341,4 +341,4 @@ async def _steer(visit: Visit, steer: Steer, message: str) -> ActionResult:
         return ActionResult(f"Continuing {subject}.", url, leaves_page=True)
     if continuation.is_repeated:
         message = "This message was sent already."
-    return ActionResult(message, task_url(state.task) if state else url)
+    return ActionResult(message or continuation.receipt, task_url(state.task) if state else url)

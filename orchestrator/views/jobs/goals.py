@@ -30,6 +30,7 @@ from codeconvoy.schemas.titles import title_of
 
 NOT_PUBLISHED = "finished, but not on the result branch"
 BLOCKED = "blocked, needs you"
+MESSAGE_PENDING = "message pending"
 BEING_UPDATED = "being updated for your branch"
 
 
@@ -145,6 +146,10 @@ class GoalView:
     @property
     def phrase(self) -> str:
         """The state in words for people, such as `ready, 2 files` or `sent back: test_tax fails`."""
+        return f"{MESSAGE_PENDING}; {self._state_phrase}" if self.pending_messages else self._state_phrase
+
+    @property
+    def _state_phrase(self) -> str:
         if self.standing is not None:
             return self.standing[1]
         if self.state is GoalState.LANDED:

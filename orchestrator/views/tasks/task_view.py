@@ -60,7 +60,12 @@ class TaskView:
     @property
     def pending_messages(self) -> tuple[UserMessage, ...]:
         """The messages that its agent has yet to read."""
-        return self.state.unread
+        state = self.state
+        if state.status.is_unfinished:  # the log does not show what a stopped agent has read
+            return ()
+        read_earlier = state.task.carried.delivered if state.task.carried else 0
+        read = max(read_earlier, self.activity.last_message if self.activity else 0)
+        return tuple(message for message in state.unread if message.number > read and message.by)
 
     @cached_property
     def wait(self) -> Wait | None:

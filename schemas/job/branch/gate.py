@@ -89,7 +89,7 @@ def on_queued(step: Step, state: TaskState, fact: Queued) -> None:
         return
     fact = msgspec.structs.replace(fact, failed_turns=fact.failed_turns or state.failed_turns)
     wait = state.wait.updated(reminders=0, gate_delay="")
-    if step.move(state, TaskEvent.QUEUED, queued=fact, wait=wait) is None:
+    if step.move(state.with_delivered(fact.delivered or 0), TaskEvent.QUEUED, queued=fact, wait=wait) is None:
         return
     if state.waits_for_person:  # the job's own time has not counted meanwhile
         step.change(deadline=step.no_deadline_yet)

@@ -3,6 +3,9 @@
 A running agent reads its messages from the projection, and its result names the last one that it has read. If
 a later one is left when the task's unit ends, the task gets another round.
 
+A proposal in the gate's queue is withdrawn if its agent has missed a message. Its round is voided, so
+`proposals` decides a race with its landing: if the change has landed first, the rule above applies.
+
 A question ends its round. The task is then suspended, and occupies no agent. The words of a blocked agent
 count as a question for which no job waits: the user may need days to remove the cause.
 """
@@ -30,12 +33,14 @@ from codeconvoy.schemas.messages import (
     new_rule,
     size_of_comments,
 )
+from codeconvoy.schemas.paid_turns import TurnCause, TurnReason
 from codeconvoy.schemas.reasons import AgentBlocked, UnansweredQuestion
 from codeconvoy.schemas.results import Asked, Worked
-from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.schemas.tasks import EarlierProposal, EditWork
 
 NO_ANSWER = "Nobody has answered. Decide yourself, and name your assumption in the commit message."
 TRY_AGAIN = "Try again: what has blocked you may be gone."
+WITHDRAWN = "it has left the queue for a message"
 
 
 def with_message(state: TaskState, sent: MessageSent) -> TaskState:
@@ -54,8 +59,7 @@ def with_message(state: TaskState, sent: MessageSent) -> TaskState:
 
 def with_result(state: TaskState, result: Worked | Asked) -> TaskState:
     """Return a task with its agent's report, and with the number of the last message that it has read."""
-    if result.delivered > state.delivered:
-        state = replace(state, conversation=state.conversation.updated(delivered=result.delivered))
+    state = state.with_delivered(result.delivered)
     work = state.task.work
     if result.report is None or not isinstance(work, EditWork):
         return state
@@ -153,6 +157,33 @@ def note_missed_rules(step: Step, state: TaskState) -> None:
     inbox = step.job.inbox
     if any(message.is_rule for message in state.unread) and task_id not in inbox.addressed:
         step.change(inbox=inbox.updated(addressed=(*inbox.addressed, task_id)))
+
+
+def withdraw_proposals(step: Step) -> None:
+    """Void the queued rounds whose agents have missed a message."""
+    for task_id in step.job.inbox.addressed:
+        state = step.tasks[task_id]
+        if state.status is TaskStatus.QUEUED and is_outdated(step, state):
+            voided = step.move(state, TaskEvent.GIVEN_UP, reason=WITHDRAWN)
+            assert voided is not None, "a queued round can be given up"
+            step.void(voided)
+
+
+def is_outdated(step: Step, state: TaskState) -> bool:
+    """Return whether a message came too late for a queued proposal, and a further round can follow it."""
+    if state.queued is None or state.queued.delivered is None or step.job.ends_as is not None:
+        return False
+    is_by_person = state.suspended_by is TaskEvent.NEEDS_PERSON  # the agent's draft lacks that resolution
+    return bool(state.unread) and not is_by_person
+
+
+def on_withdrawn(step: Step, state: TaskState) -> None:
+    """Have the agent go on with the proposal that has left the queue. That costs no round."""
+    assert state.queued is not None, "the proposal was queued"
+    _mark_delivered(step, [state.task.task_id])
+    former = EarlierProposal(proposal=state.queued.proposal, has_landed=False)
+    paid_turns = state.paid_turns.updated(next_cause=TurnCause(TurnReason.MESSAGE))
+    step.send_again(replace(state.with_free_round(), former=former, paid_turns=paid_turns), why=None)
 
 
 def deliver_messages(step: Step) -> None:

@@ -59,6 +59,7 @@ def follow_up(
             is_carrying=work.carried is not None and state.status is not TaskStatus.DONE,
             feedback=feedback,
             has_script=state.has_open_script,
+            delivered=state.delivered,
         )
         continued.append(with_veto(job, state, retried))
     retry = Retry(

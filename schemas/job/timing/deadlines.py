@@ -203,7 +203,7 @@ def on_merge_begun(step: Step, fact: MergeBegun, timestamp: int) -> None:
     fact = msgspec.structs.replace(fact, failed_turns=fact.failed_turns or state.failed_turns)
     proposed_at = state.conflict.proposed_at if state.merge is not None else timestamp
     begun = step.move(
-        state,
+        state.with_delivered(fact.delivered),
         TaskEvent.MERGE_BEGUN,
         conflict=state.conflict.updated(merge=fact, proposed_at=proposed_at),
         wait=state.wait.updated(is_delayed=False, reminders=0),

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import math
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
@@ -45,9 +46,10 @@ from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.first_message import paragraphs
 from codeconvoy.workers.relocation import current_relocation
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
-from codeconvoy.workers.tasks.run_while import retry_while_unavailable
+from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_while
 
 ASSESSMENT = AnswerFile(ASSESSMENT_NOUN, parse_assessment)
+_MESSAGE_CAME = Objection("it has a new message", messages.FOLLOW_UP, is_fault=False, is_for_message=True)
 
 logger = logging.getLogger(__name__)
 
@@ -249,7 +251,15 @@ class TurnJudge:
         """Return the check's objection, and a sentence that names the file with its whole output."""
         check = self._state.check
         log_start = len(check.commands.log.content())
-        failure = await check.failure(tree, collected.edits)
+        inbox = self._run.inbox
+
+        async def is_wanted() -> bool:
+            await inbox.refresh()
+            return not inbox.unread
+
+        failure = await run_while(is_wanted, check.failure(tree, collected.edits), math.inf)
+        if inbox.unread and not failure:
+            return _MESSAGE_CAME, ""
         if not failure:
             return None, ""
         current_relocation().check_cache()

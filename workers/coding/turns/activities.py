@@ -44,6 +44,8 @@ class Activity(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """The commands that run on its edits after its turn: `prepare`, or those of the check by name."""
     check_since: int = 0
     """When that check began, in milliseconds since the epoch."""
+    last_message: int = 0
+    """The number of the user's last message that the agent has read."""
 
 
 class Begun(NamedTuple):

@@ -121,7 +121,7 @@ class AgentRun:
             cost = ReportedCost(self.program.model)
             self._meter = SubscriptionMeter(self.program.preset, self.sandbox, self.calls, cost)
         self.conversation = AgentConversation(self.program, self.sandbox, self.checkout, self._meter)
-        self.reporter = RunReporter(self.task.task_id, self.activities, self.folders)
+        self.reporter = RunReporter(self.task.task_id, self.activities, self.folders, inbox=self.inbox)
         self.sync = SyncCommand(self.sandbox)
 
     async def complete(
@@ -304,8 +304,18 @@ class AgentRun:
             is_awaited=self._is_awaited,
             take_asides=self._take_asides,
             enforce_budget=self._meter.enforce if self._meter else None,
+            refresh_inbox=self._refresh_inbox,
         )
         return turn, start.stdin
+
+    @property
+    def _is_replaying(self) -> bool:
+        """Recorded replies match only while the agent sees the same files and messages as before."""
+        return self.is_repeated and not self.calls.has_new_reply
+
+    async def _refresh_inbox(self) -> None:
+        if not (self._is_replaying and self.url):
+            await self.inbox.refresh()
 
     async def _is_awaited(self) -> bool:
         return self.sync.is_requested or await self.reporter.is_draft_requested()
@@ -357,11 +367,7 @@ class AgentRun:
             await self.reporter.store_checkpoint((self._loops.edits, usage) if usage else self._loops.edits)
         elif not collected.edits and await self.reporter.is_draft_requested():
             await self.activities.confirm_draft(self.task.task_id)
-        # Recorded replies match only while the agent sees the same files and messages as before.
-        is_replaying = self.is_repeated and not self.calls.has_new_reply
-        if not (is_replaying and self.url):
-            await self.inbox.refresh()
-        if is_replaying and not self.sync.is_requested:
+        if self._is_replaying and not self.sync.is_requested:
             return ""
         # After its end a program may still work on a last message, but gets no further one. An update of its
         # files would go unnoticed.

@@ -41,9 +41,12 @@ class Objection:
     """The files show the fault, so a later round explains it anew, and no draft stores the message."""
     undone_paths: tuple[str, ...] = ()
     """The files in which the edits would undo the work of others."""
+    is_for_message: bool = False
 
     @property
     def turn_cause(self) -> TurnCause:
+        if self.is_for_message:
+            return TurnCause(TurnReason.MESSAGE)
         if self.is_conflict or self.undone_paths:
             return TurnCause(TurnReason.CONFLICT, self.undone_paths[:MAX_TURN_PATHS])
         return TurnCause(TurnReason.CHECK if self.check_cause else TurnReason.OBJECTION)

@@ -22,6 +22,8 @@ class Inbox:
     """Returns the task's messages from the projection. None: the task takes no messages."""
     taken: int = 0
     """The number of the last message that was passed to the agent's program."""
+    seen: int = 0
+    """The number of the last message that has reached the model. Later ones may wait in the program."""
     delivered: int = 0
     """The value of `taken` at the end of the last turn. A stopped program may have lost later messages."""
     files: AttachedFiles | None = None
@@ -30,6 +32,10 @@ class Inbox:
     @property
     def unread(self) -> Sequence[UserMessage]:
         return [message for message in self.messages if message.number > self.taken]
+
+    @property
+    def has_interrupt(self) -> bool:
+        return any(message.interrupts for message in self.unread)
 
     async def refresh(self) -> None:
         """Fetch new messages. If that fails until the agent ends, its job starts another round for them."""

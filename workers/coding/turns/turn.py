@@ -33,8 +33,10 @@ PAUSE_FACTOR = 10
 
 Otherwise, inspecting many agents in large checkouts would leave no CPU for their work.
 """
-BUDGET_SECONDS = 0.5
-"""The interval at which a subscription's budget is checked. A model call takes longer."""
+URGENT_SECONDS = 0.5
+"""The interval at which messages and a subscription's budget are checked. A model call takes longer."""
+STOP_SECONDS = 3.0
+"""How long a program may take to store its session and exit, after its user has interrupted it."""
 ENDED_SECONDS = 120.0
 """How long a program may be silent after it has reported its end: its subagents may still work."""
 BACKGROUND_SECONDS = 5.0
@@ -90,6 +92,9 @@ class AgentTurn:
     """Returns the messages that are not worth a call of their own, if there are any."""
     enforce_budget: Callable[[Progress], Awaitable[None]] | None = None
     """Raises an error if the agent has to stop. None if the model proxy enforces the budget."""
+    refresh_inbox: Callable[[], Awaitable[None]] | None = None
+    _passed: int = 0
+    """The number of the last message that the program has had a chance to pass to its model."""
     _is_in_tool: bool = False
     _was_warned: bool = False
     """The agent has had the notice about its commands in the background."""
@@ -97,11 +102,15 @@ class AgentTurn:
     """The program has been told to exit, so no message reaches it."""
 
     async def run(self, stdin: bytes) -> Ended:
+        self.inbox.seen = self._passed = self.inbox.taken
         await self.session.write(stdin)
         if not self.preset.listens:
             self.session.close_stdin()
         watchers = [asyncio.create_task(self._watch())]
-        if self.enforce_budget is not None:  # apart from the inspections, which can be slow
+        # These run apart from the inspections, which can be slow.
+        if self.refresh_inbox is not None:
+            watchers.append(asyncio.create_task(self._watch_inbox(self.refresh_inbox)))
+        if self.enforce_budget is not None:
             watchers.append(asyncio.create_task(self._watch_budget(self.enforce_budget)))
         reading = asyncio.create_task(self._read())
         try:
@@ -134,6 +143,7 @@ class AgentTurn:
                 for kind, text in self.progress.printed:
                     self.record(kind, text)
                     self._is_in_tool = kind is EntryKind.TOOL
+                self._note_arrival()
                 await self._send_asides()
             has_finished = self.progress.has_ended
             if self.preset.events and self.preset.events.woken:
@@ -142,6 +152,13 @@ class AgentTurn:
                     self.progress = msgspec.structs.replace(self.progress, has_ended=False)
             if has_finished and not self.progress.background:
                 self._close_stdin()
+
+    def _note_arrival(self) -> None:
+        """A program reads its stdin after a tool's result, so only the model's next words show an arrival."""
+        if any(kind is not EntryKind.OUTPUT for kind, _ in self.progress.printed):
+            self.inbox.seen = self._passed
+        else:
+            self._passed = self.inbox.taken
 
     async def _send_asides(self) -> None:
         """Send the waiting messages if a tool runs. During the final reply, they would start a turn."""
@@ -177,7 +194,9 @@ class AgentTurn:
         if self.inbox.unread and self._is_reachable():
             self.may_interrupt = True  # the limit is for news that nobody has asked for
             message = paragraphs(message, self.inbox.take())
-        if message:
+        if self.pending:  # it was interrupted during this inspection
+            self.pending = paragraphs(self.pending, message)
+        elif message:
             await self._send(message)
         await self._send_asides()
 
@@ -217,9 +236,29 @@ class AgentTurn:
             elif is_finished and clock() - active_at > BACKGROUND_SECONDS:
                 await self._end_background()
 
+    async def _watch_inbox(self, refresh: Callable[[], Awaitable[None]]) -> None:
+        """Fetch the user's messages, and stop the program for one that interrupts."""
+        clock = asyncio.get_running_loop().time
+        while not self._must_interrupt():
+            await asyncio.sleep(until_tick(clock(), URGENT_SECONDS))
+            await refresh()
+        self.inbox.taken = self.inbox.seen  # the program loses what it has not passed on
+        self.pending = messages.INTERRUPTED_BY_USER
+        self._is_ending = True
+        self.session.interrupt(signal.SIGTERM)
+        await asyncio.sleep(STOP_SECONDS)
+        await self.session.kill()
+
+    def _must_interrupt(self) -> bool:
+        progress = self.progress
+        if progress.has_ended or self.pending or not self.inbox.has_interrupt:
+            return False
+        # Before it calls its model, a program may not have stored the turn's message in its session.
+        return not self.preset.resume or bool(progress.session and (progress.step or self.is_waiting()))
+
     async def _watch_budget(self, enforce: Callable[[Progress], Awaitable[None]]) -> None:
         while True:
-            await asyncio.sleep(BUDGET_SECONDS)
+            await asyncio.sleep(URGENT_SECONDS)
             await enforce(self.progress)
 
     async def _rest(self, seconds: float) -> None:
@@ -234,7 +273,7 @@ class AgentTurn:
 
     def _is_reachable(self) -> bool:
         """Return whether a message would reach the agent now. If not, it gets that after this turn."""
-        if self.progress.has_ended or self.pending:
+        if self.progress.has_ended or self.pending or self.inbox.has_interrupt:
             return False
         # Before its first step, a program may not have stored its last message in the session.
         can_resume = bool(self.preset.resume and self.progress.session and self.progress.step)

@@ -36,6 +36,10 @@ BOTH_SIDES = (
     "what the other has added. You may edit their lines for that."
 )
 OVERTAKEN = "Others have changed files that your work relies on. Adapt it to their changes, if it needs that."
+INTERRUPTED_BY_USER = (
+    "The user has interrupted you. Your edits are kept, but your running commands were stopped, and your "
+    "last step may have run in part. Follow the user's message below."
+)
 FOLLOW_UP = "Go on with the task, and follow the user's message below."
 _AFTER_REVIEW = "Go on with the task, and address the comments below."
 NO_MORE_QUESTIONS = "You can't ask the user any more. Decide yourself, and finish the task."

@@ -49,7 +49,7 @@ class TimelineLane:
     @property
     def detail(self) -> str:
         if self.goal:
-            return self.goal.detail
+            return self.goal.phrase if self.goal.pending_messages else self.goal.detail
         return self.task.detail
 
     @property

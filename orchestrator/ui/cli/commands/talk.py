@@ -159,6 +159,5 @@ def _send(
         elif state is None:
             stdout().print(f"All running and later agents of job {job_id[:SHORT_ID]} get the rule")
         else:
-            stdout().print(
-                f"Sent. Follow the agent: convoy task show {state.task.goal_id[:SHORT_ID]} --follow"
-            )
+            stdout().print(continuation.receipt)
+            stdout().print(f"Follow the agent: convoy task show {state.task.goal_id[:SHORT_ID]} --follow")

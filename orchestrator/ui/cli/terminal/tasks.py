@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import reply_command
 from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.titles import title_of
 
@@ -55,7 +56,7 @@ def task_lines(
     if answer := without_mark(view.answer):
         yield f"answer  {answer}"
     yield from _report_lines(task)
-    yield from _input_lines(task)
+    yield from _input_lines(task, view.pending_messages)
     if state.open_question is not None and state.open_question.preamble:
         yield f"wrote   {state.open_question.preamble}".replace("\n", "\n        ")
     for name, line in zip(("blocked" if state.blocker else "asks", ""), question_lines(state), strict=False):
@@ -78,10 +79,11 @@ def _report_lines(task: Task) -> Iterator[str]:
         yield f"picture {picture.name} of its sandbox. To see it: convoy board"
 
 
-def _input_lines(task: Task) -> Iterator[str]:
+def _input_lines(task: Task, pending: Sequence[UserMessage]) -> Iterator[str]:
     for file in task.attachments:
         yield f"file    {file.name}"
     for message in task.messages:
-        yield f"{'rule' if message.is_rule else 'message':<8}{message.by or 'convoy'}: {message.text}"
+        label = "rule" if message.is_rule else "message"
+        yield f"{'pending' if message in pending else label:<8}{message.by or 'convoy'}: {message.text}"
         for file in message.attachments:
             yield f"        with {file.name}"

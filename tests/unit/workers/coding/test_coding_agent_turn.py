@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import signal
 import time
 from collections.abc import AsyncIterator
 from typing import Any
@@ -99,6 +100,64 @@ def test_a_user_who_waits_for_the_edits_ends_the_pause_after_a_slow_look(
 
     asyncio.run(run())
     assert len(looks) >= 2
+
+
+class Scripted(Silent):
+    """Claude Code, which prints the events that a test gives it, and ignores signals."""
+
+    def __init__(self):
+        super().__init__(b"")
+        self.events = asyncio.Queue()
+        self.signals = []
+
+    async def lines(self):
+        while event := await self.events.get():
+            yield json.dumps(event | {"session_id": "s"}).encode()
+            self.events.task_done()
+
+    async def print(self, role, **content):
+        self.events.put_nowait({"type": role, "message": {"content": [content]}})
+        await self.events.join()
+
+    def interrupt(self, number):
+        self.signals.append(number)
+
+    async def kill(self):
+        self.events.put_nowait(None)
+
+
+@pytest.mark.parametrize("has_arrived", [False, True])
+def test_an_interrupt_stops_the_program_and_repeats_only_what_it_has_not_passed_on(has_arrived, monkeypatch):
+    for name in ("LOOK_SECONDS", "URGENT_SECONDS", "STOP_SECONDS", "PAUSE_FACTOR"):
+        monkeypatch.setattr(turn, name, 0)
+    inbox = Inbox()
+    command = {"type": "tool_use", "name": "Bash", "input": {"command": "sleep 1000"}}
+
+    async def nothing(*_):
+        return ""
+
+    async def run():
+        session = Scripted()
+        running = turn.AgentTurn(
+            presets()["claude-code"], session, nothing, bool, 60, inbox=inbox, refresh_inbox=nothing
+        )
+        async with asyncio.timeout(WAIT_SECONDS):
+            ended = asyncio.create_task(running.run(b"do it"))
+            await session.print("assistant", **command)
+            inbox.messages = [UserMessage(number=1, text="First")]
+            while len(session.written) < 2:  # noqa: ASYNC110
+                await asyncio.sleep(0)
+            assert (inbox.seen, session.signals) == (0, [])
+            if has_arrived:
+                await session.print("user", type="tool_result", content="done")
+                await session.print("assistant", **command)
+            inbox.messages.append(UserMessage(number=2, text="Stop", interrupts=True))
+            await ended
+        assert (len(session.written), session.signals) == (2, [signal.SIGTERM])
+        return running
+
+    assert "interrupted you" in asyncio.run(run()).pending
+    assert [message.number for message in inbox.unread] == ([2] if has_arrived else [1, 2])
 
 
 RESULT = {"type": "result", "subtype": "success", "result": "Done."}

@@ -1,5 +1,6 @@
 """An agent sees a failure before its proof, corrections overtake a proof, and repairs don't collide."""
 
+from math import inf
 from random import Random
 
 import pytest
@@ -71,6 +72,12 @@ def test_an_outage_costs_only_a_few_agents_a_turn(monkeypatch, answer_runs, turn
 def test_a_correction_stops_the_proof_against_its_own_change():
     job = play(Goal("red", 0, DISPUTED, corrected_at=80))
     assert job.answered_at["red"][1] == pytest.approx(80, abs=2)
+    assert job.lost_rounds == []
+
+
+def test_a_correction_takes_its_change_out_of_a_batch_and_the_others_land():
+    job = play(*(Goal(name, 0, [Trait.SOUND], corrected_at=20 if name == "b" else inf) for name in "abc"))
+    assert [len(job.answered_at[name]) for name in "abc"] == [1, 2, 1]
     assert job.lost_rounds == []
 
 

@@ -220,7 +220,7 @@ def test_an_interrupted_agent_keeps_its_edits_and_its_conversation(place, role, 
     place.server.model = model
     job_id = fleet.submit(place.job({"role": role, "goal": "Count\nRUN echo own >> count; sleep 1000"}))
     task_id, _, _ = state_of(fleet.wait_job(job_id, lambda job: bool(job.units), "it has tasks"), "Count")
-    until(lambda: held.held or activity(fleet, task_id).files), "the agent is busy")
+    until(lambda: held.held or activity(fleet, task_id).files, "the agent is busy")
     command = TellCommand(job_id=job_id, task_id=task_id, text="Leave that", interrupts=True)
     fleet.ask(lambda parts: send_command(parts, command))
     job = fleet.ended(job_id)

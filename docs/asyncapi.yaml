@@ -1379,7 +1379,8 @@ components:
           type: integer
           default: 0
         preflight:
-          description: Run `prepare` and start the check before any agent, and end the job if either can't run.
+          description: Run `prepare` and start the check before anything lands, and end the job if either can't
+            run.
           type: boolean
           default: true
         gate:
@@ -1959,6 +1960,10 @@ components:
           - $ref: '#/components/schemas/AgentReport'
           - type: 'null'
           default: null
+        delivered:
+          description: The number of the last of `messages` that the agent has read.
+          type: integer
+          default: 0
       required:
       - index
       additionalProperties: false
@@ -2456,6 +2461,10 @@ components:
           items:
             $ref: '#/components/schemas/ReviewComment'
           default: []
+        interrupts:
+          description: Stop a running agent's present command or reply. Its edits and its conversation are kept.
+          type: boolean
+          default: false
       required:
       - command
       - job_id
@@ -2585,6 +2594,10 @@ components:
           items:
             $ref: '#/components/schemas/ReviewComment'
           default: []
+        interrupts:
+          description: A running agent is stopped for the message, also in the middle of a command or a reply.
+          type: boolean
+          default: false
       required:
       - number
       - text

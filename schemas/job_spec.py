@@ -217,6 +217,8 @@ class RetriedTask(_Spec, frozen=True, kw_only=True):
     """The task begins with the job's script, whose edits have not landed."""
     report: AgentReport | None = None
     """The report of the task's agent so far."""
+    delivered: int = 0
+    """The number of the last of `messages` that the agent has read."""
 
 
 class CarriedAnswer(_Spec, frozen=True, kw_only=True):
@@ -458,7 +460,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     parallel: int = 0
     """The most agents that work for the job at once; 0: as many as the workers run."""
     preflight: bool = True
-    """Run `prepare` and start the check before any agent, and end the job if either can't run."""
+    """Run `prepare` and start the check before anything lands, and end the job if either can't run."""
     gate: bool = True
     """Land changes only after they have passed the check together. Applies if no task has a path."""
     plan_only: bool = False

@@ -23,6 +23,7 @@ from codeconvoy.schemas.job.campaign.tasks import has_slow_cause, run_campaign
 from codeconvoy.schemas.job.life_cycle.beginning import on_admitted, on_submitted
 from codeconvoy.schemas.job.life_cycle.ending import end_if_over, on_cancel_requested, on_close_answered
 from codeconvoy.schemas.job.life_cycle.following import follow_ref, on_ref_moved
+from codeconvoy.schemas.job.life_cycle.preflight import follow_preflight
 from codeconvoy.schemas.job.life_cycle.restore import on_restored
 from codeconvoy.schemas.job.life_cycle.submission_replies import on_submission, reply
 from codeconvoy.schemas.job.rounds import on_answered
@@ -31,7 +32,11 @@ from codeconvoy.schemas.job.scheduling.membership import on_group_changed, on_ta
 from codeconvoy.schemas.job.scheduling.needs import follow_needs
 from codeconvoy.schemas.job.scheduling.parallel import count_goal_cost, limit_agents
 from codeconvoy.schemas.job.state import JobState, TaskStatus
-from codeconvoy.schemas.job.steering.conversations import deliver_messages, give_up_questions
+from codeconvoy.schemas.job.steering.conversations import (
+    deliver_messages,
+    give_up_questions,
+    withdraw_proposals,
+)
 from codeconvoy.schemas.job.steering.stopping import (
     count_call,
     on_dropped,
@@ -94,7 +99,9 @@ from codeconvoy.schemas.job_facts import (
 )
 
 PASSES: tuple[Callable[[Step], None], ...] = (
-    stop_costly_rounds,  # first: the units that it ends may get a message, and have dependants
+    follow_preflight,  # first: it may end the job
+    stop_costly_rounds,  # early: the units that it ends may get a message, and have dependants
+    withdraw_proposals,  # only the answer to its void begins a round
     deliver_messages,  # a unit that it reopens must not count as a need that is met
     stop_costly_rounds,  # again, for the rounds that messages have begun
     follow_needs,  # the tasks that it starts are work to do, so a question may stay open

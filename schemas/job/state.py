@@ -12,6 +12,7 @@ from enum import StrEnum
 
 import msgspec
 
+from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.branch_identity import BranchIdentity
 from codeconvoy.schemas.budget import Ledger
@@ -162,6 +163,10 @@ class Stage(StrEnum):
         return self is Stage.DONE or self is Stage.FAILED
 
 
+def preflight_id(job_id: str) -> str:
+    return ids.task_id(job_id, "preflight", RUNNER_ROLE, "")
+
+
 def merge_role(terms: Terms, strategy: Strategy) -> str:
     if strategy is Strategy.SEMANTIC and terms.merger:
         return terms.merger
@@ -304,8 +309,13 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
 
     @property
     def unread(self) -> tuple[UserMessage, ...]:
-        """The messages that its agent had not read when its last round ended."""
+        """The messages that its agent had not read when it last proposed a change, or asked."""
         return tuple(message for message in self.task.messages if message.number > self.delivered)
+
+    def with_delivered(self, number: int) -> "TaskState":
+        """Return the task after its agent has read the messages up to this number."""
+        conversation = self.conversation.updated(delivered=max(number, self.delivered))
+        return msgspec.structs.replace(self, conversation=conversation)
 
     @property
     def weakened_tests(self) -> tuple[CheckFinding, ...]:

@@ -93,6 +93,9 @@ def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
         on_late_gate(step, state)
         return
     is_dispatched = state.status is TaskStatus.DISPATCHED
+    if is_dispatched and state.task.awaits_preflight and step.is_beside_preflight:  # that has a deadline too
+        step.put_task(msgspec.structs.replace(state, deadline=step.no_deadline_yet))
+        return
     role = state.task.role
     if is_dispatched and not any(trouble.round == fact.round for trouble in state.troubles):
         if (
@@ -203,7 +206,7 @@ def on_merge_begun(step: Step, fact: MergeBegun, timestamp: int) -> None:
     fact = msgspec.structs.replace(fact, failed_turns=fact.failed_turns or state.failed_turns)
     proposed_at = state.conflict.proposed_at if state.merge is not None else timestamp
     begun = step.move(
-        state,
+        state.with_delivered(fact.delivered),
         TaskEvent.MERGE_BEGUN,
         conflict=state.conflict.updated(merge=fact, proposed_at=proposed_at),
         wait=state.wait.updated(is_delayed=False, reminders=0),

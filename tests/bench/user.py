@@ -75,8 +75,6 @@ class User:
             with open(outer, "rb", buffering=0) as terminal, suppress(OSError):  # the end of the command
                 while part := terminal.read(65_536):
                     shown.extend(part)
-                    if b" within " in part:  # the offer of a review would wait for a key
-                        os.write(outer, b" ")
         if process.returncode:
             raise Wrong(f"convoy {arguments[0]} has failed: {shown[-2_000:].decode(errors='replace')}")
 

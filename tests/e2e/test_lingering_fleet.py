@@ -288,7 +288,7 @@ def test_one_terminal_is_enough(returning_user):
     slow = "RUN echo searching; sleep 54321"
     with terminal(user.repository, user.environment) as shell:
         shell.run(f"{convoy} run --agent script '{slow}'")
-        screen = shell.shows("● RUN echo", "d detach", seconds=300)
+        screen = shell.shows("● RUN echo", "q quit", seconds=300)
         job, board, headline = screen.splitlines()[:3]
         assert job.startswith("Job ")
         assert board.startswith("Board: http")
@@ -302,32 +302,36 @@ def test_one_terminal_is_enough(returning_user):
         shell.resize(80, 24)
         shell.press("t")
         shell.shows("\nsearching\n", "Esc back")
-        shell.press("q", "C-z")
+        shell.press("C-c", "C-z")
         shell.shows("Stopped")
         shell.enter("fg")
-        shell.shows("d detach")
-        shell.press("d")
+        shell.shows("q quit")
+        shell.press("q")
         shell.returns("Come back: convoy watch")
         assert " ready" not in shell.screen(with_scrollback=True)
 
         shell.run(f"{convoy} watch")
-        shell.shows("● RUN echo", "d detach")
+        shell.shows("● RUN echo", "q quit")
         shell.press("C-c")
-        shell.returns("is still running")
+        shell.returns("Work on 1 goal goes on")
         assert user.processes("54321")
 
         shell.run(f"{convoy} watch")
         shell.shows("s stop")
         shell.press("s", "y")
-        shell.returns("partial", "next      convoy retry", "convoy status --review")
+        shell.shows("■ RUN echo", "r retry")
+        shell.press("q")
+        shell.returns("succeeded", "1 of 2 ready", "convoy status --review")
         assert shell.screen(with_scrollback=True).count("1 of 2 ready") == 1
 
         shell.run(f"{convoy} status --review")
-        shell.shows("1 of 2 ready", "c continue")
-        shell.press("d", "y")
-        shell.shows("1 of 1 ready", "1 file, +1 −0", "+hello", "a apply")
+        shell.shows("1 of 2 ready", "r retry")
+        shell.press("x", "y")
+        shell.shows("1 of 1 ready", "Dropped", "A apply")
+        shell.press("Down")
+        shell.shows("+hello")
         shell.press("q")
-        shell.returns("Dropped goal")
+        shell.returns()
     assert user.published("banner.txt") == "hello"
 
 

@@ -110,7 +110,7 @@ def test_a_user_answers_takes_over_hands_back_drops_a_goal_and_applies_what_was_
     banner = id_on_line(screen, BANNER)
     assert model.is_mending.wait(WAIT_SECONDS)
     assert MODEL in model.names
-    shell.press("d")
+    shell.press("q")
     assert " ready" not in shell.returns("Come back: convoy watch")
 
     shell.run(f"worktree=$(convoy open {refunds})")

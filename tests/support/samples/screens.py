@@ -1,17 +1,24 @@
 """Jobs as the live view gets them."""
 
+from msgspec import structs
+
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox
+from codeconvoy.orchestrator.views.results.result_goals import follow_goals
 from codeconvoy.orchestrator.views.tasks.timeline import Timeline
 from codeconvoy.orchestrator.views.tasks.waiting import Observations
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy, Usage
-from codeconvoy.schemas.job_facts import RoundAnswered
+from codeconvoy.schemas.job.state import TaskStatus
+from codeconvoy.schemas.job_facts import JobStatus, RoundAnswered
 from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, TaskSpec
+from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.results import Asked, Reviewed, Worked
 from codeconvoy.schemas.tasks import EditWork, ReviewWork, Task
 from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.coding.turns.activities import Activity
+from tests.support.samples.submitted import submitted
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 ROLES = ("claude-code", "codex")
@@ -110,3 +117,25 @@ def split_vote() -> JobView:
         task, work = world.one(ReviewWork)
         world.answer(task, result=Reviewed(approved=approved, lens="", comments=(comment,), held=work.held))
     return view_of(world)
+
+
+def inbox_of(*views: JobView) -> BranchInbox:
+    return BranchInbox("/shop", "main", True, True, views, follow_goals(views, {}, "main"), {})
+
+
+def partial_result(reason: str = "cancelled", warnings: tuple[str, ...] = ()) -> BranchInbox:
+    """Return a result whose first goal is ready, and whose second has failed."""
+    tasks = tuple(TaskSpec(role="codex", goal=goal) for goal in ("Add paging", "Rename \x1b[2J TAX"))
+    job = spec(files=(), tasks=tasks, pipeline=EDITS_ONLY)
+    world = JobWorld(job, lambda job: structs.replace(submitted(job), chooses_workspace=True))
+    world.imports()
+    paging, rename = world.waiting()
+    world.answer(paging, result=Worked(warnings=warnings), changed=("a.py",))
+    states = dict(world.state.tasks.items())
+    states[rename.task_id] = structs.replace(
+        states[rename.task_id], status=TaskStatus.FAILED, reason="too hard"
+    )
+    view = JobView(
+        structs.replace(world.state, tasks=PersistentMap(states), status=JobStatus.PARTIAL, reason=reason)
+    )
+    return inbox_of(view)

@@ -252,7 +252,10 @@ class Actions:
 
 
 def _options_of(values: Values) -> JobOptions:
-    agent = values.get("agent")
-    return JobOptions(
-        agent=(agent,) if agent else None, model=values["model"] or None, effort=values["effort"] or None
-    )
+    """Return the choices that are filled in. The others stay as they are, or follow convoy.toml."""
+    options = JobOptions(agent=(values["agent"],)) if values["agent"] else JobOptions()
+    if values["model"]:
+        options["model"] = values["model"]
+    if values["effort"]:
+        options["effort"] = values["effort"]
+    return options

@@ -49,7 +49,8 @@ async def follow_branch(view: LiveView, notifier: Notifier) -> None:
             return
         await asyncio.sleep(min(_REST_FACTOR * (clock() - began), _MAX_REST_SECONDS))
         with suppress(TimeoutError):
-            await asyncio.wait_for(view.is_stale.wait(), BUSY_SECONDS if is_busy else IDLE_SECONDS)
+            async with asyncio.timeout(BUSY_SECONDS if is_busy else IDLE_SECONDS):
+                await view.is_stale.wait()
 
 
 def _may_stay(watched: JobState | None) -> bool:

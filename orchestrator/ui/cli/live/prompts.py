@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from prompt_toolkit.buffer import Buffer
 from prompt_toolkit.document import Document
+from prompt_toolkit.filters import Condition
 
 from codeconvoy.orchestrator.client.further_goals import CHOICES
 
@@ -28,7 +29,8 @@ class Form:
 
     def __init__(self) -> None:
         self.prompt: Prompt | None = None
-        self.buffers = {name: Buffer(read_only=lambda: not self.fields) for name in (TEXT, *CHOICES)}
+        is_closed = Condition(lambda: not self.fields)
+        self.buffers = {name: Buffer(read_only=is_closed) for name in (TEXT, *CHOICES)}
         self.unsent: dict[str, Values] = {}
         """By the label of the prompt."""
         self._position = 0

@@ -1,4 +1,4 @@
-"""Lays a job or a branch out on one screen: a headline, a line for each goal, and last what needs the user."""
+"""Lays a job or a branch out: a headline, a line for each goal, and last what needs the user."""
 
 from collections.abc import Iterator, Sequence
 

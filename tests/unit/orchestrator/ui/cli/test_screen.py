@@ -96,7 +96,7 @@ def test_a_goal_shows_which_check_runs_and_for_how_long():
     live = LiveView(Console(), None)
     for view in views:
         live.show(view)
-    assert live.goals[0].reason == "being checked for 4 s: lint"
+    assert live.goals[0].view.reason == "being checked for 4 s: lint"
     assert not list(everyday_events(*views)), "a pipe gets no line for each second"
     proposed = JobView(world.state, Observations(gate=GateState(running=(run,))))
     assert not list(everyday_events(views[0], proposed)), "nor for the moment between a check and the queue"

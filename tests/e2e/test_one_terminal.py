@@ -1,4 +1,4 @@
-"""One job of the real Claude Code, steered from one terminal of 80 by 24, and judged by plain git."""
+"""The real Claude Code and Codex, steered from one terminal of 80 by 24, and judged by plain git."""
 
 import os
 import re
@@ -25,12 +25,21 @@ PRICES = "Show prices"
 REFUNDS = "Limit refunds"
 BANNER = "Add a banner"
 ANSWER = "In dollars"
+TAX = "Raise the tax"
+SEARCH = "Search the logs"
+CORRECTION = "Only write a note"
+COUPONS = "Add coupons"
+CODEX_MODEL = "gpt-5.4"
 STEPS = {
     PRICES: "SAY QUESTION: In which currency?",
     ANSWER: "RUN echo dollars > prices.txt\nSAY Show prices in dollars",
     REFUNDS: "RUN echo wrong > refunds.txt\nSAY Limit refunds",
     FAILURE: "RUN echo draft >> refunds.txt",
     BANNER: "RUN echo sale > banner.txt\nSAY Add a banner",
+    TAX: 'In /checkout/tax.txt replace "rate 19" with "rate 21"\nSAY Raise the tax',
+    SEARCH: "RUN sleep 600",
+    CORRECTION: "RUN echo note > note.txt\nSAY Write a note",
+    COUPONS: "RUN test -e coupons.txt || { echo draft > coupons.txt; sleep 601; }\nSAY Add coupons",
 }
 """What the model does when a prompt has one of these texts."""
 CHECK = f"! grep -qs wrong refunds.txt || {{ echo {FAILURE}; exit 1; }}\n"
@@ -43,10 +52,13 @@ class Model:
         self.is_mending = threading.Event()
         self.release = threading.Event()
         self.names = set()
+        self.efforts = {}
 
     def __call__(self, asked):
         prompts = prompts_in(asked)
         self.names.add(asked.body["model"])
+        effort = asked.body.get("output_config") or asked.body.get("reasoning") or {}
+        self.efforts |= {text: effort.get("effort") for text in STEPS if text in prompts}
         if FAILURE in prompts and results(asked) == 2:
             self.is_mending.set()
             self.release.wait()
@@ -64,7 +76,8 @@ def shop(tmp_path):
         (fleet.repo / "check.sh").write_text(CHECK)
         git(fleet.repo, "config", "user.name", "Ann")
         git(fleet.repo, "config", "user.email", "ann@example.org")
-        git(fleet.repo, "add", "check.sh")
+        (fleet.repo / "tax.txt").write_text("unit EUR\nyear 2027\nrate 19\n")
+        git(fleet.repo, "add", "check.sh", "tax.txt")
         git(fleet.repo, "commit", "-m", "Add a check")
         yield fleet
         fleet.convoy("down")
@@ -81,6 +94,8 @@ def shell(shop, model, tmp_path):
             "CONVOY_CACHE": shop.environment["CONVOY_CACHE"],
             "ANTHROPIC_API_KEY": KEY,
             "ANTHROPIC_BASE_URL": server.url,
+            "OPENAI_API_KEY": KEY,
+            "OPENAI_BASE_URL": f"{server.url}/v1",
         }
         with terminal(shop.repo, environment) as opened:
             yield opened
@@ -138,6 +153,68 @@ def test_a_user_answers_takes_over_hands_back_drops_a_goal_and_applies_what_was_
     assert applied in shown, shown
     assert applied.count("diff --git") == shown.count("diff --git"), shown
     files = {path: content for path, (_, content) in tree_of(shop.repo, "main").items()}
-    assert files.keys() == {"README", "check.sh", "prices.txt", "refunds.txt"}
+    assert files.keys() == {"README", "check.sh", "prices.txt", "refunds.txt", "tax.txt"}
     assert (files["prices.txt"], files["refunds.txt"]) == (b"dollars\n", b"by hand\n")
     assert not git(shop.repo, "status", "--porcelain")
+
+
+def send(shell, key, *fields):
+    """Open a prompt, replace its fields, and send it. None leaves a field as it is."""
+    shell.press(key)
+    shell.shows("Enter send")
+    for field in fields:
+        if field is not None:
+            shell.press("C-u")
+            shell.tmux("send-keys", "-l", field)
+        shell.press("Tab")
+    shell.press("Enter")
+
+
+def choose_next(shell, goal, mark):
+    shell.shows(f"{mark} {goal}")
+    shell.press("Down")
+    shell.shows(f"› {mark} {goal}")
+
+
+def test_a_morning_needs_one_screen_and_no_id(shop, model, shell):
+    shell.run(
+        f"convoy run --agent claude-code --model {MODEL} --check 'sh check.sh' '{PRICES}'; echo exit $?"
+    )
+    shell.shows("In which currency?", "a answer")
+    send(shell, "a", ANSWER)
+    shell.shows("main · 1 of 1 ready", "+dollars", "A apply")
+
+    send(shell, "+", TAX, None, "claude-opus-4-6", "low")
+    choose_next(shell, TAX, "✓")
+    shell.shows("claude-code, claude-opus-4-6, low effort")
+    assert model.efforts[TAX] == "low"
+    shell.press("t")
+    assert "unit EUR" not in shell.shows("Read /checkout/tax.txt\n… ", "-rate 19\n+rate 21")
+    shell.press("Escape")
+    shell.shows("2 of 2 ready")
+
+    send(shell, "+", SEARCH)
+    choose_next(shell, SEARCH, "●")
+    shell.shows("Bash sleep 600")
+    send(shell, "!", CORRECTION)
+    shell.shows(f"✓ {SEARCH}", "+note")
+
+    send(shell, "+", COUPONS)
+    choose_next(shell, COUPONS, "●")
+    shell.shows("sleep 601")
+    shell.press("s", "y")
+    shell.shows(f"■ {COUPONS}", "r continues it")
+    send(shell, "r", "codex", CODEX_MODEL, "high")
+    shell.shows(f"✓ {COUPONS}", f"codex, {CODEX_MODEL}, high effort", "+draft")
+
+    send(shell, "+", BANNER)
+    choose_next(shell, BANNER, "✓")
+    shell.press("x", "y")
+    shell.shows("Dropped", "4 of 4 ready")
+    shell.press("A", "y")
+    shell.shows("into main", "4 of 4 applied")
+    shell.press("q")
+    shell.returns("exit 0")
+    files = {path: content for path, (_, content) in tree_of(shop.repo, "main").items()}
+    assert files.keys() == {"README", "check.sh", "tax.txt", "prices.txt", "note.txt", "coupons.txt"}
+    assert files["tax.txt"].endswith(b"rate 21\n")

@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.ui.cli.live.terminal import live_view
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier
 from codeconvoy.orchestrator.ui.cli.own_fleet import open_job_lines
 from codeconvoy.orchestrator.views.results.inbox import main_inbox, read_inboxes
-from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view, meant_clone
+from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view, select_meant
 
 
 def review() -> None:
@@ -20,8 +20,8 @@ def review() -> None:
 
     async def work(fleet: Fleet) -> None:
         here = Path.cwd()
-        inboxes = await read_inboxes(fleet, await jobs_in_view(fleet.jobs(), here), here)
-        if (inbox := main_inbox(inboxes, meant_clone(here))) is None:
+        jobs = select_meant(await jobs_in_view(fleet.jobs(), here), here)
+        if (inbox := main_inbox(await read_inboxes(fleet, jobs, here))) is None:
             print_note("There is no goal to review")
             return
         for line in open_job_lines(view.job for view in inbox.views if was_down):

@@ -39,7 +39,7 @@ async def follow_branch(view: LiveView, notifier: Notifier) -> None:
             inbox = job and await control.read_through_outage(partial(read_inbox_of, fleet, job, Path.cwd()))
             if inbox:
                 view.trouble = ""
-                view.show_branch(inbox, summarize_result(inbox, fleet.now()))
+                view.show_branch(inbox, await asyncio.to_thread(summarize_result, inbox, fleet.now()))
                 for member in inbox.views:
                     notifier.update(member.job)
         except ConvoyError as error:  # the agents go on, and the next reading may succeed

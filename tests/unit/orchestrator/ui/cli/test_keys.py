@@ -185,6 +185,7 @@ def test_only_a_goal_that_has_not_succeeded_is_retried_and_it_may_get_another_ag
 def test_a_text_that_is_refused_or_unsent_is_not_lost(view, monkeypatch):
     start = AsyncMock(side_effect=[BadInput("effort", "there is no such level", "Use low"), "id"])
     monkeypatch.setattr(actions, "start_goal_like", start)
+    view.show(partial_result().views[0])
     press(view, f"+Dropped{CTRL_C}+Add a banner\t\t\tlowest\r")
     assert "there is no such level" in view.message.plain
     press(view, f"+{SHIFT_TAB}{BACKSPACE * 3}\r+Half a go")
@@ -200,9 +201,10 @@ def test_a_goal_joins_a_running_job_whose_result_a_new_job_would_miss(view, stee
 
 
 def test_notes_make_room_once_they_are_seen_and_routine_ones_are_only_on_their_page(view):
-    screen = press(view, "")
-    assert "Warning" in screen
-    assert "Starting" not in screen
+    view.fleet, fleet = None, view.fleet  # without it, no details are read
+    assert "Warning" in shown(view)
+    assert "Starting" not in shown(view)
+    view.fleet = fleet
     assert "Warning" not in press(view, DOWN)
     assert "Starting a fleet\nWarning" in press(view, "i")
 

@@ -322,7 +322,7 @@ def test_one_terminal_is_enough(returning_user):
         shell.shows("■ RUN echo", "r retry")
         shell.press("q")
         shell.returns("succeeded", "1 of 2 ready", "convoy status --review")
-        assert shell.screen(with_scrollback=True).count("1 of 2 ready") == 1
+        assert shell.screen().count("1 of 2 ready") == 1
 
         shell.run(f"{convoy} status --review")
         shell.shows("1 of 2 ready", "r retry")

@@ -4,8 +4,10 @@ from typing import Annotated
 
 import msgspec
 
+from codeconvoy.schemas.agent_choice import AgentChoice
 from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.job_facts import (
+    AgentChosen,
     CancelRequested,
     CommandAction,
     GoalAdded,
@@ -76,6 +78,12 @@ class RetryCommand(_OfTask, frozen=True, kw_only=True, tag="retry"):
     """Continue a stopped or failed task of a running job."""
 
 
+class ChooseCommand(_OfTask, frozen=True, kw_only=True, tag="choose"):
+    """Give a task another agent, model or effort. One that is at work goes on with them at once."""
+
+    choice: AgentChoice
+
+
 class RuleCommand(_Command, frozen=True, kw_only=True, tag="rule"):
     """Give a rule to all agents of a running job."""
 
@@ -104,6 +112,7 @@ TaskCommand = (
     | RuleCommand
     | GoalCommand
     | ProceedCommand
+    | ChooseCommand
 )
 
 
@@ -119,6 +128,8 @@ def action_of(command: TaskCommand) -> CommandAction:
             return StopRequested(task_id=command.task_id, by=by, reason=command.text)
         case RetryCommand():
             return ResumeRequested(task_id=command.task_id, by=by)
+        case ChooseCommand():
+            return AgentChosen(task_id=command.task_id, by=by, choice=command.choice)
         case RuleCommand():
             return RuleAdded(text=command.text, by=by, attachments=command.attachments)
         case GoalCommand():

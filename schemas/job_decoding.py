@@ -13,6 +13,7 @@ import msgspec
 from msgspec import inspect
 
 from codeconvoy.schemas import decoding
+from codeconvoy.schemas.agent_choice import PARTS
 from codeconvoy.schemas.deprecated.job_fields import current_fields
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput
@@ -78,7 +79,7 @@ def as_spec(raw: object) -> JobSpec:
 def _with_overrides(fields: dict[str, Any]) -> dict[str, Any]:
     """Record which settings a job with `goals` has written. Even an empty one overrides convoy.toml."""
     if not fields.get("goals"):
-        for name in ("agent", "model"):
+        for name in PARTS:
             if fields.get(name):
                 raise BadInput(name, "it applies only to `goals`", "Use `goals`, or leave it out")
         return fields

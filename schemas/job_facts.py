@@ -9,6 +9,7 @@ from enum import StrEnum
 
 import msgspec
 
+from codeconvoy.schemas.agent_choice import AgentChoice
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.budget import Amounts, Assumed
@@ -370,6 +371,14 @@ class ResumeRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="
     by: str
 
 
+class AgentChosen(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.AgentChosen"):
+    """A user gives a task another agent, model or effort."""
+
+    task_id: str
+    by: str
+    choice: AgentChoice
+
+
 class RuleAdded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RuleAdded"):
     """A user gives a rule to all agents of the job, the running and the later ones."""
 
@@ -401,6 +410,7 @@ CommandAction = (
     | PilotApproved
     | GoalAdded
     | CancelRequested
+    | AgentChosen
 )
 
 
@@ -573,6 +583,17 @@ class TurnBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """None for the worker's first turn in this round, whose cause only the job knows."""
 
 
+class ModelCalled(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ModelCalled"):
+    """A coding agent makes the first model call of a round."""
+
+    task_id: str
+    chosen: AgentChoice
+    model: str
+    """The model in the request. The agent has resolved any alias or default."""
+    effort: str
+    """The effort in the request; empty if it has none."""
+
+
 class CacheExpired(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CacheExpired"):
     """A coding agent's call has paid for its conversation again, since a wait has outlasted the cache."""
 
@@ -668,6 +689,7 @@ FactPayload = (
     | ClaimAnswered
     | GroupFact
     | CacheExpired
+    | ModelCalled
 )
 
 

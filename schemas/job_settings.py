@@ -6,6 +6,7 @@ from typing import Any, Self
 import msgspec
 from msgspec.structs import replace
 
+from codeconvoy.schemas.agent_choice import PARTS, AgentWish
 from codeconvoy.schemas.job_spec import Budget, GivenSettings, JobSpec, TaskSpec
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.services import ServiceSpec
@@ -49,7 +50,7 @@ class JobLimits(_Fields, frozen=True, kw_only=True):
 
 
 class GoalSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """The further settings of a job with `goals`. Jobs that continue it keep them."""
+    """The further settings of a job with `goals`. Jobs that continue it keep its limits."""
 
     agents: tuple[str, ...]
     model: str
@@ -59,6 +60,9 @@ class GoalSettings(msgspec.Struct, frozen=True, kw_only=True):
     """See `JobSpec.is_deadline_given`."""
     is_unlimited: bool = False
     """The file has `budget = 0`."""
+    effort: str = ""
+    from_file: tuple[str, ...] = ()
+    """See `GivenSettings.from_file`."""
 
 
 class JobSettings(msgspec.Struct, frozen=True, kw_only=True):
@@ -71,7 +75,7 @@ class JobSettings(msgspec.Struct, frozen=True, kw_only=True):
     goals: GoalSettings | None = None
 
 
-OVERRIDABLE = ("agent", "model", "budget", *CheckSettings.__struct_fields__, *JobLimits.__struct_fields__)
+OVERRIDABLE = (*PARTS, "budget", *CheckSettings.__struct_fields__, *JobLimits.__struct_fields__)
 """The fields of a job that override a key of convoy.toml. Of `budget`, that is only `usd`."""
 
 
@@ -99,12 +103,14 @@ def _with_tasks(spec: JobSpec, settings: GoalSettings, given: GivenSettings) -> 
         spec = replace(spec, is_deadline_given=settings.is_deadline_given)
     if settings.model:
         spec = replace(spec, models=dict.fromkeys(settings.agents, settings.model) | spec.models)
+    if settings.effort:
+        spec = replace(spec, efforts=dict.fromkeys(settings.agents, settings.effort) | spec.efforts)
     if spec.plans_goals or spec.until:
         pipeline = replace(spec.pipeline, generate=tuple(dict.fromkeys(settings.agents)))
         spec = replace(spec, pipeline=pipeline, planner=settings.agents[0] if spec.plans_goals else "")
     else:
         spec = replace(spec, tasks=_tasks_of_goals(spec, settings.agents))
-    given = replace(given, is_from_command=False, goal_details=())
+    given = replace(given, is_from_command=False, goal_details=(), from_file=settings.from_file)
     return replace(spec, goals=(), given=given, **settings.limits.without(given))
 
 
@@ -128,9 +134,10 @@ def in_long_form(spec: JobSpec, earlier: JobSpec) -> JobSpec:
         usd=earlier.budget.usd,
         limits=JobLimits.of(earlier),
         is_unlimited=earlier.budget.is_unlimited,
+        effort=spec.effort,
     )
     settings = JobSettings(directory=spec.directory, checks=CheckSettings.of(earlier), goals=goals)
-    return replace(with_settings(spec, settings), agent=(), model="", given=earlier.given)
+    return replace(with_settings(spec, settings), agent=(), model="", effort="", given=earlier.given)
 
 
 def listed_tasks(spec: JobSpec) -> tuple[TaskSpec, ...]:
@@ -145,6 +152,17 @@ def _tasks_of_goals(spec: JobSpec, agents: tuple[str, ...]) -> tuple[TaskSpec, .
         TaskSpec(role=role, goal=goal, id=details.id, attachments=details.attachments)
         for goal, details, role in zip(spec.goals, spec.goal_details, cycle(agents))
     )
+
+
+def with_agent_wish(spec: JobSpec, wish: AgentWish) -> JobSpec:
+    """Return a job of `goals` with the agents, model and effort that override its convoy.toml."""
+    values: dict[str, Any] = {"agent": tuple(wish.agents) or None, "model": wish.model, "effort": wish.effort}
+    values = {name: value for name, value in values.items() if value is not None}
+    given = spec.given or GivenSettings()
+    given = replace(given, names=tuple(name for name in OVERRIDABLE if name in (*given.names, *values)))
+    if values.get("agent", spec.agent) != spec.agent:  # another agent does not know this one's model
+        spec = replace(spec, model="")
+    return replace(spec, given=given, **values)
 
 
 def with_budget(spec: JobSpec, usd: float | None) -> JobSpec:

@@ -11,6 +11,7 @@ from functools import cached_property
 import msgspec
 
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.agent_choice import AgentChoice
 from codeconvoy.schemas.attachments import Attachment, joined
 from codeconvoy.schemas.campaign_records import Example, FailedTask
 from codeconvoy.schemas.errors import BadInput
@@ -132,6 +133,12 @@ class TaskSpec(_Spec, frozen=True, kw_only=True):
     """Replaces the job's priority."""
     attachments: tuple[Attachment, ...] = ()
     """The files for this task's agent, besides the job's. Filled in by `convoy`."""
+    model: str | None = None
+    """Replaces the model that the job has for the role; empty: the agent's own default."""
+    effort: str | None = None
+    """Replaces the effort that the job has for the role; empty: the agent's own default."""
+    from_file: tuple[str, ...] | None = None
+    """Replaces the job's `given.from_file`. Filled in by `convoy`."""
 
 
 class OnMove(StrEnum):
@@ -398,6 +405,8 @@ class GivenSettings(_Spec, frozen=True, kw_only=True):
     settings have been read."""
     goal_details: tuple[GoalDetails, ...] = ()
     """One for each of the job's `goals`, or none. They move to the tasks."""
+    from_file: tuple[str, ...] = ()
+    """Which of `agent`, `model` and `effort` have come from convoy.toml. Set when that has been read."""
 
 
 class JobMode(Flag):
@@ -536,6 +545,38 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     """The issue of a ticket. Filled in by `convoy tickets`."""
     is_deadline_given: bool = False
     """The user has set `deadline_seconds` to exactly its default. Filled in when the job is read."""
+    effort: str = ""
+    """The effort of the agents of `goals`: low, medium, high, xhigh or max."""
+    efforts: dict[str, str] = {}
+    """The effort of a coding agent in this job, by its role. Default: that of the agent's own settings."""
+    added_roles: tuple[str, ...] = ()
+    """The roles to which goals have moved while the job ran. Filled in by the fleet."""
+
+    def choice_of(self, task: TaskSpec) -> AgentChoice:
+        """Return who works on a task: its own values, or else the job's."""
+        from_file = self.given.from_file if self.given else ()
+        return AgentChoice(
+            agent=task.role,
+            model=self.models.get(task.role, "") if task.model is None else task.model,
+            effort=self.efforts.get(task.role, "") if task.effort is None else task.effort,
+            from_file=from_file if task.from_file is None else task.from_file,
+        )
+
+    def assign(self, task: TaskSpec, choice: AgentChoice) -> TaskSpec:
+        """Return a task of this job with a choice. It only lists the values that differ from the job's."""
+        usual = self.choice_of(TaskSpec(role=choice.agent))
+        return msgspec.structs.replace(
+            task,
+            role=choice.agent,
+            model=None if choice.model == usual.model else choice.model,
+            effort=None if choice.effort == usual.effort else choice.effort,
+            from_file=None if choice.from_file == usual.from_file else choice.from_file,
+        )
+
+    def with_default_choice(self, choice: AgentChoice) -> "JobSpec":
+        """Return the job in which an agent has this model and effort, unless a task names others."""
+        models, efforts = choice.over(self.models, self.efforts)
+        return msgspec.structs.replace(self, models=models, efforts=efforts)
 
     @property
     def has_default_deadline(self) -> bool:

@@ -7,6 +7,7 @@ one snapshot of the workspace.
 import msgspec
 
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.agent_choice import AgentChoice
 from codeconvoy.schemas.attachments import Attachment, joined
 from codeconvoy.schemas.campaign_records import Demand, Example, Finder
 from codeconvoy.schemas.carried import CarriedChange
@@ -383,7 +384,7 @@ class Task(_Part, frozen=True, kw_only=True):
     fresh_check: bool = False
     """Only a run of the check that has reused nothing but downloads decides."""
     models: dict[str, str] = {}
-    """The job's `models`. Another role may take the task over."""
+    """The job's `models`, with the task's own. Another role may take the task over."""
     owner: str = ""
     """The job's `owner`."""
     watches_ref: bool = False
@@ -394,6 +395,25 @@ class Task(_Part, frozen=True, kw_only=True):
     """The attachments of the job and of the goal."""
     internet: bool = False
     """The job asks for access to the web. The worker decides."""
+    efforts: dict[str, str] = {}
+    """The job's `efforts`, with the task's own."""
+    from_file: tuple[str, ...] = ()
+    """See `AgentChoice.from_file`."""
+    switched_round: int = 0
+    """The latest round that was cut off, because a user has chosen another agent, model or effort."""
+
+    @property
+    def choice(self) -> AgentChoice:
+        """Who works on the task."""
+        model = self.models.get(self.role, "")
+        effort = self.efforts.get(self.role, "")
+        return AgentChoice(agent=self.role, model=model, effort=effort, from_file=self.from_file)
+
+    def with_choice(self, choice: AgentChoice) -> "Task":
+        models, efforts = choice.over(self.models, self.efforts)
+        return msgspec.structs.replace(
+            self, role=choice.agent, models=models, efforts=efforts, from_file=choice.from_file
+        )
 
     @property
     def subject(self) -> str:

@@ -138,16 +138,27 @@ class AsyncClient:
             return await causes_of(fleet, reader_of(fleet), workspace, path, line, None)
 
     async def tell(
-        self, task_or_job: str, text: str, *, budget: float | None = None, attach: Sequence[Attachable] = ()
+        self,
+        task_or_job: str,
+        text: str,
+        *,
+        budget: float | None = None,
+        attach: Sequence[Attachable] = (),
+        agent: str | None = None,
+        model: str | None = None,
+        effort: str | None = None,
     ) -> str:
         """Send a message or an answer to the agent of a task, or a rule to all agents of a job.
 
         Returns the id of the job to wait for. If the task's job has ended, that is a follow-up, whose
         budget is `budget` dollars, or else that of the ended job. `attach` has paths, or pairs of a name and
-        a content.
+        a content. With `agent`, `model` or `effort`, the goal goes on with those.
         """
         files = await asyncio.to_thread(read_attachments, attach, self._directory)
-        return await self._steer(lambda steering: steering.tell(task_or_job, text, budget, attachments=files))
+        chosen = JobOptions(agent=agent, model=model, effort=effort)
+        return await self._steer(
+            lambda steering: steering.tell(task_or_job, text, budget, attachments=files, limits=chosen)
+        )
 
     async def cancel(self, task_or_job: str, reason: str = "") -> JobReport:
         """Cancel a job or stop one task, and return the job once that is done. Landed changes stay."""
@@ -167,12 +178,23 @@ class AsyncClient:
         async with self._control.visit(writes=True) as visit:
             return await self._control.steering(visit.fleet).open(task_or_job, self._directory)
 
-    async def retry(self, task_or_job: str, *, budget: float | None = None, rules: Sequence[str] = ()) -> str:
+    async def retry(
+        self,
+        task_or_job: str,
+        *,
+        budget: float | None = None,
+        rules: Sequence[str] = (),
+        agent: str | Sequence[str] | None = None,
+        model: str | None = None,
+        effort: str | None = None,
+    ) -> str:
         """Continue the unfinished work of a job or of one task, and return the id of the job to wait for.
 
         A new job may spend `budget` dollars, or else as much as the old one. All its agents get the `rules`.
+        With `agent`, `model` or `effort`, the goals go on with those.
         """
-        return await self._steer(lambda steering: steering.retry(task_or_job, budget, rules))
+        chosen = JobOptions(agent=agent, model=model, effort=effort)
+        return await self._steer(lambda steering: steering.retry(task_or_job, budget, rules, chosen))
 
     async def update(self, job: str | None = None, *, budget: float | None = None) -> str:
         """Bring a result up to the tip of its branch, and return the id of the job to wait for.

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.continuing.choosing import wish_of
 from codeconvoy.orchestrator.actions.project.attaching import (
     TypedText,
     attach_pictures,
@@ -27,7 +28,7 @@ from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.orchestrator.job_file.script import check_script_file
 from codeconvoy.schemas.attachments import Attachment, joined
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_settings import OVERRIDABLE
+from codeconvoy.schemas.job_settings import OVERRIDABLE, with_agent_wish
 from codeconvoy.schemas.job_spec import (
     CiSpec,
     GivenSettings,
@@ -98,7 +99,7 @@ def make_job(
         start, chosen, (*goals, *issues.values()), workspace=workspace, plan=plan, until=until
     )
     given = replace(_given_settings(options), is_from_command=True)
-    spec = _with_typed_settings(replace(spec, pull_request=pull_request, given=given), chosen, options)
+    spec = _with_typed_settings(replace(spec, pull_request=pull_request, given=given), options)
     spec = with_attachments(spec, attached, pictures)
     spec = with_uncommitted_settings(spec, cache, Path(start.repository))
     return _over_job(with_issues(spec, tuple(issues)), options)
@@ -150,9 +151,8 @@ def make_remote_job(repository: str, ref: str, goals: Sequence[str], options: Jo
     plan = options.get("plan", False)
     if plan and len(goals) != 1:
         raise BadInput("goals", f"a plan has one goal, not {len(goals)}", "Join them")
-    chosen = _over_defaults(JobDefaults(), options)
     spec = JobSpec(repository=repository, ref=ref, goals=tuple(goals), plans_goals=plan)
-    return _over_job(_with_typed_settings(spec, chosen, options), options)
+    return _over_job(_with_typed_settings(spec, options), options)
 
 
 def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn, here: Path | None = None) -> JobSpec:
@@ -177,11 +177,12 @@ def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn, here: Pat
     wanted = pull_request_of(spec.pull_request, options)
     spec = replace(spec, pull_request=wanted)
     if spec.goals:
-        spec = with_uncommitted_settings(_with_typed_settings(spec, chosen, options), cache)
+        spec = with_uncommitted_settings(_with_typed_settings(spec, options), cache)
     else:
         authors = [task.role for task in spec.tasks] or spec.pipeline.generate
         models = spec.models | models_of(authors, chosen.model)
-        spec = replace(spec, given=GivenSettings(names=CHECK_SETTINGS), models=models)
+        efforts = spec.efforts | dict.fromkeys(authors if chosen.effort else (), chosen.effort)
+        spec = replace(spec, given=GivenSettings(names=CHECK_SETTINGS), models=models, efforts=efforts)
     spec = replace(
         spec,
         ref=ref,
@@ -221,15 +222,13 @@ def _given_settings(options: Mapping[str, object]) -> GivenSettings:
     return GivenSettings(names=names, is_complete=True)
 
 
-def _with_typed_settings(spec: JobSpec, chosen: JobDefaults, options: Mapping[str, object]) -> JobSpec:
+def _with_typed_settings(spec: JobSpec, options: JobOptions) -> JobSpec:
     """Add the options to the overrides of a job of goals."""
     typed = [OPTIONS[key] for key in FILE_KEYS if OPTIONS[key].is_given(options.get(key))]
     fields = {option.field.partition(".")[0] or option.name for option in typed}
     given = spec.given or GivenSettings()
     given = replace(given, names=tuple(name for name in OVERRIDABLE if name in (*fields, *given.names)))
-    if "agent" in fields and chosen.agents != spec.agent:  # another agent does not know this one's model
-        spec = replace(spec, agent=chosen.agents, model="")
-    return replace(spec, given=given, model=chosen.model if options.get("model") is not None else spec.model)
+    return with_agent_wish(replace(spec, given=given), wish_of(options))
 
 
 def _over_defaults(defaults: JobDefaults, options: Mapping[str, object]) -> JobDefaults:

@@ -30,6 +30,8 @@ def _differences(expected: JobSpec, recorded: JobSpec) -> Iterator[str]:
         yield f"agent {' and '.join(_agents(recorded))}"
     if (models := set(recorded.models.values())) != set(expected.models.values()):
         yield f"model {' and '.join(sorted(models))}" if models else "no model"
+    if (efforts := set(recorded.efforts.values())) != set(expected.efforts.values()):
+        yield f"effort {' and '.join(sorted(efforts))}" if efforts else "no effort"
     if (usd := recorded.budget.usd) != expected.budget.usd:
         yield f"budget {dollars(usd)}" if usd else "no budget"
     for name in (*CheckSettings.__struct_fields__, *JobLimits.__struct_fields__):

@@ -24,6 +24,7 @@ from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps,
 from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.actions.uploads import store_uploads
 from codeconvoy.orchestrator.client.git_outage import GitHostWait
+from codeconvoy.orchestrator.client.switching import Switching
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings, find_worktrees
@@ -31,6 +32,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.hosting.local.data_directory import create_data
 from codeconvoy.orchestrator.hosting.local.outages import read_through_outage
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
+from codeconvoy.orchestrator.job_file.task_commands import check_text
 from codeconvoy.orchestrator.views.lookup import (
     UNFINISHED,
     default_recipient,
@@ -93,14 +95,31 @@ class Steering:
         rules: Sequence[str] = (),
         limits: JobOptions | None = None,
     ) -> Continuation:
-        """Continue a job or a task, from the edits that the user has made in the worktrees of `open`."""
+        """Continue a job or a task, from the edits that the user has made in the worktrees of `open`.
+
+        `limits` may also have `agent`, `model` and `effort`.
+        """
         await require_started_job(self.fleet.jobs(), wanted)
         if limits:
             check_new_limits(await self._latest_job(wanted), limits)
-        continuation = with_new_limits(await self._retry(wanted, budget, rules), limits)
+        switching = await self._switch(wanted, limits or {})
+        continuation = await switching.complete(await self._retry(wanted, budget, rules))
+        continuation = with_new_limits(continuation, limits)
         if continuation.successor is not None and continuation.successor.pull_request is None:
             await asyncio.to_thread(self._warn_of_uncommitted, continuation.successor)
         return continuation
+
+    async def _switch(
+        self, wanted: str | None, options: JobOptions, *, is_message: bool = False
+    ) -> Switching:
+        """Choose anew who works on a goal, or on the open goals of a job, if that job is running."""
+        switching = Switching(self.fleet, self.settings, self.on_note, options)
+        job, state = await find_job_or_task(self.fleet.jobs(), wanted, prefers_task=is_message)
+        author = state and await self._latest_author(job, state)
+        # A mere message must not cut an agent off, since the file may have been changed for other goals.
+        if not (is_message and author and author.status.is_open) or first_given(options):
+            await switching.switch_running(await self._latest_job(wanted, prefers_task=is_message), author)
+        return switching
 
     async def _latest_job(self, wanted: str | None, *, prefers_task: bool = False) -> JobState:
         jobs = self.fleet.jobs()
@@ -132,7 +151,9 @@ class Steering:
                     return replace(await update(self.fleet, job, budget), is_ending=False)
             author = await self._hand_back(await self._latest_author(job, state))
             if author is not None and author.status is TaskStatus.DONE:  # only a message starts another round
-                return await self.tell(author.task.task_id, EDITED_BY_HAND, budget)
+                return await self._after_end(
+                    partial(tell, self.fleet, author.task.task_id, EDITED_BY_HAND, usd=budget)
+                )
             return await self._after_end(partial(retry_task, self.fleet, state.task.task_id, budget))
         latest = latest_retry(job, await family_of(self.fleet.jobs(), job))
         ended_tasks = latest.tasks.values() if latest.ended or latest.ends_as else ()
@@ -261,6 +282,8 @@ class Steering:
                 return Continuation(await add_rule(fleet, job, text, attachments))
         if option is not None:
             check_new_limits(await self._latest_job(wanted, prefers_task=True), limits)
+        check_text(text)
+        switching = await self._switch(wanted, limits, is_message=True)
         continuation = await self._after_end(
             partial(
                 tell,
@@ -274,7 +297,7 @@ class Steering:
                 attachments=attachments,
             )
         )
-        return with_new_limits(continuation, limits)
+        return with_new_limits(await switching.complete(continuation), limits)
 
     async def add_goal(self, job_id: str, goal: str, attachments: Sequence[Attachment] = ()) -> None:
         """Give a running job one more goal. A goal that it has already is not added again."""

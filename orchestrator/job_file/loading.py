@@ -182,7 +182,7 @@ def roles_asked(spec: JobSpec) -> tuple[str, ...]:
     stages = spec.pipeline
     edits = stages.generate if spec.files or spec.planner or spec.until else ()
     planner = (spec.planner,) if spec.planner else ()
-    tasks = (task.role for task in spec.tasks)
+    tasks = (*(task.role for task in spec.tasks), *spec.added_roles)
     judges = (*stages.review, *stages.test) if JobMode.FILES in spec.mode else ()
     merger = (stages.merge,) if _merges(spec) else ()
     stronger = (spec.escalate,) if spec.escalate else ()

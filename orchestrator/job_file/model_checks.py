@@ -1,24 +1,66 @@
-"""Checks the models that a job chooses for its coding agents."""
+"""Checks the models and efforts that a job chooses for its coding agents."""
 
 from collections.abc import Iterator, Mapping
 
+from codeconvoy.schemas.agent_choice import EFFORTS, AgentChoice
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import MODEL_NAME, JobSpec
-from codeconvoy.schemas.roles import CODING_AGENT, Role
+from codeconvoy.schemas.options.values import unknown_effort
+from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.workers.presets.presets import Preset, presets
 
 
 def model_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     for name, model in spec.models.items():
-        field = f"models.{name}"
-        role = roles.get(name)
-        if role is None:
-            yield BadInput(field, f"there is no role {name!r}", "`convoy roles` lists them")
-        elif not takes_model(role):
-            remedy = f"Leave it out, and set up [roles.{name}] in the roles file"
-            yield BadInput(field, f"role {name!r} is not a coding agent that takes a model", remedy)
-        elif not MODEL_NAME.fullmatch(model):
-            yield BadInput(field, f"{model!r} is not the name of a model", "Give one such as sonnet")
+        yield from _model_problems(f"models.{name}", name, model, roles)
+    for name, effort in spec.efforts.items():
+        yield from _effort_problems("effort", name, effort, roles)
+    for name in spec.agent if spec.effort else ():
+        yield from _effort_problems("effort", name, spec.effort, roles)
+    if spec.effort not in ("", *EFFORTS):
+        yield unknown_effort("effort", spec.effort)
+    for i, task in enumerate(spec.tasks):
+        yield from _choice_problems(f"tasks[{i}].", task.role, task.model, task.effort, roles)
+
+
+def check_choice(choice: AgentChoice, roles: Mapping[str, Role]) -> None:
+    """Raise `BadInput` unless a running goal can move to this agent, model and effort."""
+    role = roles.get(choice.agent)
+    if role is None or role.kind is not RoleKind.EDIT or role.needs_path:
+        raise BadInput(
+            "agent", f"the fleet has no coding agent {choice.agent!r}", "`convoy roles` lists them"
+        )
+    for problem in _choice_problems("", choice.agent, choice.model, choice.effort, roles):
+        raise problem
+
+
+def _choice_problems(
+    place: str, name: str, model: str | None, effort: str | None, roles: Mapping[str, Role]
+) -> Iterator[BadInput]:
+    if model:
+        yield from _model_problems(f"{place}model", name, model, roles)
+    if effort:
+        yield from _effort_problems(f"{place}effort", name, effort, roles)
+
+
+def _model_problems(field: str, name: str, model: str, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    role = roles.get(name)
+    if role is None:
+        yield BadInput(field, f"there is no role {name!r}", "`convoy roles` lists them")
+    elif not takes_model(role):
+        remedy = f"Leave it out, and set up [roles.{name}] in the roles file"
+        yield BadInput(field, f"role {name!r} is not a coding agent that takes a model", remedy)
+    elif not MODEL_NAME.fullmatch(model):
+        yield BadInput(field, f"{model!r} is not the name of a model", "Give one such as sonnet")
+
+
+def _effort_problems(field: str, name: str, effort: str, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    preset = preset_of_role(roles[name]) if name in roles else None
+    if effort not in EFFORTS:
+        yield unknown_effort(field, effort)
+    elif preset is None or not preset.takes_effort:
+        remedy = 'Use claude-code or codex, or leave the effort out: --effort ""'
+        yield BadInput(field, f"role {name!r} is not a coding agent that takes an effort", remedy)
 
 
 def require_model(role: Role, chosen: Mapping[str, str]) -> None:

@@ -79,6 +79,8 @@ def planned_job(job: JobState) -> JobSpec:
         exclude=(),
         agent=(),
         model="",
+        effort="",
+        added_roles=(),
         planner="",
         plans_goals=False,
         plan_only=False,

@@ -31,6 +31,7 @@ def short_form(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
         planner="",
         pipeline=replace(spec.pipeline, generate=()),
         models={},
+        efforts={},
         is_deadline_given=spec.is_deadline_given and "deadline_seconds" in given.names,
         given=replace(given, goal_details=details),
         **{name: getattr(blank, name) for name in OVERRIDABLE if name not in given.names},

@@ -14,7 +14,7 @@ from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, MAX_UNREAD_BYTES, siz
 _FIELDS = (
     "Give command (tell, answer, approve, reject, cancel, retry, rule, goal or proceed), job_id, task_id and "
     "text; an answer also has question, a retry no text, a rule or goal no task_id, and proceed neither. "
-    "To cancel a whole job, leave out task_id"
+    "To cancel a whole job, leave out task_id. The command choose has choice in place of text"
 )
 
 

@@ -13,6 +13,7 @@ from typing_extensions import override
 from codeconvoy.orchestrator.job_file.goals import resolve_goals
 from codeconvoy.orchestrator.job_file.job_json import decode_submission, parse_json
 from codeconvoy.orchestrator.job_file.loading import check, check_absolute, paid_roles
+from codeconvoy.orchestrator.job_file.model_checks import check_choice
 from codeconvoy.orchestrator.job_file.plans import resolve_planner
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed, check_merge_allowed
 from codeconvoy.orchestrator.job_file.task_commands import read_command
@@ -22,7 +23,7 @@ from codeconvoy.orchestrator.service.spread import OrdinalCounter
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.budget import Ceilings
-from codeconvoy.schemas.commands import action_of
+from codeconvoy.schemas.commands import ChooseCommand, action_of
 from codeconvoy.schemas.default_budget import with_default_budget
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unencodable
@@ -204,6 +205,8 @@ class Submissions(FoldConsumer[int]):
         fields = decode_submission(value)
         if isinstance(fields, dict) and "command" in fields:
             command = read_command(fields)
+            if isinstance(command, ChooseCommand):
+                check_choice(command.choice, self._roles)
             action = action_of(command)
             submitted = CommandSubmitted(submission=submission, action=action, digest=_digest_of(action))
             return _fact(command.job_id, submitted, now)

@@ -40,6 +40,7 @@ from codeconvoy.schemas.job.steering.stopping import (
     stop_if_over_limit,
     stop_unavailable_roles,
 )
+from codeconvoy.schemas.job.steering.switching import on_model_called
 from codeconvoy.schemas.job.steering.task_commands import on_command
 from codeconvoy.schemas.job.step import Command, Step
 from codeconvoy.schemas.job.timing.deadlines import (
@@ -74,6 +75,7 @@ from codeconvoy.schemas.job_facts import (
     JobSubmitted,
     MergeAsked,
     MergeBegun,
+    ModelCalled,
     PullFact,
     PullReported,
     Queued,
@@ -135,7 +137,7 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
         return _on_heartbeat(step, payload)
     # Facts that come after the end count, but the time of the end stays.
     updated_at = job.updated_at if job.ended else max(job.updated_at, fact.timestamp)
-    if isinstance(payload, CallBegun | CallEnded | TurnBegun | CacheExpired):
+    if isinstance(payload, CallBegun | CallEnded | TurnBegun | CacheExpired | ModelCalled):
         _on_spending(step, payload, fact.timestamp)
     elif isinstance(payload, _WithoutPasses):
         _on_fact_without_passes(step, payload)
@@ -251,7 +253,9 @@ def _on_queued(step: Step, queued: Queued) -> None:
             stack_next(step, queued.task_id)
 
 
-def _on_spending(step: Step, fact: CallBegun | CallEnded | TurnBegun | CacheExpired, timestamp: int) -> None:
+def _on_spending(
+    step: Step, fact: CallBegun | CallEnded | TurnBegun | CacheExpired | ModelCalled, timestamp: int
+) -> None:
     """Count a turn, or what a model call costs, also if that is known only after the job's end."""
     if step.job.spec is None:
         return
@@ -260,6 +264,8 @@ def _on_spending(step: Step, fact: CallBegun | CallEnded | TurnBegun | CacheExpi
         on_turn_begun(step, fact)
     elif isinstance(fact, CacheExpired):
         on_cache_expired(step, fact)
+    elif isinstance(fact, ModelCalled):
+        on_model_called(step, fact)
     elif isinstance(fact, CallBegun):
         begun = budget.began(ledger, fact.call_id, fact.worst, timestamp, fact.task_id, fact.estimate)
         step.change(ledger=begun)

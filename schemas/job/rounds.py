@@ -33,6 +33,7 @@ from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.features import ClaimState
 from codeconvoy.schemas.job.steering.conversations import note_missed_rules, on_asked, with_result
 from codeconvoy.schemas.job.steering.stopping import end_stopped, with_cost_stop
+from codeconvoy.schemas.job.steering.switching import was_switched
 from codeconvoy.schemas.job.step import Step, more, strategies_for
 from codeconvoy.schemas.job.timing.deadlines import current
 from codeconvoy.schemas.job.turn_counts import note_next_cause
@@ -89,6 +90,8 @@ def _on_outcome(step: Step, state: TaskState, fact: RoundAnswered) -> None:
         state = with_cost_stop(step, state)
     if state.is_stopped and (not has_landed or isinstance(fact.result, Asked)):
         end_stopped(step, state)
+    elif was_switched(step, state, answer):
+        step.send_again(state.with_free_round(), None)
     elif is_paused(step, state, answer):
         queue_paused(step, state)
     elif has_landed and isinstance(fact.result, Asked) and kind_of(state.task.work).takes_messages:

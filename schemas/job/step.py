@@ -5,6 +5,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from codeconvoy.schemas.agent_choice import AgentChoice
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.attachments import Attachment, joined
 from codeconvoy.schemas.budget import NANO
@@ -235,6 +236,7 @@ class Step:
         claims: tuple[int, ...] = (),
         is_groundwork: bool = False,
         attachments: tuple[Attachment, ...] = (),
+        choice: AgentChoice | None = None,
     ) -> None:
         """Dispatch the first round of a task, unless an earlier job has finished it."""
         spec = self.spec
@@ -292,6 +294,8 @@ class Step:
             hooks=spec.hooks,
             prepare_inputs=spec.prepare_inputs,
             models=spec.models,
+            efforts=spec.efforts,
+            from_file=spec.given.from_file if spec.given else (),
             internet=spec.internet,
             owner=spec.owner,
             fresh_check=self.job.switches.has_fresh_check,
@@ -299,6 +303,8 @@ class Step:
             attachments=joined(shared, attachments),
             commit_title=pull.title if pull and not pull.feedback else "",
         )
+        if choice is not None:
+            task = task.with_choice(choice)
         state = self._with_last_round(
             TaskState(task=task, unit=unit, author=author, deadline=self.no_deadline_yet)
         )

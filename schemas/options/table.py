@@ -5,10 +5,11 @@ from dataclasses import replace
 from operator import not_
 from typing import Annotated, TypedDict, get_args
 
+from codeconvoy.schemas.agent_choice import EFFORTS
 from codeconvoy.schemas.attachments import MAX_ATTACHMENT_BYTES, MEGABYTE, Attachable
 from codeconvoy.schemas.job_spec import MAX_ISSUE_NUMBER, MAX_PARALLEL, MAX_ROUNDS
 from codeconvoy.schemas.options.option import InGroup, InRetry, Option, Panel
-from codeconvoy.schemas.options.values import ci_check_names, distinct_names, duration_seconds
+from codeconvoy.schemas.options.values import ci_check_names, distinct_names, duration_seconds, effort_level
 
 
 class JobOptions(TypedDict, total=False):
@@ -22,6 +23,7 @@ class JobOptions(TypedDict, total=False):
             metavar="NAME",
             decides=("tasks.role", "planner", "pipeline.generate"),
             in_file="The coding agent, or a list of agents that share the goals. `convoy roles` lists them.",
+            in_retry=InRetry.CHOSEN,
         ),
     ]
     model: Annotated[
@@ -31,6 +33,18 @@ class JobOptions(TypedDict, total=False):
             "The agent's model, such as sonnet.",
             metavar="NAME",
             in_file="The agent's model, such as sonnet. Default: the one that the agent chooses.",
+            in_retry=InRetry.CHOSEN,
+        ),
+    ]
+    effort: Annotated[
+        str | None,
+        Option(
+            Panel.AGENTS,
+            f"How hard the model thinks: {', '.join(EFFORTS)}.",
+            metavar="LEVEL",
+            convert=effort_level,
+            in_file=f"How hard the model thinks: {', '.join(EFFORTS)}. Default: as the agent chooses.",
+            in_retry=InRetry.CHOSEN,
         ),
     ]
     plan: Annotated[

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Sequence
 
+from codeconvoy.schemas.agent_choice import EFFORTS
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import MAX_SECONDS
 
@@ -40,3 +41,13 @@ def ci_check_names(given: str | Sequence[str]) -> tuple[str, ...]:
     if not all(name.strip() for name in names):
         raise BadInput("name", "it is empty", "Give the name of a check, as the forge shows it")
     return names
+
+
+def effort_level(text: str) -> str:
+    if text not in ("", *EFFORTS):
+        raise unknown_effort("effort", text)
+    return text
+
+
+def unknown_effort(field: str, effort: str) -> BadInput:
+    return BadInput(field, f"{effort!r} is not a level of effort", f"Use one of: {', '.join(EFFORTS)}")

@@ -174,6 +174,14 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """A glob for the files with the calls of the program and its subagents, relative to its home."""
     failed_server: str = ""
     """A regular expression that finds the name of a failed MCP server in stderr, if no event has it."""
+    effort: tuple[str, ...] = ()
+    """The arguments that select a goal's effort."""
+    effort_variable: str = ""
+    """The variable that selects it, if that takes precedence over the program's arguments."""
+
+    @property
+    def takes_effort(self) -> bool:
+        return bool(self.effort or self.effort_variable)
 
     @property
     def listens(self) -> bool:
@@ -217,6 +225,7 @@ class PresetValues(msgspec.Struct, frozen=True, kw_only=True):
     session: str = ""
     """The session to resume; empty starts a new one."""
     message: str = ""
+    effort: str = ""
 
 
 class Start(msgspec.Struct, frozen=True, kw_only=True):
@@ -237,6 +246,7 @@ def start_of(
     groups = {
         "{resume}": preset.resume if places.session else (),
         "{choose}": preset.choose if places.model else (),
+        "{think}": preset.effort if places.effort else (),
         "{connect}": preset.connect if places.url else (),
         "{offline}": preset.offline,
         "{tools}": preset.tools,
@@ -249,6 +259,8 @@ def start_of(
         for name, value in preset.environment.items()
         if places.url or not ("{url}" in value or "{key}" in value)
     }
+    if places.effort and preset.effort_variable:
+        environment[preset.effort_variable] = places.effort
     arguments: list[str] = []
     for argument in preset.argv:
         words = (_filled(word, values) for word in groups.get(argument, (argument,)))

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from codeconvoy.schemas.agent_choice import PARTS
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.gate_records import DirectoryCheck, GateSettings
 from codeconvoy.schemas.job_settings import CheckSettings, JobSettings, with_settings
@@ -127,7 +128,7 @@ def _read_settings(files: SettingsFiles, spec: JobSpec) -> JobSettings:
     defaults = None if _ignores_file(spec) else files.defaults_for(spec.directory)
     if defaults is None and not spec.goals:
         return settings
-    names = set(_given_names(spec)).intersection(("agent", "model", *CHECK_SETTINGS))
+    names = set(_given_names(spec)).intersection((*PARTS, *CHECK_SETTINGS))
     chosen = (defaults or JobDefaults()).overridden(**{name: getattr(spec, name) for name in names})
     settings = replace(settings, checks=CheckSettings.of(chosen))
     if spec.goals:

@@ -36,6 +36,7 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     agent: str | tuple[str, ...] = ()
     model: str = ""
+    effort: str = ""
     prepare: str = ""
     check: ProjectCheck = ""
     check_report: str = ""

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 import pygit2
 from msgspec.structs import asdict
 
+from codeconvoy.schemas.agent_choice import PARTS
 from codeconvoy.schemas.decoding import decode_text
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_decoding import did_you_mean
@@ -38,6 +39,7 @@ def choose_for_goals(files: SettingsFiles, spec: JobSpec, chosen: JobDefaults) -
     path = file_in(files.nearest(spec.directory) or "")
     check_agents(chosen.agents, chosen.model, given.fleet_agents, f"the job or in {path}")
     limited = with_options(spec, asdict(chosen))
+    of_roles = {"model": spec.models, "effort": spec.efforts}
     return GoalSettings(
         agents=chosen.agents,
         model=chosen.model,
@@ -45,6 +47,8 @@ def choose_for_goals(files: SettingsFiles, spec: JobSpec, chosen: JobDefaults) -
         limits=JobLimits.of(limited),
         is_deadline_given=limited.is_deadline_given,
         is_unlimited=chosen.budget == 0,
+        effort=chosen.effort,
+        from_file=tuple(name for name in PARTS if name not in given.names and not of_roles.get(name)),
     )
 
 

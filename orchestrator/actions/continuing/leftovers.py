@@ -119,7 +119,7 @@ class Leftovers:
             )
             earlier = RetriedTask(index=0, is_done=is_finished)
             if kind_of(task.work).takes_messages:
-                spec = replace(spec, also=task.also, writes=task.writes)
+                spec = self.spec.assign(replace(spec, also=task.also, writes=task.writes), task.choice)
                 yield spec, earlier if is_finished and task.path else self._progress_of(unit, state)
             else:
                 yield replace(spec, kind=TaskKind.TEST), earlier

@@ -29,7 +29,8 @@ def check_new_limits(job: JobState, limits: JobOptions) -> None:
     """Refuse limits that a retry or a follow-up of this job would not have."""
     if job.spec and job.spec.group:
         refuse_for_group(limits)
-    if (option := first_given(limits)) and not (job.ended or job.ends_as):
+    of_job = (option for option in _given(limits) if option.in_retry is not InRetry.CHOSEN)
+    if (option := next(of_job, None)) and not (job.ended or job.ends_as):
         short = job.job_id[:SHORT_ID]
         remedy = f"Leave out {option.flag}, or first run: convoy cancel {short}"
         raise BadInput(option.flag, f"job {short} has not ended, and keeps its limits", remedy)
@@ -44,4 +45,8 @@ def refuse_for_group(limits: JobOptions) -> None:
 
 
 def first_given(limits: JobOptions) -> Option | None:
-    return next((OPTIONS[name] for name, value in limits.items() if OPTIONS[name].is_given(value)), None)
+    return next(iter(_given(limits)), None)
+
+
+def _given(limits: JobOptions) -> list[Option]:
+    return [OPTIONS[name] for name, value in limits.items() if OPTIONS[name].is_given(value)]

@@ -149,6 +149,7 @@ def job_of_goals(
         ref=start.ref,
         directory=start.directory,
         models=models_of(chosen.agents, chosen.model),
+        efforts=dict.fromkeys(chosen.agents if chosen.effort else (), chosen.effort),
     )
 
 

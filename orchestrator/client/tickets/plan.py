@@ -109,6 +109,7 @@ def _job_on(url: str, name: str, control: JobControl, options: JobOptions) -> Jo
         issue=TicketIssue(name=f"{name}#1", event=1),
         agent=(agents,) if isinstance(agents, str) else tuple(agents),
         model=options.get("model") or "",
+        effort=options.get("effort") or "",
         pull_request=base.wanted,
         human=HumanSpec(wait_for_answers=False),  # an answer may take days, and must not hold a place
     )

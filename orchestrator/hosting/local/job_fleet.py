@@ -161,7 +161,7 @@ def fleet_for_job(
         # Checking a role may take seconds, and a worker that stays has done it.
         grant = stack.enter_context(hold(())) if is_on_demand(settings) else None
         starting = [role for role in roles if grant is None or role not in grant.running]
-        _check_roles(settings, starting)
+        check_roles(settings, starting)
         if (grant := stack.enter_context(hold((*FOLDS, *SERVICE_ROLES, *roles), attends=attends))) is None:
             yield FleetKind.STANDING
             return
@@ -187,7 +187,7 @@ def further_worker(
         _report_capacity(settings, [role], parallel, on_note)
         yield
         return
-    _check_roles(settings, [role])
+    check_roles(settings, [role])
     sized = settings.model_copy(update={"parallel": max(settings.parallel, parallel)})
     with reserve(sized, (*FOLDS, role), on_note, lingers=lingers, fingerprint=take_fingerprint(sized)):
         yield
@@ -348,7 +348,7 @@ def _report_capacity(settings: Settings, running: Collection[str], parallel: int
         )
 
 
-def _check_roles(settings: Settings, roles: Sequence[str]) -> None:
+def check_roles(settings: Settings, roles: Sequence[str]) -> None:
     from codeconvoy.orchestrator.hosting.local.role_choice import choose_roles  # imports all agents
 
     if roles:

@@ -73,7 +73,7 @@ _UNPARSED: Mapping[str, Any] = {
     "context_settings": {"ignore_unknown_options": True, "allow_extra_args": True},
 }
 _RUN_HELP = short_help_with(
-    "--agent --model --budget --check --attach --plan --review --until --issue --pr --ci --detach"
+    "--agent --model --effort --budget --check --attach --plan --review --until --issue --pr --ci --detach"
 )
 _TICKETS_HELP = short_help_with(
     "--label --agent --model --budget --max-targets --max-prs --ci --merge --pr-reviewer --once --dry-run"

@@ -6,7 +6,11 @@ from typing import Annotated, Any
 
 import typer
 
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.options.table import OPTIONS
+
+_ONLY_ONCE = ("model", "effort")
+"""Click would keep the last value, while `--model a GOAL --model b GOAL` looks like one for each goal."""
 
 
 class JobFlags:
@@ -17,6 +21,17 @@ class JobFlags:
 
     def parameters(self) -> list[inspect.Parameter]:
         return [_parameter(name) for name in self.names]
+
+    def take(self, values: dict[str, Any]) -> dict[str, Any]:
+        """Remove these options from the values of a command, and return them."""
+        options = {name: values.pop(name) for name in self.names if name in values}
+        for name in options.keys() & _ONLY_ONCE:
+            value, *further = options[name] or [None]
+            if further:
+                remedy = "It applies to all goals of a command. Run one command for each"
+                raise BadInput(OPTIONS[name].flag, "it is given more than once", remedy)
+            options[name] = value and OPTIONS[name].field_value(value)
+        return options
 
 
 def job_flag(name: str) -> Any:
@@ -34,7 +49,7 @@ def job_flag(name: str) -> Any:
         metavar=option.metavar,
         min=option.min,
         max=option.max,
-        callback=validate if option.convert else None,
+        callback=validate if option.convert and name not in _ONLY_ONCE else None,
         show_default=not option.is_negatable,
         rich_help_panel=option.panel,
     )
@@ -43,7 +58,8 @@ def job_flag(name: str) -> Any:
 def _parameter(name: str) -> inspect.Parameter:
     """Return an option's parameter. Typer accepts no union, so it gets a list, or else the first type."""
     option = OPTIONS[name]
-    kind = GenericAlias(list, option.item_type) if option.item_type else option.types[0]
+    item_type = str if name in _ONLY_ONCE else option.item_type
+    kind = GenericAlias(list, item_type) if item_type else option.types[0]
     default = None if NoneType in option.types else option.types[0]()
     annotation = Annotated[kind, job_flag(name)]  # type: ignore[valid-type]
     return inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=annotation)

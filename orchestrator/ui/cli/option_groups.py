@@ -52,7 +52,7 @@ def _flatten(parameter: inspect.Parameter) -> Iterator[inspect.Parameter]:
 def _take_group(group: Any, values: dict[str, Any]) -> Any:
     """Remove the members of a group from the values, and return them as one value."""
     if flags := _job_flags(group):
-        return {name: values.pop(name) for name in flags.names if name in values}
+        return flags.take(values)
     own = {}
     for field in dataclasses.fields(group):
         if _is_group(field.type):

@@ -4,6 +4,7 @@ import asyncio
 import dataclasses
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from typing import Any
 
 from typing_extensions import override
 
@@ -149,11 +150,13 @@ class Delegate(AsyncClient):
             return known or await self.tell(task_or_job, text), bool(known)
 
     @override
-    async def retry(self, task_or_job: str, *, budget: float | None = None, rules: Sequence[str] = ()) -> str:
+    async def retry(
+        self, task_or_job: str, *, budget: float | None = None, rules: Sequence[str] = (), **chosen: Any
+    ) -> str:
         await self.wait_for_launch(task_or_job, LAUNCH_SECONDS)
         async with self._continuing, self._control.visit() as visit:
             await self._find_own(visit, task_or_job)
-            return await super().retry(task_or_job, budget=budget, rules=rules)
+            return await super().retry(task_or_job, budget=budget, rules=rules, **chosen)
 
     @override
     async def update(self, job: str | None = None, *, budget: float | None = None) -> str:

@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.views.tasks.agent_phrases import describe_answer, d
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.tasks.waiting import Wait, WaitCause, describe_loop
 from codeconvoy.orchestrator.views.titles import first_line, short_goal
+from codeconvoy.schemas.agent_choice import AgentChoice
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.findings import silenced_label
 from codeconvoy.schemas.job.branch.carrying import own_units
@@ -134,6 +135,14 @@ class GoalView:
     """The id of the goal that its task will continue, until the job has created that task."""
     paths: Set[str] = frozenset()
     """The paths that the goal's landed changes touch. The log records a moved file as two paths."""
+    planned: AgentChoice | None = None
+    """Who will work on it, until the job has created its task."""
+
+    @property
+    def who(self) -> AgentChoice:
+        """Its agent, with the model that is really called and the effort. `str` gives them in one line."""
+        tasks = (task for task in (*self.authors, *self.helpers) if task.state.task.role == self.role)
+        return next((task.who for task in tasks), self.planned or AgentChoice(agent=self.role))
 
     @property
     def result(self) -> ResultState:
@@ -404,6 +413,7 @@ def _announced(job: JobState, shown: Collection[str]) -> list[GoalView]:
         replace(
             standing.view(task.path or title_of(task.goal or job.spec.goal), task.role),
             will_continue=continued.get(index, ""),
+            planned=job.spec.choice_of(task),
         )
         for index, task in enumerate(job.planned.tasks if job.planned else listed_tasks(job.spec))
         if continued.get(index) not in shown

@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.views.tasks.waiting import (
     wait_of,
 )
 from codeconvoy.orchestrator.views.titles import first_line
+from codeconvoy.schemas.agent_choice import AgentChoice
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState, TaskState, TaskStatus
@@ -51,6 +52,15 @@ class TaskView:
         """The latest round of its agent. A reviewed change waits and lands in a further one."""
         acceptance = self.state.acceptance
         return acceptance.round if acceptance else self.state.task.round
+
+    @property
+    def who(self) -> AgentChoice:
+        """Who works on the task. Once its agent has made a call, this has the model and effort of that."""
+        chosen = self.state.task.choice
+        called = self.state.control.called
+        if called is None or str(called.chosen) != str(chosen):
+            return chosen
+        return AgentChoice(agent=chosen.agent, model=called.model, effort=called.effort)
 
     @property
     def activity(self) -> Activity | None:

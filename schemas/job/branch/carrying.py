@@ -177,6 +177,7 @@ def _start(step: Step, change: CarriedChange, stacked_on: tuple[int, ...] = ()) 
             unit=unit_id,
             goal=author.goal,
             attachments=author.attachments,
+            choice=step.spec.choice_of(author),
         )
         step.put_task(_for_author(step.tasks[task_id], change))
         step.take_dispatched(lambda dispatched: dispatched.task_id == task_id)  # it has the job's terms
@@ -251,8 +252,7 @@ def hand_to_author(step: Step, state: TaskState, answer: Answer) -> None:
         step.send_again(state.with_free_round(), reason)
         return
     task = replace(
-        task,
-        role=change.author.role,
+        task.with_choice(step.spec.choice_of(change.author)),
         path=change.author.path,
         reads=change.author.reads,
         terms=replace(task.terms, hold=step.spec.accept.holds, has_failed_check=bool(answer.check_output)),

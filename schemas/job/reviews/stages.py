@@ -105,6 +105,7 @@ def _start_edits(
             reads=spec.reads,
             earlier=earlier,
             attachments=spec.attachments,
+            choice=step.spec.choice_of(spec),
         )
     unit = _unit(step, unit_id, path, files) if path else Unit(unit_id=unit_id, path="", stage=Stage.GENERATE)
     step.put_unit(unit, authors=authors, tasks=authors)

@@ -14,7 +14,7 @@ from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.deprecated.group_copies import GroupCopies
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.group_records import FinishMark, StartCause, TargetRequest, WantedVersion
-from codeconvoy.schemas.job_facts import MergeBegun, Submission
+from codeconvoy.schemas.job_facts import MergeBegun, ModelCalled, Submission
 from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage
 from codeconvoy.schemas.paid_turns import TurnCause, TurnCosts, TurnReason
@@ -403,6 +403,8 @@ class TaskControl(Part, frozen=True, kw_only=True):
     """The round after which a user has given the task up."""
     is_stop_requested: bool = False
     """The latest stop came from a user. Set only with `Switches.cancels_if_stopped`."""
+    called: ModelCalled | None = None
+    """What the task's agent has really called in its latest round."""
 
 
 class ExtraRounds(Part, frozen=True, kw_only=True):

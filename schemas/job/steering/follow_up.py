@@ -34,20 +34,19 @@ def follow_up(
         task = state.task
         work = state.task.work
         assert isinstance(work, EditWork), "only authors take messages"
-        tasks.append(
-            TaskSpec(
-                role=task.role,
-                path=task.path,
-                goal=task.goal,
-                also=work.also,
-                writes=work.writes,
-                reads=task.reads,
-                id=names.get(task.task_id, ""),
-                needs=tuple(names[need] for need in state.needs if need in names),
-                priority=task.priority,
-                attachments=task.attachments,
-            )
+        own = TaskSpec(
+            role=task.role,
+            path=task.path,
+            goal=task.goal,
+            also=work.also,
+            writes=work.writes,
+            reads=task.reads,
+            id=names.get(task.task_id, ""),
+            needs=tuple(names[need] for need in state.needs if need in names),
+            priority=task.priority,
+            attachments=task.attachments,
         )
+        tasks.append(job.spec.assign(own, task.choice))
         has_fault = state.status is not TaskStatus.DONE and not task.is_confirmation
         feedback = "".join(work.feedback[-1:])[:MAX_REASON_CHARS] if has_fault else ""
         retried = RetriedTask(
@@ -104,6 +103,7 @@ def with_tasks(spec: JobSpec, tasks: Sequence[TaskSpec], retry: Retry) -> JobSpe
         pilot=0,
         groundwork="",
         plans_goals=False,
+        added_roles=(),
         tasks=tuple(tasks),
         retry=replace(retry, tasks=retried, finder=spec.finder),
         human=human,

@@ -19,8 +19,10 @@ from codeconvoy.schemas.job.steering.conversations import on_message, on_rule, w
 from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job.steering.resuming import resume_task
 from codeconvoy.schemas.job.steering.stopping import author_of, on_stop_requested
+from codeconvoy.schemas.job.steering.switching import switch_agent
 from codeconvoy.schemas.job.step import AnswerSubmission, Say, StartFollowUp, Step
 from codeconvoy.schemas.job_facts import (
+    AgentChosen,
     CancelRequested,
     CommandSubmitted,
     GoalAdded,
@@ -107,7 +109,9 @@ def _apply_to_job(step: Step, action: RuleAdded | GoalAdded | PilotApproved | Ca
 
 
 def _apply_to_task(
-    step: Step, state: TaskState, action: MessageSent | StopRequested | ResumeRequested | VoteCast
+    step: Step,
+    state: TaskState,
+    action: MessageSent | StopRequested | ResumeRequested | VoteCast | AgentChosen,
 ) -> None:
     match action:
         case MessageSent():
@@ -118,6 +122,8 @@ def _apply_to_task(
             _check_running(step.job, "After its end, `convoy retry` continues the task in a new job")
             author = author_of(step, state)
             resume_task(step, author if author.status.is_open else without_answer(author))
+        case AgentChosen():  # also after the job's end, for the follow-up of a message that is on its way
+            switch_agent(step, state, action.choice)
         case VoteCast():
             _vote(step, action)
 

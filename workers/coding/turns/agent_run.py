@@ -281,6 +281,7 @@ class AgentRun:
                 url=self.url,
                 key=PLACEHOLDER_KEY,
                 model=program.model.model,
+                effort=self.task.choice.effort,
                 session=resumed_session,
                 message=message.replace("\0", ""),  # a check may print it, and no argument can hold it
             ),

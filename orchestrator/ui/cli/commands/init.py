@@ -164,6 +164,7 @@ def _without_commands(
         # No option could bring these back.
         protect=replaced.protect,
         model=kept_model,
+        effort=replaced.effort,
         services=replaced.services,
         hooks=replaced.hooks,
         start=replaced.start,

@@ -23,6 +23,7 @@ from codeconvoy.orchestrator.ui.cli.run_arguments import spec_of_arguments
 from codeconvoy.orchestrator.ui.cli.run_job import run_spec
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions
 from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.schemas.agent_choice import PARTS
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.options.table import JobOptions
@@ -38,7 +39,7 @@ def plan(
     job: Annotated[str, typer.Option(metavar="ID", help="Save the plan of this earlier job instead.")] = "",
     options: Annotated[
         JobOptions,
-        JobFlags("agent", "check", "prepare", "budget", "attach", "include_uncommitted", "no_preflight"),
+        JobFlags(*PARTS, "check", "prepare", "budget", "attach", "include_uncommitted", "no_preflight"),
     ],
     output: OutputOption = Output.TEXT,
     is_verbose: VerboseOption = False,

@@ -15,10 +15,11 @@ from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
 from codeconvoy.orchestrator.ui.cli.run_job import run_continuation
 from codeconvoy.orchestrator.ui.cli.watching import watch_job
 from codeconvoy.orchestrator.views.pull_requests.pull_status import status_with_ci
+from codeconvoy.schemas.agent_choice import PARTS
 from codeconvoy.schemas.options.option import InRetry
 from codeconvoy.schemas.options.table import JobOptions, options_with
 
-_LIMITS = JobFlags(*(option.name for option in options_with(InRetry.REPLACEABLE)))
+_LIMITS = JobFlags(*PARTS, *(option.name for option in options_with(InRetry.REPLACEABLE)))
 
 
 @with_option_groups
@@ -44,7 +45,8 @@ def retry_job(
     """Continue the unfinished tasks of a job, or one task.
 
     Coding agents continue from their edits and conversations. If no fleet is running, one is started.
-    The job keeps its limits, unless you give others.
+    The job keeps its limits, unless you give others. An agent, model or effort that has come from convoy.toml
+    follows that file. Another agent gets the edits, the goal with its messages, and the last report.
     With a group's name, all its unfinished targets continue, and --budget is the group's new total.
 
     The exit code is 0 if all work is done, else 1. For a task of a running job, the command doesn't wait.
@@ -53,7 +55,7 @@ def retry_job(
     convoy retry
     convoy retry 5f0c --budget 10 --max-time 6h
     convoy retry 5f0c --rule "Keep the public signatures"
-    convoy retry 8680e1d2
+    convoy retry 8680e1d2 --agent codex --effort high
     ```
     """
     rules = rule or ()

@@ -29,6 +29,7 @@ from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags
 from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
 from codeconvoy.orchestrator.ui.cli.piped_input import attach_stdin
 from codeconvoy.orchestrator.ui.cli.run_job import run_continuation
+from codeconvoy.schemas.agent_choice import PARTS
 from codeconvoy.schemas.decoding import decode_text
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.options.table import JobOptions
@@ -45,7 +46,7 @@ TextArgument = Annotated[str | None, typer.Argument(metavar="TEXT", help="The te
 AttachOption = Annotated[
     list[str] | None, typer.Option(metavar="FILE", help="Send this file along; - for stdin. May be repeated.")
 ]
-FollowUpLimits = Annotated[JobOptions, JobFlags("internet")]
+FollowUpLimits = Annotated[JobOptions, JobFlags(*PARTS, "internet")]
 FollowUpBudget = Annotated[
     float | None,
     typer.Option(
@@ -77,6 +78,7 @@ def tell_agent(
     convoy tell 5f0c81 "Keep the old name as an alias"
     convoy tell 5f0c81 - --budget 2 < failure.log
     convoy tell 5f0c81 "It still crashes" --attach crash.log
+    convoy tell 5f0c81 "Look for a race" --effort max
     convoy tell 94394f "Add no dependencies"
     ```
     """

@@ -10,7 +10,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.options.table import JobOptions
 
 _FLAGS = JobFlags(
-    "agent", "model", "owner", "trust", "ci", "ci_check", "merge", "merge_method",
+    "agent", "model", "effort", "owner", "trust", "ci", "ci_check", "merge", "merge_method",
     "pr_base", "pr_label", "pr_reviewer",
 )  # fmt: skip
 

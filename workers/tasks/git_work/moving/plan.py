@@ -350,4 +350,7 @@ def _spec_of(task: Task) -> TaskSpec:
         writes=task.writes,
         reads=task.reads,
         attachments=task.all_attachments,
+        model=task.choice.model,
+        effort=task.choice.effort,
+        from_file=task.from_file,
     )

@@ -562,6 +562,11 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
             from_file=from_file if task.from_file is None else task.from_file,
         )
 
+    def choices_for(self, role: str) -> list[AgentChoice]:
+        """Return the different choices of a role's tasks, or the job's own if it lists none."""
+        tasks = [task for task in self.tasks if task.role == role] or [TaskSpec(role=role)]
+        return list(dict.fromkeys(map(self.choice_of, tasks)))
+
     def assign(self, task: TaskSpec, choice: AgentChoice) -> TaskSpec:
         """Return a task of this job with a choice. It only lists the values that differ from the job's."""
         usual = self.choice_of(TaskSpec(role=choice.agent))

@@ -7,7 +7,7 @@ import asyncio
 import uuid
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import msgspec
@@ -74,6 +74,14 @@ class Preview:
         """The job as it is submitted."""
         workspace = self.spec.workspace if self.names_workspace else ""
         return msgspec.structs.replace(self.short or self.spec, workspace=workspace, ref=self.spec.ref)
+
+    def with_efforts(self, efforts: Mapping[str, str]) -> "Preview":
+        """Add the efforts of some roles to the job."""
+
+        def completed(spec: JobSpec) -> JobSpec:
+            return msgspec.structs.replace(spec, efforts={**spec.efforts, **efforts})
+
+        return replace(self, spec=completed(self.spec), short=self.short and completed(self.short))
 
 
 def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:

@@ -1,12 +1,12 @@
 """Checks the models and efforts that a job chooses for its coding agents."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from codeconvoy.schemas.agent_choice import EFFORTS, AgentChoice
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import MODEL_NAME, JobSpec
 from codeconvoy.schemas.options.values import unknown_effort
-from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
+from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind, has_personal_setup
 from codeconvoy.workers.presets.presets import Preset, presets
 
 
@@ -63,8 +63,8 @@ def _effort_problems(field: str, name: str, effort: str, roles: Mapping[str, Rol
         yield BadInput(field, f"role {name!r} is not a coding agent that takes an effort", remedy)
 
 
-def require_model(role: Role, chosen: Mapping[str, str]) -> None:
-    """Refuse an agent that has no model of its own, unless its role or the job's `chosen` models name one.
+def require_model(role: Role, chosen: Collection[str]) -> None:
+    """Refuse an agent that has no model of its own, unless its role names one, or the job has `chosen` one.
 
     That is not the job's fault: a worker on another machine may have its own roles file.
     """
@@ -73,6 +73,19 @@ def require_model(role: Role, chosen: Mapping[str, str]) -> None:
         remedy = f"Add --model NAME, or set model under [roles.{role.name}] in the roles file"
         agent_name = preset.title if preset else role.name
         raise BadInput(f"roles.{role.name}.model", f"{agent_name} needs a model", remedy)
+
+
+def efforts_of_shell(spec: JobSpec, roles: Iterable[Role], environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the efforts that a user's variables give to the agents for which a job has none."""
+    if spec.given and "effort" in spec.given.names:
+        return {}
+    efforts = {}
+    for role in roles:
+        preset = preset_of_role(role)
+        effort = environment.get(preset.effort_variable, "") if preset else ""
+        if effort in EFFORTS and has_personal_setup(role) and role.name not in spec.efforts:
+            efforts[role.name] = effort
+    return efforts
 
 
 def takes_model(role: Role) -> bool:

@@ -13,6 +13,7 @@ from codeconvoy.schemas.job_facts import (
     CacheExpired,
     FactPayload,
     JobFact,
+    ModelCalled,
     RefMoved,
     RetestEnded,
     TaskDelayed,
@@ -167,6 +168,11 @@ class ProposalWriter:
             is_of_earlier_turn=is_of_earlier_turn,
         )
         await self._report(task, expiry_id, expired)
+
+    async def report_model(self, task: Task, model: str, effort: str) -> None:
+        """Write to the log of a task's job which model its agent really calls."""
+        called = ModelCalled(task_id=task.task_id, chosen=task.choice, model=model, effort=effort)
+        await self._report(task, ids.derived("model", task.task_id, self.source, self.now()), called)
 
     async def report_pause(self, task: Task, pause: WorkPaused) -> None:
         """Write to the log of a task's job that its deadlines are to wait."""

@@ -47,7 +47,7 @@ from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
 from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
 from codeconvoy.orchestrator.job_file.attachment_checks import attachment_warning, unseen_work_warnings
 from codeconvoy.orchestrator.job_file.loading import paid_roles, roles_asked, roles_called
-from codeconvoy.orchestrator.job_file.model_checks import require_model
+from codeconvoy.orchestrator.job_file.model_checks import efforts_of_shell, require_model
 from codeconvoy.schemas.budget import limits_money
 from codeconvoy.schemas.default_budget import default_budget_notes, with_default_budget
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -80,6 +80,8 @@ def preview_here(settings: Settings, job: JobSpec, on_note: OnNote, *, runs_here
 
     known = roles_of(settings)
     job_preview = preview(job, known, settings.cache)
+    asked = map(known.__getitem__, roles_asked(job_preview.spec))
+    job_preview = job_preview.with_efforts(efforts_of_shell(job_preview.spec, asked, os.environ))
     source = open_fetched(job_preview.spec.repository, [job_preview.commit], settings.cache)
     for warning in (*accept_warnings(job_preview.spec), *unseen_work_warnings(job_preview.spec, source)):
         on_note(f"Warning: {warning}")
@@ -90,7 +92,8 @@ def preview_here(settings: Settings, job: JobSpec, on_note: OnNote, *, runs_here
         warn_of_login(known[name])
         try:
             check_declared(known[name], credentials)
-            require_model(known[name], job_preview.spec.models)
+            has_models = all(choice.model for choice in job_preview.spec.choices_for(name))
+            require_model(known[name], [name] if has_models else [])
             if known[name].provider == CODING_AGENT:
                 for warning in copy_managed(program_of(known[name])).warnings:
                     on_note(f"Warning: {warning}")
@@ -283,7 +286,9 @@ async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = Fals
             yield Routine(f"Role {name} calls {', then '.join(presence.servers)}{source}")
         if presence.is_subscription:
             yield f"Note on role {name}: {NOTICE}"
-        assumptions = (*presence.assumptions, *assumed_prices(fleet.roles[name], spec.models.get(name, "")))
+        assumptions = list(presence.assumptions)
+        for model in dict.fromkeys(choice.model for choice in spec.choices_for(name)):
+            assumptions += assumed_prices(fleet.roles[name], model)
         for assumption in assumptions if has_budget else ():
             yield f"Note: {assumption}. Set the options price_in and price_out of role {name}"
 

@@ -49,11 +49,13 @@ from codeconvoy.orchestrator.views.results.job_result import read_job_changes
 from codeconvoy.orchestrator.views.results.left_work import is_fruitless_follow_up
 from codeconvoy.orchestrator.views.results.whole_result import read_whole_result_of
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.agent_choice import PARTS
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.attachments import joined
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import PullRequestSpec
+from codeconvoy.schemas.options.table import JobOptions
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
 
@@ -229,8 +231,15 @@ async def send_message(visit: Visit, form: Form) -> ActionResult:
         seen=seen,
         question=question,
         attachments=joined(form.files.get("attach", ())),
+        limits=_read_choice(form),
     )
     return await _steer(visit, tell, "Sent.")
+
+
+def _read_choice(form: Form) -> JobOptions:
+    """Return the agent, model and effort that a visitor has changed."""
+    agent, model, effort = (form.text(name).strip() or None for name in PARTS)
+    return JobOptions(agent=agent, model=model, effort=effort)
 
 
 async def stop_task(visit: Visit, form: Form) -> ActionResult:
@@ -271,7 +280,8 @@ async def continue_task(visit: Visit, form: Form) -> ActionResult:
         return ActionResult("It is continued here already.", job_url(later.job_id), leaves_page=True)
     if task.round != form.number("round"):
         return ActionResult("It was continued already.", task_url(task))
-    return await _steer(visit, partial(Steering.retry, wanted=task.task_id), "Its agent goes on.")
+    retry = partial(Steering.retry, wanted=task.task_id, limits=_read_choice(form))
+    return await _steer(visit, retry, "Its agent goes on.")
 
 
 async def vote(visit: Visit, form: Form) -> ActionResult:

@@ -28,6 +28,7 @@ from codeconvoy.orchestrator.views.jobs.cost import budget_parts, cost_of
 from codeconvoy.orchestrator.views.jobs.goals import progress
 from codeconvoy.orchestrator.views.results.read_first import count_points
 from codeconvoy.orchestrator.views.results.result_goals import most_urgent
+from codeconvoy.schemas.agent_choice import EFFORTS
 from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.findings import describe_findings
@@ -155,6 +156,7 @@ class Renderer:
         self._templates.globals["count_goals"] = progress
         self._templates.globals["spoken"] = text.spoken
         self._templates.globals["markdown"] = self._markdown
+        self._templates.globals["efforts"] = EFFORTS
         self._templates.globals["can_act"] = not is_read_only
         # The largest page would otherwise spend a quarter of its first load on this.
         for name in (

@@ -1,7 +1,10 @@
 """Prints what a job would do, for `--dry-run`."""
 
 import asyncio
+from collections.abc import Mapping
+from dataclasses import dataclass
 
+from msgspec.structs import replace
 from rich.console import Console
 
 from codeconvoy.orchestrator.actions.submit import Preview
@@ -9,19 +12,42 @@ from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain, short_line
 from codeconvoy.orchestrator.job_file.loading import paid_roles
+from codeconvoy.orchestrator.job_file.model_checks import preset_of_role
 from codeconvoy.orchestrator.ui.cli.common import Output, print_json, stderr, stdout
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
+from codeconvoy.schemas.agent_choice import AgentChoice
 from codeconvoy.schemas.budget import Amounts, cap_uses
 from codeconvoy.schemas.default_budget import default_budget_notes, with_default_budget
 from codeconvoy.schemas.job.campaign.task_goal import title_of
-from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
+from codeconvoy.schemas.roles import Role
 
 PATHS_SHOWN = 20
 
 
+@dataclass(frozen=True, slots=True)
+class ExpectedAgents:
+    """Who would work on the tasks of a job. Only a running agent resolves an alias or its own default."""
+
+    spec: JobSpec
+    roles: Mapping[str, Role]
+
+    def choice_of(self, task: TaskSpec) -> AgentChoice:
+        choice = self.spec.choice_of(task)
+        return replace(choice, model=choice.model or self.roles[task.role].model)
+
+    def describe(self, task: TaskSpec) -> str:
+        choice = self.choice_of(task)
+        if preset := preset_of_role(self.roles[task.role]):
+            effort = choice.effort or ("default" if preset.takes_effort else "")
+            choice = replace(choice, model=choice.model or "default model", effort=effort)
+        return str(choice)
+
+
 def show_preview(job_preview: Preview, output: Output) -> None:
+    expected = ExpectedAgents(job_preview.spec, roles_of(load_settings()))
     if job_preview.spec.until:
-        _show_survey(job_preview, output)
+        _show_survey(job_preview, expected, output)
         return
     if output is Output.JSON:
         print_json(
@@ -34,6 +60,7 @@ def show_preview(job_preview: Preview, output: Output) -> None:
                 "skipped": [{"path": skip.path, "reason": skip.reason} for skip in job_preview.skipped],
                 "tasks": job_preview.tasks,
                 "planner": job_preview.spec.planner,
+                "agents": [expected.choice_of(task) for task in job_preview.tasks],
             }
         )
         return
@@ -45,10 +72,11 @@ def show_preview(job_preview: Preview, output: Output) -> None:
     if job_preview.tasks:
         planned = f"{len(job_preview.tasks)}, by {', '.join(roles)}"
     else:
-        planned = f"from {job_preview.spec.planner}"
+        planned = f"from {expected.describe(TaskSpec(role=job_preview.spec.planner))}"
     console.print(f"files       {len(job_preview.files)}")
-    console.print(f"tasks       {planned}")
-    _show_some(console, [spec_line(task, job_preview.spec.goal) for task in job_preview.tasks])
+    console.print(plain(f"tasks       {planned}"))
+    goal = job_preview.spec.goal
+    _show_some(console, [spec_line(task, goal, expected.describe(task)) for task in job_preview.tasks])
     _show_some(console, [f"{plain(path)}: does not exist yet" for path in job_preview.absent])
     _show_some(
         console, [f"{plain(skip.path)}: skipped: {plain(skip.reason)}" for skip in job_preview.skipped]
@@ -57,7 +85,7 @@ def show_preview(job_preview: Preview, output: Output) -> None:
     console.print("Nothing was submitted.")
 
 
-def _show_survey(job_preview: Preview, output: Output) -> None:
+def _show_survey(job_preview: Preview, expected: ExpectedAgents, output: Output) -> None:
     from codeconvoy.orchestrator.actions.project.survey import survey  # slow to import
 
     spec = job_preview.spec
@@ -87,7 +115,8 @@ def _show_survey(job_preview: Preview, output: Output) -> None:
         console.print(f"groundwork  {short_line(spec.groundwork)}")
     has_equal = any(share.equal for share in surveyed.shares)
     later = "; more if equal messages have no common cause" if has_equal else ""
-    console.print(f"tasks       {len(surveyed.shares):,}, by {', '.join(spec.pipeline.generate)}{later}")
+    agents = " and ".join(expected.describe(TaskSpec(role=role)) for role in spec.pipeline.generate)
+    console.print(plain(f"tasks       {len(surveyed.shares):,}, by {agents}{later}"))
     _show_some(console, [plain(title_of(share)) for share in surveyed.shares])
     console.print(f"budget      {_describe_budget(job_preview.spec)}", soft_wrap=True)
     console.print("Nothing was submitted.")

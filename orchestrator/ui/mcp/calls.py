@@ -4,7 +4,7 @@ import asyncio
 import json
 import os
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 
 from mcp.server.mcpserver.exceptions import ToolError
@@ -61,9 +61,10 @@ class ToolCalls:
         budget: float | None,
         include_uncommitted: bool,
         groundwork: str | None = None,
+        **chosen: str | None,
     ) -> object:
         """Launch a job, without waiting for its fleet."""
-        launched = await self._client.launch(goals, until, budget, include_uncommitted, groundwork)
+        launched = await self._client.launch(goals, until, budget, include_uncommitted, groundwork, **chosen)
         return self._results.launched(launched)
 
     async def wait(self, job: str) -> object:
@@ -99,17 +100,16 @@ class ToolCalls:
     async def why(self, job: str, path: str, line: int) -> object:
         return self._results.causes(await self._client.why(path, line, job))
 
-    async def tell(self, wanted: str, text: str) -> object:
+    async def tell(self, wanted: str, text: str, **chosen: str | None) -> object:
         job_id, is_repeated = await self._change(
-            lambda: self._client.tell_once(wanted, text), "tell", wanted, text
+            lambda: self._client.tell_once(wanted, text, **chosen), "tell", wanted, text, str(chosen)
         )
         return self._results.continued(job_id, is_repeated=is_repeated)
 
-    async def retry(self, wanted: str, rule: str = "") -> object:
+    async def retry(self, wanted: str, rule: str = "", **chosen: str | None) -> object:
         rules = [rule] if rule else []
-        return self._results.continued(
-            await self._change(lambda: self._client.retry(wanted, rules=rules), "retry", wanted, rule)
-        )
+        retry = partial(self._client.retry, wanted, budget=None, rules=rules, **chosen)
+        return self._results.continued(await self._change(retry, "retry", wanted, rule, str(chosen)))
 
     async def update(self, job: str) -> object:
         return self._results.continued(await self._change(lambda: self._client.update(job), "update", job))

@@ -4,7 +4,7 @@ import asyncio
 import dataclasses
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, cast
 
 from typing_extensions import override
 
@@ -68,6 +68,7 @@ class Delegate(AsyncClient):
         budget: float | None,
         include_uncommitted: bool,
         groundwork: str | None = None,
+        **chosen: Any,
     ) -> Launched:
         """Check a job, and have another process start it."""
         settings = self._settings
@@ -75,6 +76,7 @@ class Delegate(AsyncClient):
 
         def make() -> tuple[JobSpec, str]:
             options = JobOptions(until=until, groundwork=groundwork, include_uncommitted=include_uncommitted)
+            options.update(cast("JobOptions", chosen))
             spec = make_job(
                 self._directory, goals, options, settings.cache, notes.append, project=self._defaults.read()
             )
@@ -141,13 +143,13 @@ class Delegate(AsyncClient):
         async with self._control.visit() as visit:
             return await read_diff(visit.fleet, None, self._directory, with_binary=False)
 
-    async def tell_once(self, task_or_job: str, text: str) -> tuple[str, bool]:
+    async def tell_once(self, task_or_job: str, text: str, **chosen: Any) -> tuple[str, bool]:
         """Return the job to wait for, and whether it had the text already, so that nothing was sent."""
         await self.wait_for_launch(task_or_job, LAUNCH_SECONDS)
         async with self._continuing, self._control.visit() as visit:
             job, task = await self._find_own(visit, task_or_job, prefers_task=True)
             known = job_with_text(job, task, text, await jobs_for_task(visit.fleet.jobs(), job.job_id))
-            return known or await self.tell(task_or_job, text), bool(known)
+            return known or await self.tell(task_or_job, text, **chosen), bool(known)
 
     @override
     async def retry(

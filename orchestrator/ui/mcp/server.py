@@ -30,6 +30,9 @@ INSTRUCTIONS = (
 _Job = Annotated[str, Field(description="A job's id, or its first characters.")]
 _JobOrTask = Annotated[str, Field(description="The id of a job or of one of its tasks.")]
 _Offset = Annotated[int, Field(ge=0, description="Where to go on after a result that was cut.")]
+_Agent = Annotated[str | None, Field(description="Only if the user names one, such as codex.")]
+_Model = Annotated[str | None, Field(description="Only if the user names one, such as sonnet.")]
+_Effort = Annotated[str | None, Field(description="low, medium, high, xhigh or max. More costs more.")]
 _READS = ToolAnnotations(read_only_hint=True, open_world_hint=False)
 _WRITES = ToolAnnotations(destructive_hint=False, idempotent_hint=True)
 
@@ -103,28 +106,39 @@ def _add_changing_tools(server: MCPServer[None], call: _Call) -> None:
             str | None,
             Field(description="A campaign's first task, such as a shared helper. The others see its diff."),
         ] = None,
+        agent: _Agent = None,
+        model: _Model = None,
+        effort: _Effort = None,
     ) -> str:
         """Start a job, and return its id at once. The same goals on the same commit start no second job.
 
-        Agents, check and set-up are those of convoy.toml.
+        Check and set-up are those of convoy.toml, and by default so are agent, model and effort.
         """
-        return await call(lambda calls: calls.start(goals, until, budget, include_uncommitted, groundwork))
+        chosen = {"agent": agent, "model": model, "effort": effort}
+        return await call(
+            lambda calls: calls.start(goals, until, budget, include_uncommitted, groundwork, **chosen)
+        )
 
     @tool
-    async def tell(id: _JobOrTask, text: str) -> str:
+    async def tell(
+        id: _JobOrTask, text: str, agent: _Agent = None, model: _Model = None, effort: _Effort = None
+    ) -> str:
         """Send the user's answer or a message to the agent of a task, or a rule to all agents of a job.
 
         A finished agent goes on with it, within what is left of the budget. Returns the job to wait for.
         """
-        return await call(lambda calls: calls.tell(id, text))
+        return await call(lambda calls: calls.tell(id, text, agent=agent, model=model, effort=effort))
 
     @tool
     async def retry(
         id: _JobOrTask,
         rule: Annotated[str, Field(description="The user's rule for all agents of a job.")] = "",
+        agent: _Agent = None,
+        model: _Model = None,
+        effort: _Effort = None,
     ) -> str:
         """Continue a job or task that has failed or was stopped, within what is left of the budget."""
-        return await call(lambda calls: calls.retry(id, rule))
+        return await call(lambda calls: calls.retry(id, rule, agent=agent, model=model, effort=effort))
 
     @tool
     async def update(job: _Job) -> str:

@@ -187,6 +187,8 @@ def task_json(view: TaskView) -> dict[str, Any]:
         "workspace": task.workspace,
         "job_status": job.status,
         "role": task.role,
+        "model": view.who.model,
+        "effort": view.who.effort,
         "path": task.path,
         "goal": task.goal,
         "id": state.name,

@@ -35,7 +35,9 @@ class UserSetup:
         """
         preset = program.preset
         if self.is_personal and program.is_personal and preset.personal is not None:
-            copies = PersonalCopies(preset.personal, preset.login, self.environment, clone)
+            # A worker outlives its shell, so the effort of a shell comes with each job instead.
+            shell = {name: text for name, text in self.environment.items() if name != preset.effort_variable}
+            copies = PersonalCopies(preset.personal, preset.login, shell, clone)
             require_guards(preset, copies, self.environment)
             return copies
         return None

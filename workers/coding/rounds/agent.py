@@ -70,7 +70,10 @@ class CodingAgent(TaskAgent):
         """Do one round, if its model can be paid for. Report its activity, and store its commands' output."""
         if reason := dict(self._unpaid).get(task.job_id):
             raise CallFailed(Failure.QUOTA, reason)
-        await self._tools.proxy.check_start(Origin.of(task))
+        await self._tools.proxy.check_start(Origin.of(task), task.choice.model)
+        if task.switched_round and task.round == task.switched_round + 1:
+            # The agent that was cut off may still be storing its draft.
+            await self._tools.activities.wait_until_ended([task.task_id])
         try:
             await self._tools.activities.write(task.task_id, Activity())
             async with CommandOutputs(self._tools.writer, self._tools.redact).recording(task) as log:

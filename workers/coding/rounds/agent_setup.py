@@ -15,6 +15,7 @@ from cachetools import LRUCache
 from codeconvoy.schemas.errors import AgentError, Refused, ServiceFailed, Unavailable
 from codeconvoy.schemas.events import Consistency
 from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_spec import MODEL_NAME
 from codeconvoy.schemas.paid_turns import TurnCause
 from codeconvoy.schemas.proposals import StoredResult
 from codeconvoy.schemas.tasks import Task
@@ -53,6 +54,7 @@ from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.llm.prompt_store import EntryKind, RedisPrompts
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
+from codeconvoy.workers.llm.proxy.first_request import FirstRequest
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.merge.moved_code.trees import may_follow_moves
 from codeconvoy.workers.prepared.prepared import Prepared
@@ -236,6 +238,11 @@ class AgentRuns:
         writing = self.tools.writer.report_expired_cache(self.task, nano_usd, is_of_earlier_turn)
         await self._report("an expired cache", writing)
 
+    async def _report_model(self, model: str, effort: str) -> None:
+        # Any program in the sandbox can send a request, and users' terminals show these texts.
+        names = (self.tools.redact(text) if MODEL_NAME.fullmatch(text) else "" for text in (model, effort))
+        await self._report("a model", self.tools.writer.report_model(self.task, *names))
+
     async def _report(self, subject: str, writing: Awaitable[None]) -> None:
         try:
             async with asyncio.timeout(REPORT_SECONDS):
@@ -305,6 +312,7 @@ class AgentRuns:
         )
         calls = await stack.enter_async_context(proxy)
         calls.expired_caches.report = self._report_expired_cache
+        calls.first_request = FirstRequest(task.choice.effort, self._report_model)
         return socket, calls
 
     async def _briefing(self, tree: SnapshotTree, sandbox: Sandbox) -> Briefing:
@@ -336,6 +344,8 @@ class AgentRuns:
             program = self.tools.online_program
         if model := task.models.get(task.role):
             program = replace(program, model=replace(program.model, model=model))
+        if task.choice.effort and not program.preset.takes_effort:  # this worker may have its own roles file
+            raise AgentError(f'{program.preset.title} takes no effort. Retry with --effort ""')
         if program.preset.needs_model and not program.model.model:
             remedy = f"Add --model NAME, or set model under [roles.{task.role}] in the worker's roles file"
             raise AgentError(f"{program.preset.title} needs a model. {remedy}")

@@ -118,7 +118,7 @@ async def _carried_draft(
 
 
 async def _take_over(tools: Tools, task: Task, draft: StoredResult | None) -> StoredResult | None:
-    """Return the work of the role that had an escalated task, without a conversation of another program."""
+    """Return the work of the role that had the task before, without a conversation of another program."""
     if draft is None and task.former is not None and not task.former.has_landed:  # a model leaves no draft
         record = await tools.records.proposal(task.workspace, task.former.proposal)
         if record and _is_of_other_role(record, task):

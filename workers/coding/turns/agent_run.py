@@ -240,7 +240,8 @@ class AgentRun:
         if not can_resume:
             self.inbox.taken = 0
             if not message.startswith(description):
-                message = f"{description}\n\n{messages.CONTINUED}\n\n{message}"
+                report = messages.last_report_message(self.task.report)
+                message = paragraphs(description, messages.CONTINUED, report, message)
         if not (can_resume and self.has_started):
             # A resumed conversation has the pictures, but its job may have got further files.
             attached = self.inbox.attach(self.task.attachments, shows_pictures=not can_resume)

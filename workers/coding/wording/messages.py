@@ -8,7 +8,7 @@ from codeconvoy.schemas.gate_records import OVERDUE_ADVICE
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.reasons import BranchMoved, FailsAtGate, as_feedback
-from codeconvoy.schemas.reports import Section
+from codeconvoy.schemas.reports import AgentReport, Section
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.prompt_parts import INTENDED
 from codeconvoy.workers.checks.runs.causes import describe_failed, digest_of, find_cause
@@ -69,6 +69,11 @@ def _labelled(message: UserMessage, is_resumed: bool) -> str:
     if is_resumed and message.question:
         return f"The user's answer:\n{message.text}"
     return str(message)
+
+
+def last_report_message(report: AgentReport | None) -> str:
+    """Quote the report on a goal for an agent that lacks the conversation."""
+    return f"The last report on this task:\n{report}" if report and report.rows else ""
 
 
 def continuation_message(unread: Sequence[UserMessage]) -> str:

@@ -49,6 +49,7 @@ from codeconvoy.workers.llm.proxy.conversation import (
 )
 from codeconvoy.workers.llm.proxy.endpoints import ProxyRequest, read_request
 from codeconvoy.workers.llm.proxy.expired_caches import ExpiredCaches
+from codeconvoy.workers.llm.proxy.first_request import FirstRequest
 from codeconvoy.workers.llm.proxy.longest_reply import MAX_OUTPUT_TOKENS, longest_reply
 from codeconvoy.workers.llm.proxy.models import Models
 from codeconvoy.workers.llm.proxy.pause import Pause
@@ -130,6 +131,7 @@ class AgentCalls:
         """Names the limit of ours with which the latest call was cut off or refused; otherwise empty."""
         self._conversation = Conversation()
         self.expired_caches = ExpiredCaches()
+        self.first_request = FirstRequest()
         self._identities = Identities()
         self._delivered: Counter[str] = Counter()
         """The number of replies delivered for each request. A repeated request needs a new reply."""
@@ -191,6 +193,8 @@ class AgentCalls:
         """Add to the job's cost what an agent that calls its vendor directly has reported."""
         redact = self._models.redact  # any program in the sandbox can name a model
         await self._models.book(self._origin, spent, redact(assumption), redact(model))
+        if model:
+            await self.first_request.note(model, self.first_request.effort)
 
     async def answer(self, http: "web.Request") -> "web.StreamResponse":
         """Answer one HTTP request.
@@ -235,6 +239,8 @@ class AgentCalls:
             await self._check_pause(receiver)
             self._origin = await self._models.budgets.with_ceilings(self._origin)
             asked = self._read(http, body)
+            if not asked.is_free:
+                await self.first_request.check(asked.model or self._models.role.model, asked.document)
             self.recent_requests.append(asked.document)
             on_web = ", ".join(web_tools(asked.document))
             if on_web and not self._has_internet:

@@ -98,9 +98,9 @@ class ModelProxy:
             await runner.cleanup()
             os.unlink(path)
 
-    async def check_start(self, origin: Origin) -> None:
+    async def check_start(self, origin: Origin, model: str = "") -> None:
         """Raise `Paused` while an agent would find its model at a usage limit, or a daily ceiling reached."""
-        await self._models.check_usage_limits()
+        await self._models.check_usage_limits(model)
         if not is_free(own_price(self._models.role)):
             await self._models.budgets.check_start(origin)
 

@@ -74,9 +74,12 @@ class Models:
             cost.count(spent, assumption)
             await cost.write(self._chain.budget_log, origin)
 
-    async def check_usage_limits(self) -> None:
-        """Raise `UsageLimitReached` while a model that the role's agents use can't be called."""
-        for model in dict.fromkeys((self.role.model, *self._providers)):
+    async def check_usage_limits(self, chosen: str = "") -> None:
+        """Raise `UsageLimitReached` while a model that the role's agents use can't be called.
+
+        A goal that has `chosen` a model, perhaps by an alias, does not wait for the limits of others.
+        """
+        for model in dict.fromkeys((self.role.model, *(name for name in self._providers if chosen in name))):
             await self.usage_limits.check(replace(self.role, model=model))
 
     def role_for(self, model: str) -> Role:

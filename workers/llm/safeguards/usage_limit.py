@@ -37,7 +37,7 @@ class UsageLimitReached(ModelUnavailable, Paused):
     """No call is made until the account's usage limit ends."""
 
     def __init__(self, server: str, reason: str, seconds: float) -> None:
-        remedy = "If you raise the limit, `convoy retry` continues at once"
+        remedy = "To go on now: `convoy retry --agent NAME`, or raise the limit and run `convoy retry`"
         super().__init__(server, reason, remedy, retry_within=min(seconds, LOOK_SECONDS))
         self.seconds = seconds
 

@@ -142,6 +142,7 @@ def _read_options(form: Form) -> JobOptions:
     return JobOptions(
         agent=agents or None,
         model=model or None,
+        effort=form.text("effort") or None,
         plan=form.has("plan"),
         check=form.text("check") or None,
         prepare=form.text("prepare") or None,

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
+from codeconvoy.orchestrator.job_file.goals import coding_agents
 from codeconvoy.orchestrator.ui.board.diffs import FileDiff
 from codeconvoy.orchestrator.ui.board.display_text import terminal_text
 from codeconvoy.orchestrator.ui.board.pages.change import read_diff
@@ -81,6 +82,7 @@ async def show(visit: Visit) -> PageView:
         "job": job,
         "state": state,
         "lane": lane,
+        "agents": [] if task.path or job.membership.group else list(coding_agents(visit.fleet.roles)),
         "status": INCOMPLETE if _is_incomplete(view, task) else lane.status,
         "turns": turns,
         "earlier_turns": earlier_turns,

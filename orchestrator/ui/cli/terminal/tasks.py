@@ -21,10 +21,12 @@ def unique_length(ids: Sequence[str]) -> int:
     return next((n for n in lengths if len({id_[:n] for id_ in ids}) == apart), lengths.stop)
 
 
-def spec_line(task: TaskSpec, job_goal: str = "") -> str:
+def spec_line(task: TaskSpec, job_goal: str = "", who: str = "") -> str:
     name = f"[{task.id}] " if task.id else ""
     needs = f", needs {', '.join(task.needs)}" if task.needs else ""
-    return plain(f"{name}{task.path or short_line(title_of(task.goal or job_goal))}: {task.role}{needs}")
+    return plain(
+        f"{name}{task.path or short_line(title_of(task.goal or job_goal))}: {who or task.role}{needs}"
+    )
 
 
 def question_lines(state: TaskState) -> Iterator[str]:
@@ -45,7 +47,7 @@ def task_lines(
     yield f"task    {task.task_id}, round {view.agent_round}: {title_of(task.goal)}"
     if task.continues:
         yield f"goal    {task.goal_id}"
-    yield f"for     {task.role} {task.path}"
+    yield f"for     {view.who} {task.path}"
     if state.control.escalated_from:
         yield f"after   {state.control.escalated_from}, which has failed at it"
     yield f"status  {DROP_LABELS.get(view.undone_status, state.status)}" + (f": {reason}" if reason else "")

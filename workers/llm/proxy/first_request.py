@@ -1,0 +1,47 @@
+"""Reads the model and the effort of an agent's first request, and holds the agent to the chosen effort.
+
+Claude Code silently lowers or omits an effort that the model lacks, or that its `maxEffortLevel` forbids.
+Only its request shows that. Later requests may be those of subagents, which have their own settings.
+"""
+
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from codeconvoy.schemas.errors import AgentError
+
+
+def read_effort(document: Mapping[str, Any]) -> str:
+    match document:
+        case {"output_config": {"effort": str(effort)}} | {"reasoning": {"effort": str(effort)}}:
+            return effort
+    return ""
+
+
+@dataclass(slots=True)
+class FirstRequest:
+    """Watches for the first request of an agent's own conversation."""
+
+    effort: str = ""
+    """The chosen effort; empty if any will do."""
+    report: Callable[[str, str], Awaitable[None]] | None = None
+    """Gets the model and the effort of the request. None once that has been seen."""
+
+    async def check(self, model: str, document: Mapping[str, Any]) -> None:
+        """Raise `AgentError` if the request lacks the chosen effort, before it is paid for."""
+        is_side_request = not (document.get("tools") or "reasoning" in document)  # such as for a title
+        if self.report is None or is_side_request:
+            return
+        effort = read_effort(document)
+        if self.effort not in ("", effort):
+            instead = f"at {effort} effort" if effort else "without an effort"
+            raise AgentError(
+                f"the agent would call {model} {instead}, since that model or its settings don't allow "
+                f'{self.effort}. Retry with another --model or --effort, or with --effort ""'
+            )
+        await self.note(model, effort)
+
+    async def note(self, model: str, effort: str) -> None:
+        report, self.report = self.report, None
+        if report is not None:
+            await report(model, effort)

@@ -15,6 +15,7 @@ _NEEDS = {"board": pytest.mark.browser, "bytecode": pytest.mark.uv, "features": 
 _LEFT_OUT = {
     *PROJECTS,
     *(f"{name}-{kind}" for name in PROJECTS for kind in ("sound", "steps")),
+    "cold",  # it starts seven fleets
     "commands",
     "django",
     "django-migrations",
@@ -26,6 +27,7 @@ _LEFT_OUT = {
     "no-fleet",
     "one-line",
     "pull-requests",  # it starts a Gitea and a Kafka of its own
+    "pulled",
     "result-page",
     "standing",
     "tickets",  # the soak of tickets has the same harness

@@ -25,7 +25,7 @@ from codeconvoy.schemas.tasks import ImportWork
 from codeconvoy.schemas.workspace.state import GateState, RunningCheck
 from codeconvoy.workers.coding.turns.activities import Activity
 from tests.support.samples.screens import land, started
-from tests.support.samples.submitted import submitted
+from tests.support.samples.submitted import old_log, submitted
 from tests.support.samples.summaries import status_screen
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
@@ -51,7 +51,7 @@ def paused():
 def test_status_and_tasks_show_why_and_until_when_a_job_is_paused(paused, monkeypatch, capsys):
     assert f"paused    {CEILING}" in status_text(paused)
     assert "working" not in status_text(paused)
-    monkeypatch.setattr(tasks, "with_fleet", lambda _: (paused, 8))
+    monkeypatch.setattr(tasks, "read_fleet", lambda _: (paused, 8))
     tasks.tasks()
     assert " ".join(capsys.readouterr().out.split()).count(CEILING) == 1
 
@@ -79,7 +79,10 @@ def test_results_in_different_repositories_name_them(paused, capsys):
     own = replace(inbox_of(paused), is_current=False)
     asyncio.run(
         status_results._print_results(
-            None, [], [own, replace(own, repository="/blog", owner="ci", is_own=False)]
+            None,
+            [],
+            [own, replace(own, repository="/blog", owner="ci", is_own=False)],
+            has_other_projects=False,
         )
     )
     printed = capsys.readouterr().out
@@ -152,21 +155,6 @@ def test_the_list_of_jobs_shows_why_one_is_paused(paused, monkeypatch, capsys):
     assert f"ann team=a paused: {CEILING}" in " ".join(capsys.readouterr().out.split())
 
 
-def test_a_clone_of_a_deployed_fleet_lists_only_its_own_repository(paused, monkeypatch, capsys):
-    clone = SimpleNamespace(select_jobs=lambda jobs: [job for job in jobs if job is paused.job])
-    monkeypatch.setattr(status_results, "meant_clone", lambda _: clone)
-    own = inbox_of(paused)
-    foreign = replace(inbox_of(JobView(started("Post")[0].state)), branch="posts", is_current=False)
-    asyncio.run(
-        status_results._print_results(
-            None, [], [own, replace(own, branch="topic", is_current=False), foreign]
-        )
-    )
-    printed = capsys.readouterr().out
-    assert "topic" in printed
-    assert "posts" not in printed
-
-
 def pass_gate(world, task):
     """Yield the views of a task from its place in the queue to its landing."""
     world.queues(task)
@@ -207,7 +195,7 @@ def test_a_follow_up_that_has_not_begun_is_no_further_goal():
 def test_a_job_that_is_cancelled_in_its_trial_run_keeps_its_goals():
     world = JobWorld()
     world.say(
-        submitted(
+        old_log(without="overlaps_preflight")(
             spec(
                 files=(),
                 tasks=(TaskSpec(role="coder", goal="Add paging"),),
@@ -224,3 +212,13 @@ def test_a_job_that_is_cancelled_in_its_trial_run_keeps_its_goals():
     shown = " ".join(status_text(JobView(world.state)).split())
     assert "Add paging not started" in shown
     assert "next convoy retry j" in shown
+
+
+@pytest.mark.parametrize("has_ended", [False, True])
+def test_only_an_open_job_is_shown_as_looking_for_settings(has_ended, monkeypatch, capsys):
+    monkeypatch.setattr(status_results, "own_jobs", lambda listed, _: listed)
+    job = SimpleNamespace(
+        job_id="j", ended=has_ended, spec=SimpleNamespace(setup=True), waits_for_group=False
+    )
+    asyncio.run(status_results._print_results(None, [job], [], has_other_projects=False))
+    assert ("looks for settings" in capsys.readouterr().out) is not has_ended

@@ -1,0 +1,38 @@
+"""Gives a round the findings of a preflight that has ended after the round began."""
+
+import asyncio
+import math
+import time
+from functools import partial
+
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
+from codeconvoy.workers.coding.rounds.briefing import read_jobs, wait_for_verdict, with_findings
+from codeconvoy.workers.coding.rounds.round_state import RoundState
+
+_PATHS_SHOWN = 3
+
+
+async def take_findings(state: RoundState, *, waits: bool) -> None:
+    """Use the verdict, even one that ends the job. Call it while no program runs."""
+    run = state.run
+    if (source := run.findings_source) is None:
+        return
+    show = partial(run.reporter.show_check, ("trial run",), int(time.time() * 1000))
+    cleared = await wait_for_verdict(source, run.task, math.inf, show) if waits else None
+    jobs = [cleared] if cleared else await read_jobs(source, run.activities, run.task)
+    if not any(map(preflight_of, jobs)):
+        return
+    run.findings_source = None
+    known = run.briefing.check_writes.created
+    run.briefing = with_findings(run.briefing, run.task, jobs)
+    state.check.job.learn(run.briefing.durations, run.briefing.scratch_seconds)
+    if created := set(run.briefing.check_writes.created).difference(known):
+        await asyncio.to_thread(run.checkout.ignore, created)
+        # The agent may have added such a file to git on purpose, or along with everything else.
+        if added := [
+            repr(edit.path) for edit in (await run.checkout.collect()).edits if edit.path in created
+        ]:
+            run.warn(
+                f"the check creates {first_names(added, _PATHS_SHOWN)}, which the agent has added to git"
+            )

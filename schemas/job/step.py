@@ -5,6 +5,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from codeconvoy.schemas.agent_choice import AgentChoice
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.attachments import Attachment, joined
 from codeconvoy.schemas.budget import NANO
@@ -242,6 +243,7 @@ class Step:
         claims: tuple[int, ...] = (),
         is_groundwork: bool = False,
         attachments: tuple[Attachment, ...] = (),
+        choice: AgentChoice | None = None,
     ) -> None:
         """Dispatch the first round of a task, unless an earlier job has finished it."""
         spec = self.spec
@@ -299,6 +301,8 @@ class Step:
             hooks=spec.hooks,
             prepare_inputs=spec.prepare_inputs,
             models=spec.models,
+            efforts=spec.efforts,
+            from_file=spec.given.from_file if spec.given else (),
             internet=spec.internet,
             owner=spec.owner,
             fresh_check=self.job.switches.has_fresh_check,
@@ -307,6 +311,8 @@ class Step:
             commit_title=pull.title if pull and not pull.feedback else "",
             awaits_preflight=kind_of(work).agent_kind is not None and self.is_beside_preflight,
         )
+        if choice is not None:
+            task = task.with_choice(choice)
         state = self._with_last_round(
             TaskState(task=task, unit=unit, author=author, deadline=self.no_deadline_yet)
         )

@@ -12,15 +12,13 @@ from codeconvoy.orchestrator.actions.project.attaching import TypedText
 from codeconvoy.orchestrator.client.control import JobControl
 from codeconvoy.orchestrator.client.options import make_job
 from codeconvoy.orchestrator.views.results.branch_result import BranchResult
+from codeconvoy.schemas.agent_choice import PARTS
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.steering.added_goals import listed_goals
 from codeconvoy.schemas.job.steering.task_commands import takes_messages
 from codeconvoy.schemas.job_settings import OVERRIDABLE
-from codeconvoy.schemas.job_spec import GivenSettings, JobSpec
+from codeconvoy.schemas.job_spec import GivenSettings
 from codeconvoy.schemas.options.table import JobOptions
-
-CHOICES = ("agent", "model", "effort")
-"""The options that belong to a goal."""
 
 
 def joins(job: JobState, result: BranchResult) -> bool:
@@ -31,11 +29,10 @@ def joins(job: JobState, result: BranchResult) -> bool:
 
 def typed_choices(job: JobState) -> dict[str, str]:
     """Return the agent, model and effort that the user has given a job, instead of those of convoy.toml."""
-    spec = job.spec
-    if spec is None or not (roles := [task.role for task in spec.tasks] or spec.pipeline.generate):
+    if job.spec is None or not (tasks := listed_goals(job)):
         return {}
-    values = {"agent": roles[0], "model": spec.models.get(roles[0], "")}
-    return {name: value for name, value in values.items() if name in _typed_names(spec)}
+    choice = job.spec.choice_of(tasks[0])
+    return {name: getattr(choice, name) for name in PARTS if name not in choice.from_file}
 
 
 async def start_goal_like(control: JobControl, job: JobState, goal: str, choices: JobOptions) -> str:
@@ -46,12 +43,9 @@ async def start_goal_like(control: JobControl, job: JobState, goal: str, choices
     spec = await asyncio.to_thread(make_job, here, [goal], choices, cache, control.on_note, typed=typed)
     if (like := job.spec) is not None:
         given = spec.given or GivenSettings()
-        overrides = {name: getattr(like, name) for name in _typed_names(like) if name not in CHOICES}
+        # A job file that lists its tasks takes nothing from convoy.toml.
+        names = like.given.names if like.given and like.given.is_complete else OVERRIDABLE
+        overrides = {name: getattr(like, name) for name in names if name not in PARTS}
         given = replace(given, names=(*given.names, *overrides))
         spec = replace(spec, given=given, accept=like.accept, internet=like.internet, **overrides)
     return await control.start(spec)
-
-
-def _typed_names(spec: JobSpec) -> tuple[str, ...]:
-    """Return the settings that convoy.toml has not provided: all of them, if a job file lists its tasks."""
-    return spec.given.names if spec.given and spec.given.is_complete else OVERRIDABLE

@@ -210,7 +210,7 @@ def test_a_morning_needs_one_screen_and_no_id(shop, model, shell):
     send(shell, "+", BANNER)
     choose_next(shell, BANNER, "✓")
     shell.press("x", "y")
-    shell.shows("Dropped", "4 of 4 ready")
+    shell.shows("Dropped", "4 of 4 ready", "A apply")
     shell.press("A", "y")
     shell.shows("into main", "4 of 4 applied")
     shell.press("q")

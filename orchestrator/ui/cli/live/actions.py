@@ -16,7 +16,7 @@ from codeconvoy.orchestrator.actions.applying.selection import apply_together, p
 from codeconvoy.orchestrator.actions.project.attaching import TypedText, attach_to_message
 from codeconvoy.orchestrator.actions.publishing.choices import GoalNeeded
 from codeconvoy.orchestrator.client.control import JobControl
-from codeconvoy.orchestrator.client.further_goals import CHOICES, joins, start_goal_like, typed_choices
+from codeconvoy.orchestrator.client.further_goals import joins, start_goal_like, typed_choices
 from codeconvoy.orchestrator.client.steering import Steering, Stopped
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
 from codeconvoy.orchestrator.ui.cli.live.prompts import TEXT, Prompt, Values
@@ -26,13 +26,14 @@ from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.titles import subject_of
+from codeconvoy.schemas.agent_choice import PARTS
 from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.options.table import JobOptions
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
-_NO_CHOICES = dict.fromkeys(CHOICES, "")
+_NO_CHOICES = dict.fromkeys(PARTS, "")
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,11 +21,11 @@ from prompt_toolkit.layout.processors import BeforeInput
 from prompt_toolkit.output import Output
 from rich.text import Text
 
-from codeconvoy.orchestrator.client.further_goals import CHOICES
 from codeconvoy.orchestrator.ui.cli.live.actions import Actions
 from codeconvoy.orchestrator.ui.cli.live.prompts import TEXT
 from codeconvoy.orchestrator.ui.cli.live.view import Details, LiveView
 from codeconvoy.orchestrator.ui.cli.terminal.cells import printable
+from codeconvoy.schemas.agent_choice import PARTS
 
 INPUT_ROWS = 4
 MESSAGE_ROWS = 6
@@ -169,7 +169,7 @@ def application(
 
     def body() -> StyleAndTextTuples:
         rows, columns = output.get_size()
-        input_rows = INPUT_ROWS * (TEXT in form.fields) + (CHOICES[0] in form.fields)
+        input_rows = INPUT_ROWS * (TEXT in form.fields) + (PARTS[0] in form.fields)
         return formatted(view.lines(columns, max(1, rows - len(status()) - input_rows - len(hints()))))
 
     def field(name: str, label: str, rows: int) -> ConditionalContainer:
@@ -182,8 +182,8 @@ def application(
         Window(FormattedTextControl(lambda: formatted(status())), dont_extend_height=True),
         field(TEXT, "> ", INPUT_ROWS),
         ConditionalContainer(
-            VSplit([field(name, f"{name}: ", 1) for name in CHOICES], padding=1),
-            Condition(lambda: CHOICES[0] in form.fields),
+            VSplit([field(name, f"{name}: ", 1) for name in PARTS], padding=1),
+            Condition(lambda: PARTS[0] in form.fields),
         ),
         Window(FormattedTextControl(lambda: formatted(hints())), dont_extend_height=True),
     )

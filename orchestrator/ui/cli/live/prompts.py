@@ -7,7 +7,7 @@ from prompt_toolkit.buffer import Buffer
 from prompt_toolkit.document import Document
 from prompt_toolkit.filters import Condition
 
-from codeconvoy.orchestrator.client.further_goals import CHOICES
+from codeconvoy.schemas.agent_choice import PARTS
 
 TEXT = "text"
 Values = Mapping[str, str]
@@ -30,7 +30,7 @@ class Form:
     def __init__(self) -> None:
         self.prompt: Prompt | None = None
         is_closed = Condition(lambda: not self.fields)
-        self.buffers = {name: Buffer(read_only=is_closed) for name in (TEXT, *CHOICES)}
+        self.buffers = {name: Buffer(read_only=is_closed) for name in (TEXT, *PARTS)}
         self.unsent: dict[str, Values] = {}
         """By the label of the prompt."""
         self._position = 0

@@ -123,8 +123,9 @@ class LiveView:
             lines = self._latest_notes(width, height // _NOTES_SHARE)
             reserved = height // _DETAILS_SHARE if self.chosen else 0
             lines += self._overview(width, max(1, height - len(lines) - reserved))
-            if self.chosen:
-                lines.append(Text("─" * width, "dim"))
+            if (goal := self.chosen) is not None:
+                who = one_line(f"── {goal.view.who} ")
+                lines.append(Text(f"{who} ".ljust(width, "─"), "dim"))
                 lines += self.page.lines(self.console, width, height - len(lines))
         return (lines + [Text()] * height)[:height]  # the hints stay in place from goal to goal
 

@@ -41,7 +41,7 @@ _NEAREST = {
 _URGENCY = {state: rank for rank, state in enumerate(GoalState)}
 _WIDTH_FOR_IDS = 30
 _WIDTH_FOR_ROLES = 100
-_MAX_ROLE_WIDTH = 16
+_MAX_ROLE_WIDTH = 24
 _MAX_PADDED_PHRASE = 100
 _MAX_TITLE_WIDTH = 80
 """One long title would move the other columns far from all short ones."""
@@ -97,6 +97,10 @@ def summary_table(summary: Summary, width: int, height: int) -> list[Text]:
     return lines
 
 
+def _name_worker(goal: GoalView) -> str:
+    return f"{goal.who.model or goal.who.agent} {goal.who.effort}"
+
+
 def _mark_of(goal: GoalView) -> tuple[str, str]:
     mark, style = _INCOMPLETE_MARK if goal.is_incomplete else MARKS[_shown_state(goal)]
     return mark, "dim" if goal.result is ResultState.APPLIED else style
@@ -113,7 +117,7 @@ def _table(rows: Sequence[GoalRow], width: int, chosen: str, is_live: bool) -> l
         return []
     goals = [row.goal for row in rows]
     titles = [one_line(goal.title) for goal in goals]
-    roles = [one_line(goal.role) for goal in goals]
+    roles = [one_line(_name_worker(goal) if is_live else goal.role) for goal in goals]
     phrases = ["paused" if row.goal.is_paused else one_line(row.phrase) for row in rows]
     costs = [dollars(row.usd) if row.usd else "" for row in rows]
     has_roles = width >= _WIDTH_FOR_ROLES and len(set(roles)) > 1

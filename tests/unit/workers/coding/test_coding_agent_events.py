@@ -340,3 +340,20 @@ def test_a_message_of_codex_to_its_user_is_kept_unless_it_is_the_last_of_a_whole
     for event in (*({"type": "item.completed", "item": item} for item in items), *ending):
         progress = progress_after(progress, json.dumps(event).encode(), presets()["codex"].events)
     assert progress.unanswered == ("Which one?", "Done.")[:unanswered]
+
+
+@pytest.mark.parametrize(
+    ("tool_result", "printed"),
+    [
+        ({"filePath": "a", "oldString": "x\ny", "newString": "x\nz"}, ("edit", "@@\n x\n-y\n+z")),
+        ({"filePath": "a", "oldString": "x", "newString": "", "originalFile": "w\nx"}, ("edit", "@@\n-x")),
+        ({"type": "create", "filePath": "a", "content": "x", "originalFile": None}, ("edit", "@@\n+x")),
+        ({"type": "update", "filePath": "a", "content": "y", "originalFile": "x"}, ("edit", "@@\n-x\n+y")),
+        ({"mode": "content", "content": "a:1:x"}, ("output", "The result")),
+        ("Error: String to replace not found", ("output", "The result")),
+    ],
+)
+def test_an_edit_is_printed_as_a_diff_once_it_has_succeeded(tool_result, printed):
+    message = {"content": [{"type": "tool_result", "content": "The result"}]}
+    line = json.dumps({"type": "user", "message": message, "tool_use_result": tool_result}).encode()
+    assert progress_after(Progress(), line, presets()["claude-code"].events).printed == (printed,)

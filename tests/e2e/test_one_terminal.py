@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.agents.coding_agents import installed_agents
-from tests.support.models.agent_model import perform, prompts_in, results
+from tests.support.models.agent_model import call_shell, perform, prompts_in, results
 from tests.support.models.llm_server import ModelServer
 from tests.support.processes.own_fleet import own_fleet
 from tests.support.processes.tmux import terminal
@@ -39,9 +39,18 @@ STEPS = {
     TAX: 'In /checkout/tax.txt replace "rate 19" with "rate 21"\nSAY Raise the tax',
     SEARCH: "RUN sleep 600",
     CORRECTION: "RUN echo note > note.txt\nSAY Write a note",
-    COUPONS: "RUN test -e coupons.txt || { echo draft > coupons.txt; sleep 601; }\nSAY Add coupons",
+    COUPONS: "RUN echo draft > coupons.txt; sleep 601",
 }
 """What the model does when a prompt has one of these texts."""
+PATCH = """apply_patch <<'END'
+*** Begin Patch
+*** Update File: coupons.txt
+@@
+-draft
++coupons
+*** End Patch
+END"""
+"""What Codex does, on top of the edits of Claude Code."""
 CHECK = f"! grep -qs wrong refunds.txt || {{ echo {FAILURE}; exit 1; }}\n"
 
 
@@ -59,6 +68,8 @@ class Model:
         self.names.add(asked.body["model"])
         effort = asked.body.get("output_config") or asked.body.get("reasoning") or {}
         self.efforts |= {text: effort.get("effort") for text in STEPS if text in prompts}
+        if asked.body["model"] == CODEX_MODEL:
+            return perform(asked, "SAY Add coupons") if results(asked) else call_shell(asked, PATCH)
         if FAILURE in prompts and results(asked) == 2:
             self.is_mending.set()
             self.release.wait()
@@ -205,7 +216,11 @@ def test_a_morning_needs_one_screen_and_no_id(shop, model, shell):
     shell.press("s", "y")
     shell.shows(f"■ {COUPONS}", "r continues it")
     send(shell, "r", "codex", CODEX_MODEL, "high")
-    shell.shows(f"✓ {COUPONS}", f"codex, {CODEX_MODEL}, high effort", "+draft")
+    shell.shows(f"✓ {COUPONS}", f"codex, {CODEX_MODEL}, high effort", "+coupons")
+    shell.press("t")
+    shell.shows("sleep 601", "-draft\n+coupons")
+    shell.press("Escape")
+    shell.shows("4 of 4 ready")
 
     send(shell, "+", BANNER)
     choose_next(shell, BANNER, "✓")

@@ -49,4 +49,7 @@ class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     urgent: str = ""
     """A message that is meant for the user, although the program may go on."""
     edit: str = ""
-    """The edit that a tool has made, as a list: the old text, and the new one. It replaces `output`."""
+    """The edit that a tool has made, as a list: the old text, and the new one. It replaces `output`.
+    If it is true instead, the edit is the last `stored_edit`."""
+    stored_edit: str = ""
+    """An edit in a line of a stored session: by path, an object with a `unified_diff` or a `content`."""

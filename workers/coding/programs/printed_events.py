@@ -31,6 +31,8 @@ MAX_DOLLARS = 1e6
 """A reported cost of more dollars is implausible, and is ignored."""
 MAX_TOKENS = 2**40
 """A reported count of more tokens is implausible, and is ignored."""
+STORED_EDIT = (EntryKind.EDIT, "stored")
+"""Is printed in place of an edit whose diff is only in the session file."""
 _CUT = f"\n[cut after {MAX_ANSWER_CHARS:,} characters]"
 _SESSION_ID = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_-]{0,127}")
 """Matches a session id that is safe in a path and an argument. Any program in the sandbox can forge one."""
@@ -128,6 +130,19 @@ def stored_reports(session: bytes, paths: EventPaths | None) -> list[Progress]:
     return reports
 
 
+def last_stored_edit(session: bytes, paths: EventPaths) -> str:
+    """Return the diff of the last edit that a session file holds."""
+    edits = (search_line(paths.stored_edit, line) for line in reversed(session.splitlines()))
+    diffs = []
+    for path, change in next((edit for edit in edits if isinstance(edit, dict)), {}).items():
+        match change:
+            case {"unified_diff": str(diff)}:
+                diffs += (path, diff.rstrip("\n"))
+            case {"type": kind, "content": str(text)}:
+                diffs += (path, _diff_of(text, "") if kind == "delete" else _diff_of("", text))
+    return _encodable("\n".join(diffs))
+
+
 def _after_text(before: Progress, line: str) -> Progress:
     text = line.lstrip()
     if not (text or before.has_heading):
@@ -223,6 +238,8 @@ def _printed(before: Progress, fields: dict[str, Any]) -> Iterator[tuple[EntryKi
     match fields.get("edit"):
         case [str(old), str(new)]:
             yield EntryKind.EDIT, _diff_of(old, new)
+        case True:
+            yield STORED_EDIT
         case _:
             yield EntryKind.OUTPUT, _text(fields.get("output")) or _text(fields.get("failure"))
 

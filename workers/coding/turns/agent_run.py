@@ -18,7 +18,7 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.programs.instructions import install_instructions
-from codeconvoy.workers.coding.programs.printed_events import Progress
+from codeconvoy.workers.coding.programs.printed_events import STORED_EDIT, Progress, last_stored_edit
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.programs.self_test import does_program_start
 from codeconvoy.workers.coding.turns.activities import Activity, RedisActivities
@@ -118,6 +118,7 @@ class AgentRun:
     _loops: LoopGuard = field(default_factory=LoopGuard)
     _interrupts: int = 0
     _was_nudged: bool = False
+    _has_stored_edit: bool = False
 
     def __post_init__(self) -> None:
         if self.program.subscription:
@@ -326,7 +327,12 @@ class AgentRun:
         return self.sync.is_requested or await self.reporter.is_draft_requested()
 
     def _note_printed(self, kind: EntryKind, text: str) -> None:
-        self.record(kind, text)
+        # The program writes its session in the background, so an edit is read only at the next event.
+        if self._has_stored_edit and (paths := self.program.preset.events):
+            self.record(EntryKind.EDIT, last_stored_edit(self.conversation.tail(), paths))
+        self._has_stored_edit = (kind, text) == STORED_EDIT
+        if not self._has_stored_edit:
+            self.record(kind, text)
         if kind is EntryKind.TOOL:
             self.checkout.note_step(text, self.task.directory)
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.reports import Section
-from codeconvoy.workers.coding.programs.printed_events import Progress, progress_after
+from codeconvoy.workers.coding.programs.printed_events import Progress, last_stored_edit, progress_after
 from codeconvoy.workers.presets.presets import (
     Preset,
     PresetValues,
@@ -357,3 +357,15 @@ def test_an_edit_is_printed_as_a_diff_once_it_has_succeeded(tool_result, printed
     message = {"content": [{"type": "tool_result", "content": "The result"}]}
     line = json.dumps({"type": "user", "message": message, "tool_use_result": tool_result}).encode()
     assert progress_after(Progress(), line, presets()["claude-code"].events).printed == (printed,)
+
+
+def test_the_last_edit_of_codex_is_read_from_its_session():
+    def stored(status, **changes):
+        return json.dumps({"payload": {"item": {"type": "FileChange", "status": status, "changes": changes}}})
+
+    added = {"type": "add", "content": "new\n"}
+    updated = {"type": "update", "unified_diff": "@@ -1 +1 @@\n-one\n+two\n"}
+    last = stored("completed", a=updated, b=added, c={"type": "delete", "content": "old\n"})
+    session = "\n".join((stored("completed", d=added), last, stored("failed", e=added), "{")).encode()
+    diff = last_stored_edit(session, presets()["codex"].events)
+    assert diff == "a\n@@ -1 +1 @@\n-one\n+two\nb\n@@\n+new\nc\n@@\n-old"

@@ -88,7 +88,7 @@ def shell(shop, model, tmp_path):
 
 
 def id_on_line(screen, goal):
-    return re.search(rf"{goal} .* (\w{{6}})$", screen, re.MULTILINE)[1]
+    return re.search(rf"{goal} .* (\w{{8}})$", screen, re.MULTILINE)[1]
 
 
 def test_a_user_answers_takes_over_hands_back_drops_a_goal_and_applies_what_was_shown(shop, model, shell):

@@ -40,10 +40,8 @@ from codeconvoy.orchestrator.views.results.result_commit import result_commit
 from codeconvoy.orchestrator.views.titles import (
     first_line,
     goal_title,
-    job_title,
     quoted_titles,
     result_title,
-    short_goal,
 )
 from codeconvoy.schemas.applied import NOTHING_APPLIED
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -277,10 +275,8 @@ class PendingApply:
         merge = self.target.work_out(plan.commit, plan.base)
         verdict = self._approve(merge, what, options, can_update=plan.can_update)
         outcome, conflicts = self._commit(merge)
-        with_changes = (job for job in self.changes.joined if replace(self.changes, jobs=[job]).own)
-        joined = {job.job_id: short_goal(job_title(job)) for job in with_changes}
-        others = (f"job {job_id[:SHORT_ID]} (“{title}”)" for job_id, title in joined.items())
-        extras = (f"With it came {extra}" for extra in (*others, *plan.extras))
+        joined = [job.job_id for job in self.changes.joined if replace(self.changes, jobs=[job]).own]
+        extras = (f"With it came {extra}" for extra in plan.extras)
         applied = self._finish(
             outcome, what, len(plan.contributing) or 1, conflicts, *extras, *self._left_out, *verdict
         )

@@ -240,7 +240,7 @@ def _describe(by_job: Mapping[str, Sequence[tuple[_Incoming, set[str]]]], unshow
             source = f"the drop of job {job_id[:SHORT_ID]}"
         else:
             subjects = [_subject_of(item.commit) for item, _ in commits]
-            source = f"job {job_id[:SHORT_ID]} ({first_names(subjects, 1)})"
+            source = first_names(subjects, NAMED)
         yield f"{source}, in {first_names(sorted(paths), NAMED)}"
         unshown = unshown - paths
     if unshown:  # such as the resolution of a merge, or a file that the branch has renamed

@@ -187,6 +187,7 @@ async def _print_summary(fleet: Fleet, job: JobState, live: "LiveView | None") -
             console.print(line)
         return
     console.print()
+    result = replace(result, usd=0)  # the row `spent` has the cost
     for line in printable(summary_lines(result, status_text(view), console.width, LOGGED_GOALS), console):
         console.print(line)
     unsettled = inbox.without_settled(job) if inbox else job

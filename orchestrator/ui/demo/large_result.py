@@ -29,7 +29,8 @@ LEAST_REWORKS = 1
 async def conclude(job: JobState, audited: Report, console: Console) -> list[str]:
     """Print the last screen. Return the ways in which the job differs from a successful demo."""
     # The demo's fleet ends with it, so only git can show the result afterwards.
-    rows = list(takewhile(lambda row: row[0] != "diff", summary(JobView(job), now_ms())))
+    rows = [("status", str(job.status))]
+    rows += takewhile(lambda row: row[0] != "diff", summary(JobView(job), now_ms()))
     if job.spec is not None and (published := job.published) is not None:
         commits = f"{published.base_commit[:12]}..{published.branch}"
         rows.append(("next", shlex.join(("git", "-C", job.spec.repository, "log", "--stat", commits))))

@@ -1,4 +1,6 @@
-"""Describes what a job and its model calls have cost. `schemas/job/cost.py` decides that."""
+"""Describes what jobs and their model calls have cost. `schemas/job/cost.py` decides that."""
+
+from collections.abc import Iterable
 
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
@@ -6,6 +8,22 @@ from codeconvoy.schemas.budget import NANO, CapUse, cap_uses, dollars, limits_mo
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.state import JobState
+
+
+def total_usd(views: Iterable[JobView]) -> float:
+    return sum(view.usd for view in views)
+
+
+def total_seconds(views: Iterable[JobView], now: int) -> float:
+    """Return the time in which at least one of some jobs was open. `now` is in milliseconds."""
+    total = 0.0
+    counted_until = 0.0
+    for view in sorted(views, key=lambda view: view.job.submitted_at):
+        seconds = view.elapsed_seconds(now)
+        end = view.job.submitted_at + 1000 * seconds
+        total += min(seconds, max(0.0, end - counted_until) / 1000)
+        counted_until = max(counted_until, end)
+    return total
 
 
 def budget_parts(job: JobState) -> list[CapUse | str]:
@@ -43,11 +61,10 @@ def spending(view: JobView) -> str:
         return ""
     if not job.spec.budget.usd:
         caps = of_budget(job.ledger.spent, job.spec.budget)
-        usd = job.ledger.spent.usd
-        if usd and not limits_money(job.spec.budget):
-            return f"{caps}, {dollars(usd)}"
+        if view.usd and not limits_money(job.spec.budget):
+            return f"{caps}, {dollars(view.usd)}"
         return caps
-    return f"{dollars(job.ledger.spent.usd)} of {dollars(job.spec.budget.usd)}"
+    return f"{dollars(view.usd)} of {dollars(job.spec.budget.usd)}"
 
 
 def cost_of(usage: Usage) -> str:

@@ -151,7 +151,8 @@ class GoalView:
     @property
     def _state_phrase(self) -> str:
         if self.standing is not None:
-            return self.standing[1]
+            is_marked = self.result is ResultState.APPLIED and self.is_incomplete
+            return f"{INCOMPLETE}; {self.standing[1]}" if is_marked else self.standing[1]
         if self.state is GoalState.LANDED:
             return self._describe_ready(self.detail)
         if self.state is GoalState.UNDONE:
@@ -178,8 +179,8 @@ class GoalView:
 
     @property
     def is_incomplete(self) -> bool:
-        """Whether the goal would count as ready or done, but its agent has declared a part as missing."""
-        if self.result not in (ResultState.READY, ResultState.DONE):
+        """Whether the goal would count as finished, but its agent has declared a part as missing."""
+        if self.result not in (ResultState.READY, ResultState.APPLIED, ResultState.DONE):
             return False
         if any(task.state.task.terms.quota for task in self.authors):  # a finder hands out the rest
             return False

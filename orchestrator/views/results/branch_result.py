@@ -93,6 +93,8 @@ class BranchResult:
     """If the fleet follows the branch on a remote, how the user's differs from that."""
     meetings: Sequence[Meeting] = ()
     """The functions that pending goals share with commits of the branch which the result lacks."""
+    plans: Sequence[JobView] = ()
+    """The jobs of `convoy plan` for the branch, which count only for its cost and time."""
 
     @property
     def is_idle(self) -> bool:

@@ -144,6 +144,11 @@ async def read_inboxes(
         if workspace and is_abandoned(workspace.view):
             branch = replace(branch, is_abandoned=True)
         by_branch.setdefault(branch, []).append(view)
+    plans: dict[UserBranch, list[JobView]] = {}
+    for job in jobs:
+        if job.spec is not None and job.spec.plan_only:
+            worktree, ref = finder.place_of(job, None)
+            plans.setdefault(branch_of(open_repository(worktree), ref), []).append(JobView(job))
 
     bases = {name: workspace.view.base for name, workspace in workspaces.items()}
     current = here.meant_branch(by_branch) if here else None
@@ -154,6 +159,8 @@ async def read_inboxes(
         for owner in dict.fromkeys(owners.values()):
             owned = [view for view in reversed(views) if owners[view.job.job_id] == owner]
             inbox = await asyncio.to_thread(_assemble, branch, owned, workspaces, current, fleet.cache)
+            planned = [one for one in plans.get(branch, ()) if one.job.spec and one.job.spec.owner == owner]
+            inbox = replace(inbox, plans=planned)
             is_own = owner == meant
             inboxes.append(replace(inbox, owner=owner, is_own=is_own, is_current=is_own and inbox.is_current))
     return sorted(inboxes, key=lambda inbox: -inbox.job.submitted_at)

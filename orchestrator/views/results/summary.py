@@ -13,6 +13,7 @@ from typing import NamedTuple
 import msgspec
 
 from codeconvoy.orchestrator.fleet.wording import clock, counted
+from codeconvoy.orchestrator.views.jobs.cost import total_seconds, total_usd
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, ResultState, progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import asks_for_ci
@@ -209,8 +210,8 @@ def summarize(
         check=min(verdicts, key=list(CheckVerdict).index, default=None),
         has_ci=any(asks_for_ci(view.job) for view in latest),
         size=DiffSize(len({path for task in pending for path in task.state.changed})),
-        usd=sum(view.usd for view in views),
-        seconds=sum(view.elapsed_seconds(now) for view in views),
+        usd=total_usd(views),
+        seconds=total_seconds(views, now),
         rows=[_make_row(goal, tasks[goal.goal_id]) for goal in goals],
         points=read_first.rank_points(points),
     )
@@ -244,9 +245,24 @@ def summarize_result(inbox: BranchInbox, now: int, earlier: Sequence[InboxGoal] 
         with_branch(last_views[name], one.view.published, one.view.gate) for name, one in ledgers.items()
     ]
     summary = summarize([goal.view for goal in goals], views, now, latest=latest, meetings=inbox.meetings)
+    paid = _with_planning(inbox, job_ids)
+    summary = replace(summary, usd=total_usd(paid), seconds=total_seconds(paid, now))
     if any(ledger.unsettled for ledger in ledgers.values()):
         return replace(summary, check=None)  # the last verdict is on other files
     return summary
+
+
+def _with_planning(inbox: BranchInbox, job_ids: set[str]) -> list[JobView]:
+    """Return these jobs, and those that have only planned for them. A plan counts for the job after it."""
+    counted_views = []
+    is_counted = inbox.job.job_id in job_ids
+    for view in sorted((*inbox.views, *inbox.plans), key=lambda view: -view.job.submitted_at):
+        job_id = view.job.job_id
+        if job_id in job_ids or inbox.goals_of_job(job_id):
+            is_counted = job_id in job_ids
+        if is_counted:
+            counted_views.append(view)
+    return counted_views
 
 
 def list_unread_meetings(inbox: BranchInbox) -> list[Point]:

@@ -1,5 +1,6 @@
 """`convoy watch`, `convoy jobs` and `convoy cancel`."""
 
+import time
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Annotated
 
@@ -23,6 +24,7 @@ from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
 from codeconvoy.orchestrator.views.jobs.as_json import goal_json, job_json
+from codeconvoy.orchestrator.views.jobs.cost import total_seconds, total_usd
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_views
 from codeconvoy.orchestrator.views.titles import first_goal_of, short_goal
@@ -74,7 +76,8 @@ def jobs(
 ) -> None:
     """List jobs, the latest first, with how many of their goals are ready or applied.
 
-    The table has the open jobs and the last 100. JSON has all of them.
+    The table has the open jobs and the last 100, and their total, in which time that jobs share counts
+    once. JSON has all jobs.
 
     ```sh
     convoy jobs
@@ -129,7 +132,7 @@ def _print_jobs(
     listed: Sequence[tuple[JobView, Sequence[GoalView]]], summaries: Mapping[str, JobSummary]
 ) -> None:
     length = unique_length(list(summaries))
-    names: tuple[str, ...] = ("job", "status", "goals", "time", "spent", "about")
+    names: tuple[str, ...] = ("job", "started", "status", "goals", "time", "spent", "about")
     # One user's own jobs need no more columns.
     owners = {summary.owner for summary in summaries.values()} - {""}
     is_shared = len(owners) > 1 or any(summary.labels for summary in summaries.values())
@@ -143,6 +146,9 @@ def _print_jobs(
         if not view.job.is_queued and (reason := view.job.pause_reason(now_ms())):
             row += (f"paused: {one_line(reason)}",)
         rows.append(row)
+    if len(views := [view for view, _ in listed]) > 1:
+        total = ("total", "", "", "", *_time_and_cost(views))
+        rows.append(total + ("",) * (len(names) - len(total)))
     print_table(names, rows, cut="about")
 
 
@@ -157,14 +163,19 @@ def _owner_cells(summary: JobSummary) -> tuple[str, str]:
     return one_line(summary.owner) or "–", one_line(labels) or "–"
 
 
+def _time_and_cost(views: Sequence[JobView]) -> tuple[str, str]:
+    usd = total_usd(views)
+    return clock(total_seconds(views, now_ms())), dollars(usd) if usd else "–"
+
+
 def _row(view: JobView, goals: Sequence[GoalView], id_length: int) -> tuple[str, ...]:
     job = view.job
     return (
         job.job_id[:id_length],
+        time.strftime("%b %d %H:%M", time.localtime(job.submitted_at / 1000)),
         str(view.status),
         fitted(progress(goals) or "–", _MAX_COUNT_WIDTH).rstrip(),
-        clock(view.elapsed_seconds(now_ms())),
-        dollars(view.usd) if view.usd else "–",
+        *_time_and_cost([view]),
         one_line(short_goal(title_of(first_goal_of(job.spec)))) if job.spec else "",
     )
 

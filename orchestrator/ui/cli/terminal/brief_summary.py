@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from rich.console import Console
 from rich.text import Text
 
-from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.cli.terminal.cells import count_rows, named_row, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows_of_job
 from codeconvoy.orchestrator.ui.cli.terminal.result_summary import (
@@ -15,11 +15,10 @@ from codeconvoy.orchestrator.ui.cli.terminal.result_summary import (
 )
 from codeconvoy.orchestrator.ui.cli.terminal.screen import status_text
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
-from codeconvoy.orchestrator.views.jobs.goals import GoalView, ResultState
+from codeconvoy.orchestrator.views.jobs.goals import GoalView
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.summary import Summary
-from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.job.state import JobState
 
 _RESERVED_LINES = 2
@@ -27,8 +26,8 @@ _RESERVED_LINES = 2
 _IF_ROOM = ("moved", "merged", "branch", "open")
 _ROUTINE = frozenset(
     (
-        *("job", "status", "spent", "problems"),  # the verdict has them
-        *("reason", "answer", "question", "diff", "tasks", *_IF_ROOM),  # shown in another way
+        *("job", "spent", "problems"),  # the verdict has them
+        *("answer", "question", "diff", "tasks", *_IF_ROOM),  # shown in another way
         *("refused", "next", "then", "for", "drop"),  # always shown, as the last rows
         *("changed", "new", "sent back", "reviews", "adapted", "prepare", "draft"),
     )
@@ -58,8 +57,7 @@ def brief_summary(
     last = [line for name, value in advice for line in named_row(name, value).wrap(console, width)]
     if any(goal.authors for goal in goals) and "setup" not in dict(whole):  # else the trial run has the cause
         whole = [row for row in whole if row[0] != "output"]
-    notes = [("reason", reason)] if (reason := _reason(view.job, goals)) else []
-    notes += _notable_rows(whole)
+    notes = list(_notable_rows(whole))
     height -= len(last) + _RESERVED_LINES
     spare = height - least_height(result) - (MOST_NOTE_LINES if notes else 0)
     places = [named_row(name, value) for name, value in whole if name in _IF_ROOM]
@@ -68,15 +66,6 @@ def brief_summary(
     more = f"convoy status {view.job.job_id[:SHORT_ID]}"
     head = summary_lines(result, status_text(view), width, height - count_rows(places, width), more, notes)
     return [*head, *answers, *places, *last]
-
-
-def _reason(job: JobState, goals: Sequence[GoalView]) -> str:
-    """Return why a job has ended, unless that only repeats the points on its goals."""
-    listed = (ResultState.STOPPED, ResultState.NEEDS_YOU)
-    is_listed = [goal.result in listed for goal in goals if not goal.state.is_done]
-    if is_listed and all(is_listed) and job.closing.remarks == ():
-        return ""
-    return plain(reason_of(job, count=""))
 
 
 def _last_rows(

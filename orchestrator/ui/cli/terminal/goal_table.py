@@ -8,7 +8,7 @@ from statistics import median_low
 from rich.cells import cell_len
 from rich.text import Text
 
-from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, fitted_distinctly, one_line
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, ResultState
 from codeconvoy.orchestrator.views.results.summary import GoalRow, Summary
@@ -28,7 +28,7 @@ MARKS = {
 }
 """The sign and the style of each state. The signs tell the states apart without colours."""
 _INCOMPLETE_MARK = ("!", "yellow")
-ID_CHARS = 6
+ID_CHARS = SHORT_ID
 # A goal whose state was overtaken has the sign and the urgency of the nearest one.
 _NEAREST = {
     ResultState.NEEDS_YOU: GoalState.NEEDS_YOU,

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from rich.text import Text
 
-from codeconvoy.orchestrator.fleet.wording import SHORT_ID, clock, counted
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line
 from codeconvoy.orchestrator.ui.cli.terminal.cells import count_rows, fitted, named_row, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import Request, request_of_question, requests_of
@@ -74,7 +74,7 @@ def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
     job_rows: defaultdict[str | None, list[tuple[str, str]]] = defaultdict(list)
     for view in inbox.open_views or inbox.views[-1:]:
         url = urls.get(view.job.spec.workspace) if view.job.spec else None
-        job_rows[url] += _job_rows(view, now)
+        job_rows[url] += _job_rows(view, now, is_local=inbox.is_local)
     yield from _dropped_rows(inbox)
     yield from job_rows[None]
     if inbox.problem:
@@ -112,16 +112,17 @@ def _dropped_rows(inbox: BranchInbox) -> Iterator[tuple[str, str]]:
         )
 
 
-def _job_rows(view: JobView, now: int) -> Iterator[tuple[str, str]]:
+def _job_rows(view: JobView, now: int, *, is_local: bool) -> Iterator[tuple[str, str]]:
     if view.status == JobStatus.SUCCEEDED and view.campaign is None:
         return  # the verdict has it all
     parts = (
         f"{view.job.job_id[:SHORT_ID]} {view.status}",
         count_line(campaign) if (campaign := view.campaign) else "",
         spending(view),
-        clock(view.elapsed_seconds(now)),
     )
-    yield "job", " · ".join(filter(None, parts))
+    is_shown_by_goals = view.status == JobStatus.RUNNING and view.job.units and view.campaign is None
+    if not (is_local and is_shown_by_goals):
+        yield "job", " · ".join(filter(None, parts))
     if reason := view.job.pause_reason(now):
         yield "paused", one_line(reason)
     yield from (("delayed", one_line(delay)) for delay in job_delays(view.job) if delay != reason)

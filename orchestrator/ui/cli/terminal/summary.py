@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines
 from codeconvoy.orchestrator.views.coverage import command_rows, trial_rows
 from codeconvoy.orchestrator.views.jobs.avoidable_cost import avoidable_line
 from codeconvoy.orchestrator.views.jobs.cost import cost_line
-from codeconvoy.orchestrator.views.jobs.goals import progress
+from codeconvoy.orchestrator.views.jobs.goals import GoalView, ResultState
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
 from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
@@ -53,8 +53,8 @@ def summary(
     """
     job = view.job
     yield "job", job.job_id
-    yield "status", str(view.status)
-    yield "reason", plain(reason_of(job, progress(goals_now(view, inbox))))
+    if reason := _reason(job, goals_now(view, inbox)):
+        yield "reason", reason
     yield from _commands(job)
     yield from _product(view, moves)
     if (campaign := view.campaign) is not None:
@@ -81,6 +81,15 @@ def summary(
     yield from (("draft", f"{plain(goal)}: {command}") for goal, command in drafts)
     yield from _whereabouts(view, now)
     yield from next_rows_of_job(view, inbox)
+
+
+def _reason(job: JobState, goals: Sequence[GoalView]) -> str:
+    """Return why a job has ended, unless that only repeats the points on its goals."""
+    listed = (ResultState.STOPPED, ResultState.NEEDS_YOU)
+    is_listed = [goal.result in listed for goal in goals if not goal.state.is_done]
+    if is_listed and all(is_listed) and job.closing.remarks == ():
+        return ""
+    return plain(reason_of(job, count=""))
 
 
 def _words_of_agents(view: JobView) -> Iterator[tuple[str, str]]:
@@ -150,11 +159,10 @@ def _results(view: JobView, moves: Sequence[tuple[str, str]]) -> Iterator[tuple[
     job = view.job
     changed = {role: paths.difference(old for old, _ in moves) for role, paths in view.files_changed.items()}
     roles = ", ".join(f"{role} {len(paths)}" for role, paths in changed.items())
-    total = len(set().union(*changed.values()))
-    if not total and job.purpose.is_update:
+    if not any(changed.values()) and job.purpose.is_update:
         yield "changed", "no goal was adapted by its agent"
-    else:
-        yield "changed", f"{total} file{'' if total == 1 else 's'}" + (f": {roles}" if roles else "")
+    elif len(changed) > 1:  # the verdict has the total
+        yield "changed", f"files by role: {roles}"
     if new := sorted(set(view.new_files).difference(new for _, new in moves)):
         yield "new", plain(first_names(new, FILES_SHOWN))
     if moves:

@@ -231,16 +231,14 @@ def test_jobs_that_share_a_workspace_are_shown_and_applied_apart(jobs, squash):
     first = run(jobs, "a.txt", "1\n")
     second = run(jobs, "a.txt", "2\n")
     third = run(jobs, "c.txt", "3\n")
-    fourth = run(jobs, "d.txt", "4\n")
+    run(jobs, "d.txt", "4\n")
     assert diff(jobs, first).patch.endswith(b"-one\n+1\n")
     assert diff(jobs, second).patch.endswith(b"-1\n+2\n")
     assert diff(jobs, third).files == ("c.txt",)
     assert applied(jobs, first, squash=squash).notes == ()
     assert texts_of(repo, "main") == {**FILES, "a.txt": "1\n"}
     (note,) = applied(jobs, third, squash=squash).notes
-    assert second.job_id[:8] in note
-    assert first.job_id[:8] not in note
-    assert fourth.job_id[:8] not in note
+    assert note == "With it came “2”, in a.txt"
     assert texts_of(repo, "main") == {**FILES, "a.txt": "2\n", "c.txt": "3\n"}
     assert applied(jobs, second, squash=squash).outcome is ApplyOutcome.ALREADY_APPLIED
 
@@ -643,7 +641,9 @@ def test_a_terminal_is_asked_about_other_jobs_and_a_script_is_told(jobs, monkeyp
     with suppress(typer.Abort):
         result.apply_job(job.job_id if typed else None)  # without an id, the whole result is meant
     assert texts_of(jobs.repo, "main").keys() - FILES.keys() == gets
-    assert f"job {other.job_id[:8]}" in capsys.readouterr().err
+    shown = capsys.readouterr()
+    assert "b.txt" in (shown.err if typed else shown.out)
+    assert other.job_id[:8] not in shown.out + shown.err
 
 
 def test_the_commit_of_an_updated_result_is_named_after_its_goals(tmp_path):

@@ -196,7 +196,7 @@ def test_a_job_is_a_success_only_once_ci_is_green(jobs):
         spec = replace(job.spec, check=check, pull_request=LINK.settings)
         unread = JobView(replace(job, spec=spec, published=replace(job.published, pull_request=LINK)))
         rows = dict(summary(unread, 0))
-        assert rows["status"] == "pushed"
+        assert unread.status == "pushed"
         assert note in rows["check"]
         assert rows["next"] == f"convoy watch {job.job_id[:8]}"
 
@@ -263,7 +263,7 @@ def test_status_shows_a_job_whose_pull_request_has_no_report_yet(jobs, monkeypat
     monkeypatch.setattr(watching, "with_fleet", lambda work: jobs.wait(work(jobs.fleet)))
     status.status(name=job.job_id[:8])
     shown = capsys.readouterr().out
-    assert "status    waiting for CI" in shown
+    assert "\nwaiting for CI · " in shown
     assert "pr        pulls/1\ndiff " in shown
     status.status(Output.JSON, name=job.job_id)
     assert json.loads(capsys.readouterr().out)["job_id"] == job.job_id

@@ -61,9 +61,9 @@ def test_the_last_screen_shows_what_happened_to_each_goal(is_terminal):
     if is_terminal:
         lines = [line.plain for line in last_screen(view, None, world.now, Console(width=80, height=24))]
     screen = " ".join(" ".join(lines).split())
-    assert screen.count(f"caveat {world.half.task_id[:6]} No migration.") == 1
+    assert screen.count(f"caveat {world.half.task_id[:8]} No migration.") == 1
     assert ("more convoy status job" if is_terminal else "Euros are skipped.") in screen
-    assert f"Read first blocked {world.blocked.task_id[:6]} I lack prices.csv." in screen
+    assert f"Read first blocked {world.blocked.task_id[:8]} I lack prices.csv." in screen
     assert f"convoy tell {world.blocked.task_id[:8]}" in screen
     assert "\x1b" not in screen
     assert ("its agent is blocked" in screen) != is_terminal

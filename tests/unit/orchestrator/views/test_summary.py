@@ -15,8 +15,10 @@ from rich.text import Text
 from codeconvoy.orchestrator.fleet.projection_copy import NotCopied
 from codeconvoy.orchestrator.ui.board.pages import result as result_page
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
+from codeconvoy.orchestrator.ui.cli.commands import jobs as jobs_command
 from codeconvoy.orchestrator.ui.cli.terminal.result_summary import summary_lines
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary as job_rows
+from codeconvoy.orchestrator.views.jobs.cost import total_seconds
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, ResultState
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, view_with_changes
 from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
@@ -197,7 +199,7 @@ def test_a_result_looks_like_this():
         "Request tracing": caveats("Clients see **route patterns**.", LONG) | {"usd": 0.55},
     }
     inbox = result_of(goals)
-    first, second = (goal.goal_id[:6] for goal in inbox.goals)
+    first, second = (goal.goal_id[:8] for goal in inbox.goals)
     summary = dataclasses.replace(summarize_result(inbox, 0), size=DiffSize(12, 1394, 22), seconds=741)
     assert [line.plain for line in summary_lines(summary, Text("main"), 80, 9, "convoy status job")] == [
         "main · 2 of 2 ready · no check · 12 files, +1,394 −22 · $1.60 · 12:21",
@@ -206,8 +208,8 @@ def test_a_result_looks_like_this():
         "Read first",
         f"caveat    {second}  Clients see route patterns.",
         "conflict  mux.go: 2 goals edit it; 1 agent resolved a conflict",
-        f"caveat    {second}  The goal left a detail open, so I chose the behaviour of the",
-        "                  nearest handler, which differs. The goal left a detail open,…",
+        f"caveat    {second}  The goal left a detail open, so I chose the behaviour of",
+        "                    the nearest handler, which differs. The goal left a detail…",
         "more      convoy status job",
     ]
 
@@ -222,7 +224,7 @@ def test_ten_goals_fit_with_the_next_command(title, last):
     for lines, reserved in screens(inbox):
         assert len(lines) + reserved <= 24, lines
         assert max(map(cell_len, lines)) <= 80
-        assert all(goal.goal_id[:6] in "".join(lines[1:11]) for goal in inbox.goals), lines
+        assert all(goal.goal_id[:8] in "".join(lines[1:11]) for goal in inbox.goals), lines
         assert any(line.startswith("next ") for line in lines)
     for width in (10, 24, 40):
         for lines, _ in screens(inbox, width, 40):
@@ -233,7 +235,7 @@ def test_ten_goals_fit_with_the_next_command(title, last):
 
 def test_a_pipe_has_the_state_of_each_goal_in_words():
     lines = status_screen(result_of({"Add a fee": {}}), 0, 80, None)
-    assert re.fullmatch(r"  ✓ Add a fee  ready, 1 file  \w{6}", lines[1].plain)
+    assert re.fullmatch(r"  ✓ Add a fee  ready, 1 file  \w{8}", lines[1].plain)
 
 
 @pytest.mark.parametrize(("details", "is_whole"), [("", True), (f"\n\n{LONG}" * 6, False)])
@@ -241,7 +243,7 @@ def test_a_question_is_read_first_and_does_not_push_the_verdict_away(details, is
     asks = FAILED | {"question": AgentQuestion(number=1, text=f"Sort them last?{details}")}
     for lines, reserved in screens(result_of({"lands": caveats(LONG), "asks": asks})):
         assert sum(-(-len(line) // 80) for line in lines) + reserved <= 24, lines
-        assert re.match(r"blocked +\w{6}  Sort them last\?", lines[lines.index("Read first") + 1])
+        assert re.match(r"blocked +\w{8}  Sort them last\?", lines[lines.index("Read first") + 1])
         assert any(line.startswith("next      convoy answer") for line in lines)
     assert ("The agent of “asks” asks" in lines) == is_whole
 
@@ -364,11 +366,7 @@ def test_a_moved_file_counts_once_and_is_not_new(jobs, monkeypatch):
     assert "2 files" not in page
     view = JobView(with_goals(job, {"move": {"result": Worked(new_files=("new.txt",))}}))
     rows = dict(job_rows(view, 0, moves=size.moves))
-    assert (rows["changed"], rows["moved"], rows.get("new")) == (
-        "1 file: coder 1",
-        "old.txt to new.txt",
-        None,
-    )
+    assert (rows["moved"], rows.get("new")) == ("old.txt to new.txt", None)
     monkeypatch.setattr(diff_size, "measure_diff", AsyncMock(side_effect=NotCopied))
     assert jobs.wait(diff_size.with_diff_size(jobs.fleet, summary, inbox)) is summary, "no fleet is started"
 
@@ -425,6 +423,62 @@ def test_the_last_screen_has_the_rows_that_call_for_a_decision_and_repeats_no_re
 def test_status_names_a_job_only_if_it_has_not_succeeded(last):
     lines = status_screen(result_of({"lands": {}, "last": last}), 0, 80, 21)
     assert any(line.plain.startswith("job ") for line in lines) == bool(last)
+
+
+def timed(view, name, began, ended, **fields):
+    """Return a copy of a job with another id, from one minute to another."""
+    times = {"submitted_at": 60_000 * began, "updated_at": 60_000 * ended}
+    return JobView(replace(view.job, job_id=name, **times, **fields))
+
+
+def test_time_that_jobs_share_counts_once_and_a_gap_does_not_count():
+    (view,) = result_of({"a": {}}).views
+    views = [timed(view, "job", *span) for span in ((20, 22), (0, 10), (2, 4), (5, 12))]
+    assert total_seconds(views, 0) == 60 * 14
+    assert (
+        total_seconds([*views, timed(view, "open", 21, 21, status=JobStatus.RUNNING)], 60_000 * 30) == 60 * 22
+    )
+
+
+def test_a_result_costs_what_its_jobs_and_their_plans_have_cost(capsys):
+    inbox = result_of({"a": {"usd": 0.77}})
+    (view,) = inbox.views
+    job = timed(view, view.job.job_id, 5, 7)
+    (planner,) = result_of({"plan": {"usd": 0.08}}).views
+    plan = timed(planner, "plan", 0, 1)
+    inbox = dataclasses.replace(inbox, views=[job], plans=[plan])
+    assert [text for text, _ in summarize_result(inbox, 0).verdict][-2:] == ["$0.85", "3:00"]
+    assert summarize_result(inbox, 0, earlier=[]).usd == 0
+    jobs_command._print_jobs([(job, []), (plan, [])], {})
+    heading, first, _, total = capsys.readouterr().out.splitlines()
+    assert heading.split()[1] == "started"
+    assert re.match(r"job +(Jan 01|Dec 31) \d\d:\d\d  succeeded", first)
+    assert total.split() == ["total", "3:00", "$0.85"]
+
+
+def test_an_incomplete_goal_stays_marked_after_it_is_applied():
+    inbox = result_of({"half": {"report": AgentReport(is_incomplete=True)}})
+    (goal,) = inbox.goals
+    applied = dataclasses.replace(goal, view=goal.view.standing_as(ResultState.APPLIED))
+    lines = status_screen(dataclasses.replace(inbox, history=[applied]), 0, 80, 24)
+    assert "1 of 1 applied, 1 of them incomplete" in lines[0].plain
+    assert lines[1].plain.startswith("  ! half  incomplete; applied")
+
+
+@pytest.mark.parametrize("is_local", [False, True])
+def test_a_local_status_shows_a_running_job_only_by_its_goals(is_local):
+    inbox = result_of({"lands": {}})
+    running = JobView(replace(inbox.job, status=JobStatus.RUNNING, ends_as=None))
+    lines = status_screen(dataclasses.replace(inbox, views=[running], is_local=is_local), 0, 80, 21)
+    assert any(line.plain.startswith("job ") for line in lines) != is_local
+
+
+@pytest.mark.parametrize("last", [{}, FAILED])
+def test_a_pipe_has_the_verdict_once(last):
+    inbox = result_of({"lands": {}, "last": last})
+    text = "\n".join(map("".join, piped_rows(inbox.views[0], 0, inbox)))
+    assert text.count(inbox.job.status) == text.count("of 2 ready") == 1
+    assert not re.search("(?m)^(reason|changed)", text)
 
 
 def test_a_point_is_listed_once_for_each_goal():

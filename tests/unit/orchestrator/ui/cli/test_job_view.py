@@ -167,8 +167,7 @@ def test_the_time_of_the_end_stays() -> None:
 def test_the_summary_says_what_became_of_it_and_how_to_look(tmp_path: Path) -> None:
     world = finished("/re po")
     lines = dict(piped_rows(JobView(world.state), world.now))
-    assert lines["status"] == "succeeded"
-    assert lines["changed"] == "2 files: generator 2", "the imports are none"
+    assert "changed" not in lines, "only one role has changed files"
     assert "merged" not in lines
     assert "problem" not in lines
     assert "tests" not in lines
@@ -204,7 +203,6 @@ def test_the_summary_counts_what_is_on_the_branch_and_names_the_cause_of_the_res
     world.void(world.one(EditWork, "d.py")[0], "HTTP 401: wrong key")
     world.ends(JobStatus.PARTIAL)
     lines = list(piped_rows(JobView(world.state), world.now))
-    assert ("changed", "2 files: generator 2") in lines
     assert ("reviews", "2 of 2 changed files approved") in lines
     assert ("tests", f"1 of 2 kept: {missing}") in lines
     assert ("problem", "generator: 1 task failed: HTTP 401: wrong key") in lines

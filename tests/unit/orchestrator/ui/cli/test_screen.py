@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of, progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.tasks.waiting import Observations
+from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job_facts import CancelRequested, StopRequested
@@ -69,7 +70,7 @@ def test_the_chosen_goal_is_marked_and_never_left_out():
     view = five_hundred_goals()
     goals = goals_of(view)
     lines = [line.plain for line in screen(view, goals, 0, 40, 23, goals[400].task_id)]
-    assert [line[-6:] for line in lines if line.startswith("›")] == [goals[400].task_id[:6]]
+    assert [line[-8:] for line in lines if line.startswith("›")] == [goals[400].task_id[:8]]
 
 
 def test_a_goal_shows_its_failed_check_while_its_agent_mends_it():
@@ -133,7 +134,7 @@ def test_the_summary_names_a_goal_by_its_text():
     world.closes()
     job = world.state
     assert job.reason == "0 of 1 tasks done; goal 1: stopped by ann"
-    assert dict(summary(JobView(job), 0))["reason"] == "0 of 1 ready; “Show prices”: stopped by ann"
+    assert reason_of(job, "0 of 1 ready") == "0 of 1 ready; “Show prices”: stopped by ann"
 
 
 def test_the_summary_leaves_the_words_of_a_person_as_they_are():
@@ -146,7 +147,7 @@ def test_the_line_of_a_goal_shows_a_loop_once():
     world, (paging,) = started("Add paging")
     views = [view_of(world, **{paging.task_id: Activity(step="Bash ls", repeats=n)}) for n in (0, 5, 8)]
     assert [list(everyday_events(before, after)) for before, after in pairwise(views)] == [
-        [f"{paging.task_id[:6]} Add paging · in a loop, the same step 5 times: Bash ls"],
+        [f"{paging.task_id[:8]} Add paging · in a loop, the same step 5 times: Bash ls"],
         [],
     ]
 
@@ -159,11 +160,11 @@ def test_a_pipe_gets_a_line_for_each_new_state_of_a_goal():
     world.answer(prices, result=Asked(question="Which rate?", preamble="There are two."))
     views += (view_of(world), view_of(world))
     assert [list(everyday_events(before, after)) for before, after in pairwise(views)] == [
-        [f"{paging.task_id[:6]} Add paging · reading a.py"],
+        [f"{paging.task_id[:8]} Add paging · reading a.py"],
         [],
         [
-            f"{paging.task_id[:6]} Add paging · ready, 1 file",
-            f"{prices.task_id[:6]} Show prices · asks you",
+            f"{paging.task_id[:8]} Add paging · ready, 1 file",
+            f"{prices.task_id[:8]} Show prices · asks you",
             f"The agent of “Show prices” asks\n  There are two.\n  Which rate?\n"
             f'  convoy answer {prices.task_id[:8]} "…"',
         ],

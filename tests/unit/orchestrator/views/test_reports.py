@@ -66,7 +66,7 @@ def test_the_last_screen_shows_what_happened_to_each_goal(is_terminal):
     assert f"Read first blocked {world.blocked.task_id[:8]} I lack prices.csv." in screen
     assert f"convoy tell {world.blocked.task_id[:8]}" in screen
     assert "\x1b" not in screen
-    assert ("its agent is blocked" in screen) != is_terminal
+    assert "its agent is blocked" not in screen, "a row for the reason would repeat the point"
     assert len(lines) < 24
 
 

@@ -456,6 +456,16 @@ def test_a_result_costs_what_its_jobs_and_their_plans_have_cost(capsys):
     assert total.split() == ["total", "3:00", "$0.85"]
 
 
+def test_a_result_has_only_the_plans_for_its_own_branch_and_owner(jobs):
+    job = jobs.run("a.txt")
+    plans = [
+        replace(job, job_id=name, spec=replace(job.spec, plan_only=True, **fields))
+        for name, fields in (("own", {}), ("other ref", {"ref": "other"}), ("of bob", {"owner": "bob"}))
+    ]
+    (inbox,) = jobs.wait(inboxes.read_inboxes(jobs.fleet, [job, *plans]))
+    assert [view.job.job_id for view in inbox.plans] == ["own"]
+
+
 def test_an_incomplete_goal_stays_marked_after_it_is_applied():
     inbox = result_of({"half": {"report": AgentReport(is_incomplete=True)}})
     (goal,) = inbox.goals

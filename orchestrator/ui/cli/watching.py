@@ -203,6 +203,7 @@ async def _print_summary(fleet: Fleet, job: JobState, live: "LiveView | None") -
     unsettled = inbox.without_settled(job) if inbox else job
     drafts = [(label_of(state), command) for state, command in await draft_commands(fleet, unsettled)]
     console.print()
+    result = replace(result, usd=0)  # the row `spent` has the cost
     for line in printable(summary_lines(result, status_text(view), console.width, LOGGED_GOALS), console):
         console.print(line)
     rows = summary(view, now_ms(), drafts, inbox, result.size.moves)

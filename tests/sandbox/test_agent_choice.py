@@ -72,8 +72,9 @@ def test_a_message_changes_model_and_effort_within_the_conversation(place, role)
     goal = authors(job)[0].task.task_id
     for flags, choice in (("--effort", "high"), (first, "high")), (("--model", second), (second, "high")):
         place.server.asked = []
-        place.fleet.convoy("tell", goal, f"RUN touch {flags[1]}", *flags).good()
-        assert called(place.server.asked) == {choice}
+        told = place.fleet.convoy("tell", goal, f"RUN touch {flags[1]}", *flags, "-o", "json").good().json()
+        assert called(place.server.asked[-1:]) == {choice}
+        assert who(place, told["job_id"]) == [f"{role}, {choice[0]}, high effort"]
         assert results(place.server.asked[0]), "it has its earlier steps"
 
 

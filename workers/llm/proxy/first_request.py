@@ -18,6 +18,12 @@ def read_effort(document: Mapping[str, Any]) -> str:
     return ""
 
 
+def is_side_request(document: Mapping[str, Any]) -> bool:
+    """Return whether a request is for a title, or for the summary that Codex gets from its former model."""
+    is_compaction = '"request_kind":"compaction"' in str(document.get("client_metadata"))
+    return is_compaction or not (document.get("tools") or "reasoning" in document)
+
+
 @dataclass(slots=True)
 class FirstRequest:
     """Watches for the first request of an agent's own conversation."""
@@ -29,8 +35,7 @@ class FirstRequest:
 
     async def check(self, model: str, document: Mapping[str, Any]) -> None:
         """Raise `AgentError` if the request lacks the chosen effort, before it is paid for."""
-        is_side_request = not (document.get("tools") or "reasoning" in document)  # such as for a title
-        if self.report is None or is_side_request:
+        if self.report is None or is_side_request(document):
             return
         effort = read_effort(document)
         if self.effort not in ("", effort):

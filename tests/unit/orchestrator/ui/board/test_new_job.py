@@ -39,10 +39,18 @@ def test_each_goal_gets_its_own_files_and_the_chosen_agent_and_model(job_of, sho
     place = {"repository": shop} if names_repository else {}
     goals = ["One\r\n---\r\nTwo", " ", "Three"]
     job = job_of(
-        goals, {"attach-3": [PICTURE]}, agent="codex", model="gpt-5.4", check="true", budget="2", **place
+        goals,
+        {"attach-3": [PICTURE]},
+        agent="codex",
+        model="gpt-5.4",
+        effort="max",
+        check="true",
+        budget="2",
+        **place,
     )
     assert {task.goal: task.attachments for task in job.tasks} == {"One": (), "Two": (), "Three": (PICTURE,)}
     assert {task.role for task in job.tasks} == {"codex"}
+    assert job.efforts == {"codex": "max"}
     assert (job.models, job.check, job.budget.usd) == ({"codex": "gpt-5.4"}, "true", 2)
 
 

@@ -35,6 +35,7 @@ channels:
           - $ref: '#/components/schemas/RuleCommand'
           - $ref: '#/components/schemas/GoalCommand'
           - $ref: '#/components/schemas/ProceedCommand'
+          - $ref: '#/components/schemas/ChooseCommand'
         bindings:
           kafka:
             key:
@@ -465,6 +466,28 @@ components:
           - conftest.py
       required: []
       additionalProperties: false
+    AgentChoice:
+      title: AgentChoice
+      description: Who works on a goal. An empty model or effort is left to the agent's own settings.
+      type: object
+      properties:
+        agent:
+          type: string
+        model:
+          type: string
+          default: ''
+        effort:
+          type: string
+          default: ''
+        from_file:
+          description: The names of the fields whose values have come from convoy.toml.
+          type: array
+          items:
+            type: string
+          default: []
+      required:
+      - agent
+      additionalProperties: false
     AgentReport:
       title: AgentReport
       description: An agent's current report on its whole goal.
@@ -690,6 +713,35 @@ components:
       - answer
       - tasks
       additionalProperties: false
+    ChooseCommand:
+      title: ChooseCommand
+      description: Give a task another agent, model or effort. One that is at work goes on with them at once.
+      type: object
+      properties:
+        command:
+          enum:
+          - choose
+        job_id:
+          type: string
+          maxLength: 100
+          minLength: 1
+        by:
+          type: string
+          maxLength: 200
+          minLength: 1
+          default: unknown
+        task_id:
+          type: string
+          maxLength: 100
+          minLength: 1
+        choice:
+          $ref: '#/components/schemas/AgentChoice'
+      required:
+      - command
+      - job_id
+      - task_id
+      - choice
+      additionalProperties: false
     CiSpec:
       title: CiSpec
       description: CI is the last check, and the fleet looks after the pull request until it is merged or closed.
@@ -869,6 +921,13 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/GoalDetails'
+          default: []
+        from_file:
+          description: Which of `agent`, `model` and `effort` have come from convoy.toml. Set when that has been
+            read.
+          type: array
+          items:
+            type: string
           default: []
       required: []
       additionalProperties: false
@@ -1583,6 +1642,23 @@ components:
           description: The user has set `deadline_seconds` to exactly its default. Filled in when the job is read.
           type: boolean
           default: false
+        effort:
+          description: 'The effort of the agents of `goals`: low, medium, high, xhigh or max.'
+          type: string
+          default: ''
+        efforts:
+          description: 'The effort of a coding agent in this job, by its role. Default: that of the agent''s own
+            settings.'
+          type: object
+          additionalProperties:
+            type: string
+          default: {}
+        added_roles:
+          description: The roles to which goals have moved while the job ran. Filled in by the fleet.
+          type: array
+          items:
+            type: string
+          default: []
       required:
       - repository
       additionalProperties: false
@@ -1648,6 +1724,7 @@ components:
             - $ref: '#/components/schemas/RuleCommand'
             - $ref: '#/components/schemas/GoalCommand'
             - $ref: '#/components/schemas/ProceedCommand'
+            - $ref: '#/components/schemas/ChooseCommand'
         commands:
           description: The commands for a person at a terminal.
           type: array
@@ -2420,6 +2497,26 @@ components:
           items:
             $ref: '#/components/schemas/Attachment'
           default: []
+        model:
+          description: 'Replaces the model that the job has for the role; empty: the agent''s own default.'
+          anyOf:
+          - type: string
+          - type: 'null'
+          default: null
+        effort:
+          description: 'Replaces the effort that the job has for the role; empty: the agent''s own default.'
+          anyOf:
+          - type: string
+          - type: 'null'
+          default: null
+        from_file:
+          description: Replaces the job's `given.from_file`. Filled in by `convoy`.
+          anyOf:
+          - type: array
+            items:
+              type: string
+          - type: 'null'
+          default: null
       required:
       - role
       additionalProperties: false

@@ -35,8 +35,8 @@ from tests.support.samples.git_repos import commit, repository
 from tests.support.servers.ports import CLOSED
 
 PICTURE = ROOT / "docs" / "pictures" / "run.svg"
-COLUMNS = 100
-ROWS = 40
+COLUMNS = 120
+ROWS = 28
 START_SECONDS = 300.0
 KEY = "sk-of-the-local-server"
 CHARACTERS_OF_A_TOKEN = 4
@@ -76,7 +76,6 @@ GOALS = {
 """What the model does for each goal, as `tests.support.models.agent_model` reads it."""
 FLAKY = "Find the flaky test"
 PRICES = "Show prices in dollars, too"
-ANSWER = "The one at the time of the order"
 STEPS = {
     **GOALS,
     FLAKY: ("RUN python3 -m unittest test_cart", "SAY ANSWER: test_refund depends on the order of a set"),
@@ -85,15 +84,12 @@ STEPS = {
         "SAY Orders store only euros, so I need an exchange rate.<br>"
         "QUESTION: Today's rate, or the one at the time of the order?",
     ),
-    ANSWER: ("RUN echo 'RATES = {}' > rates.py", "SAY Store the rate with each order"),
 }
 CAVEATS = {
     "Round totals to cents": "- Prices are still floats. `Decimal` would change the return type.",
-    "Store the rate with each order": "- Old orders have no rate, so they stay in euros.",
 }
 SETTINGS = b'agent = ["claude-code", "codex"]\ncheck = "python3 -m compileall -q ."\nbudget = 20\n'
 """With these in `convoy.toml`, the command needs no flags, like the one in the README."""
-RUN = "convoy run {} \\\n    {}"
 ROLES = """
 [roles.claude-code]
 model = "claude-sonnet-4-5"
@@ -165,31 +161,26 @@ def shop(model: Callable[[Asked], Said], **variables: str) -> Iterator[tuple[Pat
 
 
 def main() -> None:
-    """Run a job, and write as an SVG its screen while an agent asks, and at its end."""
+    """Run a job, add a goal, and write as an SVG the screen while an agent asks."""
     console = Console(record=True, width=COLUMNS, file=StringIO(), force_terminal=True, highlight=False)
-    goals = [f'"{goal}"' for goal in (*GOALS, FLAKY, PRICES)]
-    run = RUN.format(" ".join(goals[:3]), " ".join(goals[3:]))
+    run = "convoy run " + " ".join(f'"{goal}"' for goal in (*GOALS, PRICES))
     is_recorded = threading.Event()
     with (
         shop(partial(model, is_recorded=is_recorded)) as (repo, environment),
         terminal(repo, environment, COLUMNS, ROWS) as shell,
     ):
         commit(repo, {"convoy.toml": SETTINGS}, "Set up codeconvoy")
-        shell.run(run.replace("\\\n", ""))
-        shell.shows("3 of 5 ready", "Press a to answer", seconds=START_SECONDS)
-        asking = shell.screen(with_colours=True)
-        shell.press("a")
-        shell.shows("Answer:")
-        shell.enter(ANSWER)
+        shell.run(run)
+        shell.shows("+ add goal", seconds=START_SECONDS)
+        shell.press("+")
+        shell.enter(f"{FLAKY}\tcodex\t\tlow")
+        shell.shows("3 of 5 ready", "Press a to answer", "running python3", seconds=START_SECONDS)
+        shell.press("Down", "Up")  # any key hides the notes, which have the token of a board that is gone
+        shell.shows("+    return round(")
+        screen = shell.screen(with_colours=True)
         is_recorded.set()
-        shell.returns("succeeded", "convoy apply", seconds=START_SECONDS)
-        ended = shell.screen(with_colours=True)
     console.print(Text.assemble(("$ ", "bold green"), (run, "bold")))
-    for screen in (asking, ended):
-        # The preamble has the address and the token of a board that is gone.
-        lines = Text.from_ansi(screen).split("\n")
-        first = next(number for number, line in enumerate(lines) if " of 5 ready" in line.plain)
-        console.print(*(line for line in lines[first:] if line.plain.strip() != "$"), sep="\n", end="\n\n")
+    console.print(Text.from_ansi(screen))
     PICTURE.parent.mkdir(exist_ok=True)
     svg = console.export_svg(title="codeconvoy", theme=DIMMED_MONOKAI, unique_id="run")
     PICTURE.write_text(re.sub(r" *@font-face \{[^}]*\}\n", "", svg))  # Rich's fonts are on another host

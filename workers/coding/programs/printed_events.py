@@ -31,8 +31,6 @@ MAX_DOLLARS = 1e6
 """A reported cost of more dollars is implausible, and is ignored."""
 MAX_TOKENS = 2**40
 """A reported count of more tokens is implausible, and is ignored."""
-STORED_EDIT = (EntryKind.EDIT, "stored")
-"""Is printed in place of an edit whose diff is only in the session file."""
 _CUT = f"\n[cut after {MAX_ANSWER_CHARS:,} characters]"
 _SESSION_ID = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_-]{0,127}")
 """Matches a session id that is safe in a path and an argument. Any program in the sandbox can forge one."""
@@ -239,7 +237,7 @@ def _printed(before: Progress, fields: dict[str, Any]) -> Iterator[tuple[EntryKi
         case [str(old), str(new)]:
             yield EntryKind.EDIT, _diff_of(old, new)
         case True:
-            yield STORED_EDIT
+            yield EntryKind.EDIT, before.session  # the caller reads the diff from that session
         case _:
             yield EntryKind.OUTPUT, _text(fields.get("output")) or _text(fields.get("failure"))
 

@@ -69,9 +69,9 @@ class AgentConversation:
         lines = instructions.splitlines()
         return "\n".join(line for line in lines if json.dumps(line, ensure_ascii=False)[1:-1] not in stored)
 
-    def tail(self) -> bytes:
+    def tail(self, session_id: str = "") -> bytes:
         """Return the end of the conversation; empty if there is none."""
-        _, content = self._session_file(self.session_id, -SESSION_TAIL_BYTES)
+        _, content = self._session_file(session_id or self.session_id, -SESSION_TAIL_BYTES)
         return content or b""
 
     def _session_file(self, session_id: str, limit: int = MAX_SESSION_BYTES + 1) -> tuple[str, bytes | None]:

@@ -18,7 +18,7 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.programs.instructions import install_instructions
-from codeconvoy.workers.coding.programs.printed_events import STORED_EDIT, Progress, last_stored_edit
+from codeconvoy.workers.coding.programs.printed_events import Progress, last_stored_edit
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.programs.self_test import does_program_start
 from codeconvoy.workers.coding.turns.activities import Activity, RedisActivities
@@ -118,7 +118,7 @@ class AgentRun:
     _loops: LoopGuard = field(default_factory=LoopGuard)
     _interrupts: int = 0
     _was_nudged: bool = False
-    _has_stored_edit: bool = False
+    _session_with_edit: str = ""
 
     def __post_init__(self) -> None:
         if self.program.subscription:
@@ -328,10 +328,13 @@ class AgentRun:
 
     def _note_printed(self, kind: EntryKind, text: str) -> None:
         # The program writes its session in the background, so an edit is read only at the next event.
-        if self._has_stored_edit and (paths := self.program.preset.events):
-            self.record(EntryKind.EDIT, last_stored_edit(self.conversation.tail(), paths))
-        self._has_stored_edit = (kind, text) == STORED_EDIT
-        if not self._has_stored_edit:
+        paths = self.program.preset.events
+        if paths and self._session_with_edit:
+            self.record(
+                EntryKind.EDIT, last_stored_edit(self.conversation.tail(self._session_with_edit), paths)
+            )
+        self._session_with_edit = text if kind is EntryKind.EDIT and paths and paths.stored_edit else ""
+        if not self._session_with_edit:
             self.record(kind, text)
         if kind is EntryKind.TOOL:
             self.checkout.note_step(text, self.task.directory)

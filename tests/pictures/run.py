@@ -76,6 +76,7 @@ GOALS = {
 """What the model does for each goal, as `tests.support.models.agent_model` reads it."""
 FLAKY = "Find the flaky test"
 PRICES = "Show prices in dollars, too"
+ANSWER = "The one at the time of the order"
 STEPS = {
     **GOALS,
     FLAKY: ("RUN python3 -m unittest test_cart", "SAY ANSWER: test_refund depends on the order of a set"),
@@ -84,9 +85,11 @@ STEPS = {
         "SAY Orders store only euros, so I need an exchange rate.<br>"
         "QUESTION: Today's rate, or the one at the time of the order?",
     ),
+    ANSWER: ("RUN echo 'RATES = {}' > rates.py", "SAY Store the rate with each order"),
 }
 CAVEATS = {
     "Round totals to cents": "- Prices are still floats. `Decimal` would change the return type.",
+    "Store the rate with each order": "- Old orders have no rate, so they stay in euros.",
 }
 SETTINGS = b'agent = ["claude-code", "codex"]\ncheck = "python3 -m compileall -q ."\nbudget = 20\n'
 """With these in `convoy.toml`, the command needs no flags, like the one in the README."""

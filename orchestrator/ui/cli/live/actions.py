@@ -48,7 +48,7 @@ class Actions:
     @property
     def asking(self) -> TaskState | None:
         """The task whose question is answered next: that of the chosen goal, or else the first."""
-        goals = [self._goal, *self.view.choices] if self.view.chosen else []
+        goals = [self._goal, *self.view.goals] if self.view.chosen else []
         waiting = (goal for goal in goals if goal.state.is_pending)
         states = (task.state for goal in waiting for task in goal.view.authors)
         return next((state for state in states if state.open_question), None)

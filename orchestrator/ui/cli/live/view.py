@@ -54,6 +54,7 @@ class LiveView:
         """The job that the command watches."""
         self.inbox: BranchInbox | None = None
         self.goals: Sequence[InboxGoal] = ()
+        self.choices: dict[str, InboxGoal] = {}
         self.form = Form()
         self.message = Text()
         """The outcome of the last action."""
@@ -93,7 +94,7 @@ class LiveView:
         # The phrases for checks count seconds, while nothing else changes.
         version = job.job.facts, job.observed, job.observed.checks, job.timeline and job.timeline.job.facts
         if version != self._version and self.inbox is None:
-            self.goals = follow_goals([job], {}, "")
+            self._list_goals(follow_goals([job], {}, ""))
         self._version = version
         if not job.job.ended:
             self.has_content.set()
@@ -105,7 +106,7 @@ class LiveView:
 
     def show_branch(self, inbox: BranchInbox, summary: Summary) -> None:
         self.inbox = inbox
-        self.goals = inbox.goals
+        self._list_goals(inbox.goals)
         self._summary = summary
         if inbox.open_views or self.is_used:
             self.has_content.set()
@@ -124,7 +125,7 @@ class LiveView:
             reserved = height // _DETAILS_SHARE if self.chosen else 0
             lines += self._overview(width, max(1, height - len(lines) - reserved))
             if (goal := self.chosen) is not None:
-                who = one_line(f"── {goal.view.who} ")
+                who = one_line(f"── {goal.view.who}")
                 lines.append(Text(f"{who} ".ljust(width, "─"), "dim"))
                 lines += self.page.lines(self.console, width, height - len(lines))
         return (lines + [Text()] * height)[:height]  # the hints stay in place from goal to goal
@@ -165,21 +166,18 @@ class LiveView:
 
     # The chosen goal, and pages
 
-    @property
-    def choices(self) -> list[InboxGoal]:
-        if self.fleet is None:
-            return []
-        return [goal for goal in self.goals if goal.goal_id]
+    def _list_goals(self, goals: Sequence[InboxGoal]) -> None:
+        self.goals = goals
+        self.choices = {goal.goal_id: goal for goal in goals if goal.goal_id and self.fleet}
 
     @property
     def chosen(self) -> InboxGoal | None:
         """The goal that the keys apply to: the first one, until the user chooses another."""
-        choices = self.choices
-        return next((goal for goal in choices if goal.goal_id == self._chosen), next(iter(choices), None))
+        return self.choices.get(self._chosen) or next(iter(self.choices.values()), None)
 
     def choose(self, offset: int) -> None:
         if (chosen := self.chosen) is not None:
-            goal_ids = [goal.goal_id for goal in self.choices]
+            goal_ids = list(self.choices)
             self._chosen = goal_ids[(goal_ids.index(chosen.goal_id) + offset) % len(goal_ids)]
 
     @property

@@ -10,6 +10,7 @@ import pytest
 from msgspec.structs import replace
 from prompt_toolkit.input import create_pipe_input
 from prompt_toolkit.output import DummyOutput
+from rich.cells import cell_len
 from rich.console import Console
 from rich.text import Text
 
@@ -201,10 +202,12 @@ def test_a_goal_joins_a_running_job_whose_result_a_new_job_would_miss(view, stee
 
 
 def test_notes_make_room_once_they_are_seen_and_routine_ones_are_only_on_their_page(view):
-    view.fleet, fleet = None, view.fleet  # without it, no details are read
-    assert "Warning" in shown(view)
-    assert "Starting" not in shown(view)
-    view.fleet = fleet
+    async def look():
+        return shown(view)
+
+    screen = asyncio.run(look())
+    assert "Warning" in screen
+    assert "Starting" not in screen
     assert "Warning" not in press(view, DOWN)
     assert "Starting a fleet\nWarning" in press(view, "i")
 
@@ -225,6 +228,15 @@ def test_the_goals_of_other_jobs_are_listed_and_are_named_at_the_end(view):
     assert "main · 2 of 6 ready" in screen
     assert "Add a banner" in screen
     assert view.close() == ["Work on 1 goal goes on. Come back: convoy watch"]
+
+
+@pytest.mark.parametrize("scene", [five_goals, hostile_text])
+def test_a_branch_fits_the_terminal_and_names_who_works(view, scene):
+    show_branch(view, inbox_of(scene()))
+    lines = press(view, "").split("\n")
+    assert len(lines) == 21
+    assert all(cell_len(line) <= 80 and line.isprintable() for line in lines)
+    assert any(line.startswith(f"── {view.chosen.view.role} ──") for line in lines)
 
 
 def test_a_finished_goal_shows_its_diff_or_why_it_can_not(view, monkeypatch):

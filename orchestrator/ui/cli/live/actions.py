@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import cast
 
 from rich.text import Text
 
@@ -66,10 +67,6 @@ class Actions:
     def can_drop(self) -> bool:
         goal = self.view.chosen
         return goal is not None and goal.state not in (ResultState.DONE, ResultState.DROPPED)
-
-    @property
-    def can_open(self) -> bool:
-        return bool(self.view.inbox and self.view.chosen) and not self.can_stop
 
     @property
     def can_add(self) -> bool:
@@ -151,20 +148,6 @@ class Actions:
 
         stop = "stop its agent, and " if self.can_stop else ""
         self._confirm(f"{self._title}: {stop}drop {goal.dropped_part}?", act)
-
-    def open_worktree(self) -> None:
-        """Open the result, or the draft of a goal that has not got into it."""
-        goal = self._goal
-        wanted = goal.goal_id if goal.view.is_unfinished else self._inbox.result_job.job_id
-
-        async def act(steering: Steering) -> str:
-            opened = await steering.open(wanted, Path.cwd())
-            for note in filter(None, (*opened.notes, opened.command, f"Worktree: {opened.path}")):
-                steering.on_note(note)
-            return "Edit it, and r hands your edits back" if opened.goal_id else "The worktree is ready"
-
-        subject = "its draft" if goal.view.is_unfinished else "the result"
-        self._confirm(f"Make a worktree with {subject}?", act)
 
     # The branch
 
@@ -254,9 +237,5 @@ class Actions:
 
 def _options_of(values: Values) -> JobOptions:
     """Return the choices that are filled in. The others stay as they are, or follow convoy.toml."""
-    options = JobOptions(agent=(values["agent"],)) if values["agent"] else JobOptions()
-    if values["model"]:
-        options["model"] = values["model"]
-    if values["effort"]:
-        options["effort"] = values["effort"]
-    return options
+    chosen = {name: values[name] for name in PARTS if values[name]}
+    return cast("JobOptions", chosen | ({"agent": (values["agent"],)} if values["agent"] else {}))

@@ -83,7 +83,6 @@ def _keys_of_view(view: LiveView, actions: Actions) -> Sequence[Key]:
         key("s", actions.stop, lambda: actions.can_stop, "stop"),
         key("r", actions.retry, lambda: actions.can_retry, "retry"),
         key("x", actions.drop, lambda: actions.can_drop, "drop"),
-        key("o", actions.open_worktree, lambda: actions.can_open, "open"),
         key("+", actions.add_goal, lambda: actions.can_add, "add goal"),
         key("u", actions.update, lambda: actions.can_update, "update"),
         key("A", actions.apply, lambda: actions.can_apply, "apply"),

@@ -4,6 +4,7 @@ Jobs that need neither Kafka nor a kill are in `sandbox/test_scripted_agents.py`
 """
 
 import json
+import threading
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -206,6 +207,7 @@ def test_a_planner_corrects_its_plan_in_its_session_and_survives_a_kill(place: P
 def test_an_interrupted_agent_keeps_its_edits_and_its_conversation(place, role, is_thinking):
     """It is in its first call of the model, or in a command that would never end."""
     held = Held(lambda asked: is_thinking)
+    ending = threading.Event()
     heard = []
 
     def model(asked: Asked) -> Said:
@@ -213,6 +215,7 @@ def test_an_interrupted_agent_keeps_its_edits_and_its_conversation(place, role, 
             return held(asked)
         heard.append(str(asked.messages))
         if len(heard) > 1:
+            ending.wait(WAIT_SECONDS)
             return Said("The edit is done.")
         return call_shell(asked, "echo told >> count")
 
@@ -223,6 +226,8 @@ def test_an_interrupted_agent_keeps_its_edits_and_its_conversation(place, role, 
     until(lambda: held.held or activity(fleet, task_id).files, "the agent is busy")
     command = TellCommand(job_id=job_id, task_id=task_id, text="Leave that", interrupts=True)
     fleet.ask(lambda parts: send_command(parts, command))
+    until(lambda: activity(fleet, task_id).last_message, "the message is no longer pending")
+    ending.set()
     job = fleet.ended(job_id)
     held.release.set()
     assert (job.status, job.tasks[task_id].task.round) == ("succeeded", 1), fleet.logs()

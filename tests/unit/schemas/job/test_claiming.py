@@ -8,7 +8,7 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.job.scheduling.claiming import CLAIM_SECONDS, REPEAT_SECONDS
 from codeconvoy.schemas.job_decoding import as_spec
-from codeconvoy.schemas.job_facts import FleetPaused, Heartbeat, MergeBegun
+from codeconvoy.schemas.job_facts import FleetPaused, Heartbeat, MergeBegun, Queued
 from codeconvoy.schemas.job_spec import JOB_SECONDS, AcceptSpec
 from codeconvoy.schemas.options.copying import with_options
 from codeconvoy.schemas.proposals import ClaimKind, FilesClaimed, FilesReleased, MergeTry
@@ -164,6 +164,17 @@ def test_a_correction_does_not_wait():
     job = Crowd()
     job.tell("a")
     assert (job["a"].status, job.releases) == ("dispatched", 1)
+
+
+def test_a_queued_rework_that_is_told_something_gives_up_its_claim_and_its_stack():
+    job = Crowd()
+    job.grant("a", stacked_on=(3,))
+    task = job["a"].task
+    job.say(Queued(task_id=task.task_id, round=task.round, proposal=7, delivered=0))
+    job.tell("a")
+    job.answer_voids()
+    assert (job["a"].status, job["a"].task.round, job.releases) == ("dispatched", task.round + 1, 1)
+    assert (job["a"].task.stacked_on, job["a"].holds_turn) == ((), False)
 
 
 def test_no_goal_waits_for_its_claim_once_the_budget_is_spent():

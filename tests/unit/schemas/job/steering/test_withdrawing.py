@@ -3,6 +3,7 @@
 import pytest
 
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
+from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
 from codeconvoy.orchestrator.views.jobs.goals import goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.tasks.waiting import Observations
@@ -101,6 +102,7 @@ def test_a_message_is_pending_until_the_agent_has_read_it(job):
     job.tell("a")
     assert phrase(job, activities={task_id: Activity()}) == "message pending; working"
     assert phrase(job, activities={task_id: Activity(last_message=1)}) == "working"
+    assert "pending ann: more" in task_lines(JobView(job.state).task(job["a"]), ())
     merge = MergeTry(strategy=Strategy.THREE_WAY, number=1)
     job.say(MergeBegun(task_id=task_id, round=1, proposal=7, after=0, merge=merge, files=("a",), delivered=1))
     assert "pending" not in phrase(job)

@@ -525,3 +525,13 @@ def test_a_goal_that_is_told_during_the_check_lands_only_with_the_correction(pla
     assert (job.status, job.tally.changes) == ("succeeded", 2), job.reason
     assert job.tasks[task_id].task.round == 1 + is_queued
     assert place.files(job.published.branch)["second"] == b"one\n"
+
+
+def test_an_interrupted_script_begins_again_with_its_edits_and_the_message(place):
+    fleet = place.fleet
+    job_id = fleet.submit(place.job(sed("test -e first || { echo one > first; sleep 1000; }")))
+    task_id, _, _ = state_of(fleet.wait_job(job_id, lambda job: bool(job.units), "it has tasks"), "first")
+    until(lambda: activity(fleet, task_id).files, "it has edited")
+    command = TellCommand(job_id=job_id, task_id=task_id, text="RUN cat first >> second", interrupts=True)
+    fleet.ask(lambda parts: send_command(parts, command))
+    assert place.files(fleet.ended(job_id).published.branch)["second"] == b"one\n"

@@ -491,6 +491,13 @@ def test_a_pipe_has_the_verdict_once(last):
     assert not re.search("(?m)^(reason|changed)", text)
 
 
+def test_changed_files_are_counted_by_role_only_if_there_are_several(monkeypatch):
+    (view,) = result_of({"a": {}}).views
+    for changed, row in (({}, None), ({"one": {"a"}, "two": {"a", "b"}}, "files by role: one 1, two 2")):
+        monkeypatch.setattr(JobView, "files_changed", changed)
+        assert dict(job_rows(view, 0)).get("changed") == row
+
+
 def test_a_point_is_listed_once_for_each_goal():
     summary = summarize_result(result_of({"a": caveats("same", "same"), "b": caveats("same")}), 0)
     assert [point.goal.title for point in summary.points] == ["a", "b"]

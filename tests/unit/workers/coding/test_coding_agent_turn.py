@@ -160,6 +160,23 @@ def test_an_interrupt_stops_the_program_and_repeats_only_what_it_has_not_passed_
     assert [message.number for message in inbox.unread] == ([2] if has_arrived else [1, 2])
 
 
+@pytest.mark.parametrize(
+    ("progress", "is_calling", "is_interrupted"),
+    [
+        (Progress(session="s"), False, False),
+        (Progress(), True, False),
+        (Progress(session="s"), True, True),
+        (Progress(session="s", step="Bash ls", has_ended=True), False, False),
+    ],
+)
+def test_an_interrupt_waits_until_the_conversation_is_stored(progress, is_calling, is_interrupted):
+    inbox = Inbox([UserMessage(number=1, text="Stop", interrupts=True)])
+    running = turn.AgentTurn(
+        presets()["codex"], None, None, lambda: is_calling, 60, progress=progress, inbox=inbox
+    )
+    assert running._must_interrupt() == is_interrupted
+
+
 RESULT = {"type": "result", "subtype": "success", "result": "Done."}
 
 

@@ -3,7 +3,7 @@
 import asyncio
 import os
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -155,14 +155,8 @@ async def show_to_end(
             on_pilot=show_pilot,
             on_standstill=live.show_standstill if live else None,
         )
-        if live is None:
-            ended: JobState | None = await following
-        else:
-            from codeconvoy.orchestrator.ui.cli.live.branch import follow_branch, until_left  # slow to import
-
-            await until_left(live, following, *([follow_branch(live, notifier)] if shows_branch else []))
-            ended = live.job.job if live.job else None
-    if ended is None or not ended.ended:
+        ended = await (following if live is None else _until_left(live, following, notifier, shows_branch))
+    if ended is None:
         await _detach(job_id)
     if output is Output.JSON:
         await print_watched_job(fleet, ended)
@@ -176,6 +170,16 @@ def _live_view(fleet: Fleet) -> "AbstractAsyncContextManager[LiveView]":
     from codeconvoy.orchestrator.ui.cli.live.terminal import live_view  # slow to import
 
     return live_view(fleet)
+
+
+async def _until_left(
+    live: "LiveView", following: Coroutine[None, None, JobState], notifier: Notifier, shows_branch: bool
+) -> JobState | None:
+    """Return the job at its end; None if the user leaves before."""
+    from codeconvoy.orchestrator.ui.cli.live.branch import follow_branch, until_left  # slow to import
+
+    await until_left(live, following, *([follow_branch(live, notifier)] if shows_branch else []))
+    return live.job.job if live.job and live.job.job.ended else None
 
 
 async def _detach(job_id: str) -> NoReturn:

@@ -4,13 +4,15 @@ import pytest
 
 from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
-from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
+from codeconvoy.orchestrator.ui.cli.terminal.screen import branch_screen, screen
 from codeconvoy.orchestrator.views.jobs.goals import goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.summary import summarize_result
 from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.problems import Problem
+from tests.support.samples.screens import inbox_of, partial_result
 from tests.support.samples.summaries import piped_rows
 from tests.support.worlds.campaign_world import CampaignWorld, problems_in
 
@@ -34,6 +36,11 @@ def test_the_screen_and_a_pipe_show_the_count_its_cost_and_the_forecast():
     assert any(
         line.startswith("1,180 of 1,200 problems left, $0.05") for line in everyday_events(before, view)
     )
+    for others, row in (((), 0), (partial_result().views, 1)):
+        inbox = inbox_of(*others, view)
+        lines = branch_screen(inbox, summarize_result(inbox, world.now), world.now, 80, 14, "")
+        assert "1,180 of 1,200 problems left" in lines[row].plain
+        assert lines[row + 1].plain.startswith("  $0.05 a problem")
 
 
 @pytest.mark.parametrize("count", [0, 1])

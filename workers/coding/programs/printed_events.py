@@ -131,7 +131,7 @@ def stored_reports(session: bytes, paths: EventPaths | None) -> list[Progress]:
 def last_stored_edit(session: bytes, paths: EventPaths) -> str:
     """Return the diff of the last edit that a session file holds."""
     edits = (search_line(paths.stored_edit, line) for line in reversed(session.splitlines()))
-    diffs = []
+    diffs: list[str] = []
     for path, change in next((edit for edit in edits if isinstance(edit, dict)), {}).items():
         match change:
             case {"unified_diff": str(diff)}:

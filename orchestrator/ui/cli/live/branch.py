@@ -30,14 +30,14 @@ async def follow_branch(view: LiveView, notifier: Notifier) -> None:
     clock = asyncio.get_running_loop().time
     fleet = view.fleet
     assert fleet is not None, "a branch is shown only with it"
+    read = partial(read_inbox_of, fleet, directory=Path.cwd())
     while True:
         view.is_stale.clear()
         began = clock()
         watched = view.job.job if view.job else None
         job = watched or (view.inbox and view.inbox.job)
         try:
-            inbox = job and await control.read_through_outage(partial(read_inbox_of, fleet, job, Path.cwd()))
-            if inbox:
+            if job and (inbox := await control.read_through_outage(partial(read, job))):
                 view.trouble = ""
                 view.show_branch(inbox, await asyncio.to_thread(summarize_result, inbox, fleet.now()))
                 for member in inbox.views:

@@ -158,7 +158,7 @@ def interrupt(monkeypatch, first, second):
     fleet = Mock(jobs=lambda: SimpleNamespace(job=watch))
     before = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup
     try:
-        asyncio.run(attend(fleet, submit(), watch, Interrupted.IS_KEPT))
+        asyncio.run(attend(fleet, submit(), watch, Interrupted.IS_KEPT, watch))
     finally:
         signal.signal(signal.SIGHUP, before)
 

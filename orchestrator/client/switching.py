@@ -21,9 +21,9 @@ from codeconvoy.schemas.commands import ChooseCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.steering.task_commands import takes_messages
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.options.table import JobOptions
-from codeconvoy.schemas.tasks import EditWork
 
 
 @dataclass(slots=True)
@@ -42,7 +42,7 @@ class Switching:
         if job.spec is None or job.ended or job.ends_as:
             return
         states = [goal] if goal else [state for state in job.tasks.values() if state.status.is_open]
-        authors = [state.task for state in states if isinstance(state.task.work, EditWork)]
+        authors = [state.task for state in states if kind_of(state.task.work).takes_messages]
         if not (authors and takes_messages(job)) or (goal is None and job.spec.until):
             if wish_of(self.options) != AgentWish():
                 short = job.job_id[:SHORT_ID]

@@ -2509,14 +2509,12 @@ components:
           - type: string
           - type: 'null'
           default: null
-        from_file:
-          description: Replaces the job's `given.from_file`. Filled in by `convoy`.
-          anyOf:
-          - type: array
-            items:
-              type: string
-          - type: 'null'
-          default: null
+        fixed:
+          description: The names in the job's `given.from_file` that this task does not follow. Filled in by `convoy`.
+          type: array
+          items:
+            type: string
+          default: []
       required:
       - role
       additionalProperties: false

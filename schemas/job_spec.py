@@ -137,8 +137,8 @@ class TaskSpec(_Spec, frozen=True, kw_only=True):
     """Replaces the model that the job has for the role; empty: the agent's own default."""
     effort: str | None = None
     """Replaces the effort that the job has for the role; empty: the agent's own default."""
-    from_file: tuple[str, ...] | None = None
-    """Replaces the job's `given.from_file`. Filled in by `convoy`."""
+    fixed: tuple[str, ...] = ()
+    """The names in the job's `given.from_file` that this task does not follow. Filled in by `convoy`."""
 
 
 class OnMove(StrEnum):
@@ -559,7 +559,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
             agent=task.role,
             model=self.models.get(task.role, "") if task.model is None else task.model,
             effort=self.efforts.get(task.role, "") if task.effort is None else task.effort,
-            from_file=from_file if task.from_file is None else task.from_file,
+            from_file=tuple(name for name in from_file if name not in task.fixed),
         )
 
     def choices_for(self, role: str) -> list[AgentChoice]:
@@ -575,7 +575,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
             role=choice.agent,
             model=None if choice.model == usual.model else choice.model,
             effort=None if choice.effort == usual.effort else choice.effort,
-            from_file=None if choice.from_file == usual.from_file else choice.from_file,
+            fixed=tuple(name for name in usual.from_file if name not in choice.from_file),
         )
 
     def with_default_choice(self, choice: AgentChoice) -> "JobSpec":

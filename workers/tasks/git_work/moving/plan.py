@@ -8,6 +8,7 @@ from itertools import accumulate
 
 import msgspec
 
+from codeconvoy.schemas.agent_choice import PARTS
 from codeconvoy.schemas.carried import NO_CHANGE, CarriedChange
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.gate_records import CacheMisled
@@ -352,5 +353,5 @@ def _spec_of(task: Task) -> TaskSpec:
         attachments=task.all_attachments,
         model=task.choice.model,
         effort=task.choice.effort,
-        from_file=task.from_file,
+        fixed=tuple(name for name in PARTS if name not in task.from_file),
     )

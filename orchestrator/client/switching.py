@@ -39,7 +39,7 @@ class Switching:
 
     async def switch_running(self, job: JobState, goal: TaskState | None) -> None:
         """Choose for one goal of a running job, or else for all its open goals."""
-        if job.spec is None or job.ended or job.ends_as:
+        if job.spec is None or job.ended or job.ends_as or (goal and not takes_messages(job)):
             return
         states = [goal] if goal else [state for state in job.tasks.values() if state.status.is_open]
         authors = [state.task for state in states if kind_of(state.task.work).takes_messages]

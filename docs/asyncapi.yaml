@@ -1960,6 +1960,10 @@ components:
           - $ref: '#/components/schemas/AgentReport'
           - type: 'null'
           default: null
+        delivered:
+          description: The number of the last of `messages` that the agent has read.
+          type: integer
+          default: 0
       required:
       - index
       additionalProperties: false
@@ -2457,6 +2461,10 @@ components:
           items:
             $ref: '#/components/schemas/ReviewComment'
           default: []
+        interrupts:
+          description: Stop a running agent's present command or reply. Its edits and its conversation are kept.
+          type: boolean
+          default: false
       required:
       - command
       - job_id
@@ -2586,6 +2594,10 @@ components:
           items:
             $ref: '#/components/schemas/ReviewComment'
           default: []
+        interrupts:
+          description: A running agent is stopped for the message, also in the middle of a command or a reply.
+          type: boolean
+          default: false
       required:
       - number
       - text

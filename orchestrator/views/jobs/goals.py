@@ -23,12 +23,14 @@ from codeconvoy.schemas.job.branch.carrying import own_units
 from codeconvoy.schemas.job.state import GIT_ROLE, JobState, Stage, TaskStatus, Unit
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_settings import listed_tasks
+from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.reasons import TakenOver, short_form
 from codeconvoy.schemas.reports import INCOMPLETE, AgentReport
 from codeconvoy.schemas.titles import title_of
 
 NOT_PUBLISHED = "finished, but not on the result branch"
 BLOCKED = "blocked, needs you"
+MESSAGE_PENDING = "message pending"
 BEING_UPDATED = "being updated for your branch"
 
 
@@ -144,8 +146,13 @@ class GoalView:
     @property
     def phrase(self) -> str:
         """The state in words for people, such as `ready, 2 files` or `sent back: test_tax fails`."""
+        return f"{MESSAGE_PENDING}; {self._state_phrase}" if self.pending_messages else self._state_phrase
+
+    @property
+    def _state_phrase(self) -> str:
         if self.standing is not None:
-            return self.standing[1]
+            is_marked = self.result is ResultState.APPLIED and self.is_incomplete
+            return f"{INCOMPLETE}; {self.standing[1]}" if is_marked else self.standing[1]
         if self.state is GoalState.LANDED:
             return self._describe_ready(self.detail)
         if self.state is GoalState.UNDONE:
@@ -172,8 +179,8 @@ class GoalView:
 
     @property
     def is_incomplete(self) -> bool:
-        """Whether the goal would count as ready or done, but its agent has declared a part as missing."""
-        if self.result not in (ResultState.READY, ResultState.DONE):
+        """Whether the goal would count as finished, but its agent has declared a part as missing."""
+        if self.result not in (ResultState.READY, ResultState.APPLIED, ResultState.DONE):
             return False
         if any(task.state.task.terms.quota for task in self.authors):  # a finder hands out the rest
             return False
@@ -250,6 +257,11 @@ class GoalView:
     def caveats(self) -> tuple[str, ...]:
         report = self.report
         return report.caveats if report else ()
+
+    @property
+    def pending_messages(self) -> tuple[UserMessage, ...]:
+        """The user's messages that its agent has yet to read, oldest first."""
+        return tuple(message for task in self.authors for message in task.pending_messages)
 
     @property
     def blocker(self) -> str:

@@ -20,6 +20,7 @@ from codeconvoy.orchestrator.views.titles import first_line
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState, TaskState, TaskStatus
+from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.results import Checked, Reviewed, Tested, Worked
 from codeconvoy.schemas.votes import Ballot
 from codeconvoy.workers.coding.turns.activities import Activity
@@ -55,6 +56,16 @@ class TaskView:
     @property
     def activity(self) -> Activity | None:
         return self.observed.activities.get(self.state.task.task_id)
+
+    @property
+    def pending_messages(self) -> tuple[UserMessage, ...]:
+        """The messages that its agent has yet to read."""
+        state = self.state
+        if state.status.is_unfinished:  # the log does not show what a stopped agent has read
+            return ()
+        read_earlier = state.task.carried.delivered if state.task.carried else 0
+        read = max(read_earlier, self.activity.last_message if self.activity else 0)
+        return tuple(message for message in state.unread if message.number > read and message.by)
 
     @cached_property
     def wait(self) -> Wait | None:

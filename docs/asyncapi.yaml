@@ -2037,6 +2037,10 @@ components:
           - $ref: '#/components/schemas/AgentReport'
           - type: 'null'
           default: null
+        delivered:
+          description: The number of the last of `messages` that the agent has read.
+          type: integer
+          default: 0
       required:
       - index
       additionalProperties: false
@@ -2552,6 +2556,10 @@ components:
           items:
             $ref: '#/components/schemas/ReviewComment'
           default: []
+        interrupts:
+          description: Stop a running agent's present command or reply. Its edits and its conversation are kept.
+          type: boolean
+          default: false
       required:
       - command
       - job_id
@@ -2681,6 +2689,10 @@ components:
           items:
             $ref: '#/components/schemas/ReviewComment'
           default: []
+        interrupts:
+          description: A running agent is stopped for the message, also in the middle of a command or a reply.
+          type: boolean
+          default: false
       required:
       - number
       - text

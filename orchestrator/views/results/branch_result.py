@@ -93,6 +93,8 @@ class BranchResult:
     """If the fleet follows the branch on a remote, how the user's differs from that."""
     find_meetings: Callable[[], Sequence[Meeting]] = field(default=tuple, compare=False)
     """Returns the functions that pending goals share with newer commits of the branch. It parses files."""
+    plans: Sequence[JobView] = ()
+    """The jobs of `convoy plan` for the branch, which count only for its cost and time."""
 
     @property
     def is_idle(self) -> bool:

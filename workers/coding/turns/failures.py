@@ -13,8 +13,6 @@ from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.ecosystems.failures import Fault, find_symptom
 from codeconvoy.workers.presets.presets import Preset
 
-HOOK_REFUSES = "pre-commit hook refuses its edits"
-
 
 @dataclass(frozen=True, slots=True)
 class Objection:
@@ -41,9 +39,12 @@ class Objection:
     """The files show the fault, so a later round explains it anew, and no draft stores the message."""
     undone_paths: tuple[str, ...] = ()
     """The files in which the edits would undo the work of others."""
+    is_for_message: bool = False
 
     @property
     def turn_cause(self) -> TurnCause:
+        if self.is_for_message:
+            return TurnCause(TurnReason.MESSAGE)
         if self.is_conflict or self.undone_paths:
             return TurnCause(TurnReason.CONFLICT, self.undone_paths[:MAX_TURN_PATHS])
         return TurnCause(TurnReason.CHECK if self.check_cause else TurnReason.OBJECTION)

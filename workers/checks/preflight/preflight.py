@@ -173,8 +173,11 @@ def _judge_red(
 ) -> Checked:
     code = outcome.exit_code
     problem = outcome.junit.problem if outcome.junit else ""
-    has_run_tests = outcome.tests_passed or find_failed_tests(outcome.excerpt)  # tests may print any error
-    if not has_run_tests and (tool := find_missing_tool(outcome.excerpt)):
+    # Tests may print any error. But after `pytest && flake8`, the shell's status shows that it is the check's.
+    may_be_of_tests = find_failed_tests(outcome.excerpt) or (
+        outcome.tests_passed and not outcome.may_lack_tool
+    )
+    if not may_be_of_tests and (tool := find_missing_tool(outcome.excerpt)):
         reason = f"the check can't start (exit status {code}): {shorten(str(tool))}"
         return red(executed=False, reason=reason, remedy=tool.remedy)
     packages = declared_packages(tree.files, lambda path: tree.contents.read(tree.files[path].blob))

@@ -45,6 +45,7 @@ def preflight(tmp_path, check, prepare="", directory="", seconds=WAIT_SECONDS, r
     [
         ("no-such-tool -v", "no-such-tool", "CONVOY_SANDBOX_PATHS"),
         ("no-such-tool | grep ok", "no-such-tool", "CONVOY_SANDBOX_PATHS"),
+        ("echo '=== 3 passed in 0.1s ===' && no-such-tool", "no-such-tool", "CONVOY_SANDBOX_PATHS"),
         (".venv/bin/pytest", ".venv/bin/pytest", "prepare"),
         ("./test.sh", "Permission denied", "executable"),
         ("python3 -m no_such_runner", "No module named no_such_runner", "prepare"),

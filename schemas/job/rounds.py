@@ -116,12 +116,16 @@ def _on_outcome(step: Step, state: TaskState, fact: RoundAnswered) -> None:
     elif answer.check_output or answer.weakened:
         (_on_weakened if answer.weakened else _on_check_failed)(step, state, answer)
     elif answer.kind is AnswerKind.HELD:
-        merge_strategy = state.merge.merge.strategy if state.merge else None
-        for strategy in filter(None, (state.strategy, merge_strategy)):
-            _count_strategy(step, strategy, is_resolved=True)
+        _count_held(step, state)
         on_held(step, state, answer)
     else:
         _on_not_landed(step, state, answer)
+
+
+def _count_held(step: Step, state: TaskState) -> None:
+    merge_strategy = state.merge.merge.strategy if state.merge else None
+    for strategy in filter(None, (state.strategy, merge_strategy)):
+        _count_strategy(step, strategy, is_resolved=True)
 
 
 def _count_proposal(step: Step, state: TaskState, fact: RoundAnswered) -> None:

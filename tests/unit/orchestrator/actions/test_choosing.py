@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.continuing.choosing import Chooser, read_file_wish, wish_of
 from codeconvoy.orchestrator.actions.submit import preview
-from codeconvoy.orchestrator.client.options import make_job
+from codeconvoy.orchestrator.client.options import make_job, read_job
 from codeconvoy.orchestrator.job_file.model_checks import check_choice, efforts_of_shell
 from codeconvoy.orchestrator.ui.cli.common import Output
 from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags
@@ -114,3 +114,10 @@ def test_the_effort_of_the_shell_applies_if_a_job_has_none(shop):
     assert who(continued(shop, preview(submitted, ROLES, shop.parent / "cache").spec)) == [
         "claude-code, max effort"
     ]
+
+
+def test_the_option_reaches_the_tasks_of_a_job_file_that_have_no_effort(shop):
+    tasks = "[{role: codex, goal: One}, {role: codex, goal: Two, effort: max}]"
+    (shop / "job.yaml").write_text(f"repository: .\ntasks: {tasks}\n")
+    spec = read_job(shop / "job.yaml", {"effort": "high"}, shop.parent / "cache", print)
+    assert who(spec) == ["codex, high effort", "codex, max effort"]

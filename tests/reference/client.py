@@ -60,6 +60,8 @@ def _signature(method):
     line = f"def {name}({arguments}) -> {result}: ..."
     if len(line) <= WIDTH:
         return line
+    if len(f"    {arguments}") > WIDTH:  # as ruff formats it: one parameter on each line
+        arguments = re.sub(r", (?=\*|\w+:)", ",\n    ", arguments) + ","
     return f"def {name}(\n    {arguments}\n) -> {result}: ..."
 
 

@@ -4,6 +4,7 @@ import asyncio
 import dataclasses
 import io
 import re
+from pathlib import Path
 from unittest.mock import AsyncMock, MagicMock, Mock, call, create_autospec, patch
 
 import pytest
@@ -26,6 +27,7 @@ from codeconvoy.orchestrator.ui.cli.live.page import Page
 from codeconvoy.orchestrator.ui.cli.live.view import LiveView
 from codeconvoy.orchestrator.ui.cli.preamble import Preamble, one_row
 from codeconvoy.orchestrator.ui.cli.terminal.cells import printable
+from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
 from codeconvoy.orchestrator.views.results.summary import summarize_result
@@ -181,6 +183,19 @@ def test_only_a_goal_that_has_not_succeeded_is_retried_and_it_may_get_another_ag
     press(view, f"r\r{DOWN}rcodex\t\tlow\r")
     limits = {"agent": ("codex",), "effort": "low"}
     steering.retry.assert_awaited_once_with(wanted=task_of(view, 1), limits=limits)
+
+
+def test_a_result_is_applied_only_on_its_branch_and_is_updated_first_if_it_conflicts(view, steering):
+    inbox = partial_result()
+    for needs_switch in (True, False):
+        show_branch(view, dataclasses.replace(inbox, needs_switch=needs_switch))
+        press(view, "uA")
+        assert (view.form.prompt is None) == needs_switch
+    assert view.form.prompt.label == "Apply 1 goal to main?"
+    conflicting = dataclasses.replace(inbox.history[0], earlier=ResultState.CONFLICTS)
+    show_branch(view, dataclasses.replace(inbox, history=[conflicting]))
+    press(view, "nAuy")
+    steering.update.assert_awaited_once_with(wanted=inbox.job.job_id, here=Path.cwd())
 
 
 def test_a_text_that_is_refused_or_unsent_is_not_lost(view, monkeypatch):

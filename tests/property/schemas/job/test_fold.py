@@ -108,6 +108,8 @@ class RandomJobWorld(JobWorld):
 
     def __init__(self, job: JobSpec, seed: int) -> None:
         self.random = random.Random(seed)
+        self.lost_results: set[str] = set()
+        """The tasks with a round whose first answer was lost. Its repetition has no result."""
         super().__init__(job)
 
     def happen(self) -> None:
@@ -156,11 +158,13 @@ class RandomJobWorld(JobWorld):
             self.answer(task, kind, reason="no", is_retryable=retryable, is_over_budget=over)
         else:
             result = self.result(task) if self.random.random() < 0.98 else None
+            if result is None:
+                self.lost_results.add(task.task_id)
             changes = isinstance(result, Worked) and self.random.random() < 0.8
             if changes and (
                 isinstance(task.work, AddTestsWork) or (task.terms.hold and task.role != MERGE_ROLE)
             ):
-                self.answer(task, AnswerKind.HELD, held=len(self.log))
+                self.answer(task, AnswerKind.HELD, result=result, held=len(self.log))
             else:
                 self.answer(task, result=result, changed=(task.path,) if changes else ())
 
@@ -184,8 +188,9 @@ class RandomJobWorld(JobWorld):
                 return Checked(passed=likely, executed=True, exit_code=0)
             case PublishWork():
                 return Published(branch="b", commit="c", base_commit="b", commits=1, change=0)
-            case _:
-                return Worked()
+            case _:  # a merge or the gate passes the author's result on
+                rounds = [sent for sent in self.queue if sent.task_id == task.task_id]
+                return Worked(delivered=max(sent.last_message for sent in rounds if sent.round <= task.round))
 
     def drain(self) -> None:
         """All agents are gone: only deadlines pass, and `proposals` answers."""
@@ -362,7 +367,11 @@ def _steer(job: JobSpec, seed: int, steps: int) -> SteeredJobWorld:
     for task in (task for task in state.tasks.values() if isinstance(task.task.work, EditWork)):
         assert not task.is_stopped or task.status is TaskStatus.CANCELLED
         assert task.status is TaskStatus.DONE or state.units[task.unit].stage is not Stage.DONE
-        assert state.status is not JobStatus.SUCCEEDED or (task.status is TaskStatus.DONE and not task.unread)
+        if state.status is JobStatus.SUCCEEDED:
+            assert task.status is TaskStatus.DONE
+            # A default answer begins a round, so its agent has read it. Only the result reports that.
+            is_result_lost = task.task.task_id in world.lost_results
+            assert all(is_result_lost and not message.by for message in task.unread)
         if (
             task.status is TaskStatus.FAILED
             # The author's own failure. A stronger author is no remedy for a tester that fails.

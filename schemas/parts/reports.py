@@ -85,7 +85,7 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """The texts that later ones have replaced, in Markdown: one entry for each turn, the newest first."""
     pictures: tuple[Attachment, ...] = ()
     """The pictures that the agent has shown since the latest follow-up began, each named by its path."""
-    memory: dict[str, str] = {}
+    memory: frozendict[str, str] = frozendict()
     """The files that the agent has written to its memory, by name. Others get them once it is applied."""
 
     def followed_by(self, later: AgentReport) -> AgentReport:
@@ -123,7 +123,7 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
             answers=_bounded_answers(self.answers, clean),
             is_incomplete=self.is_incomplete,
             earlier=_bounded(map(clean, self.earlier), MAX_EARLIER, MAX_TEXT_CHARS),
-            memory={clean(name): clean(text) for name, text in self.memory.items()},
+            memory=frozendict({clean(name): clean(text) for name, text in self.memory.items()}),
         )
 
     @property

@@ -44,7 +44,7 @@ def _avro(of: shape.Type, seen: set[str]) -> Any:
         return primitive
     if isinstance(of, shape.VarTupleType):
         return {"type": "array", "items": _avro(of.item_type, seen)}
-    if isinstance(of, shape.DictType):
+    if isinstance(of, shape.DictType | shape.FrozenDictType):
         return {"type": "map", "values": _avro(of.value_type, seen)}
     if isinstance(of, shape.UnionType):
         nulls_first = sorted(of.types, key=lambda branch: not isinstance(branch, shape.NoneType))

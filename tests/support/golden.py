@@ -41,6 +41,8 @@ def example(of: shape.Type, name: str = "") -> Any:
         return (example(of.item_type, name),)
     if isinstance(of, shape.DictType):
         return {"key": example(of.value_type, name)}
+    if isinstance(of, shape.FrozenDictType):
+        return frozendict(key=example(of.value_type, name))
     if isinstance(of, shape.EnumType):
         return list(of.cls)[-1]
     if isinstance(of, shape.StrType):

@@ -177,7 +177,7 @@ async def hand_back(fleet: Fleet, state: TaskState, worktree: Worktree) -> None:
     if by_user := await asyncio.to_thread(worktree.edited_files):
         did = f"{user} has edited the work by hand, in {first_names(by_user, _NAMED)}.\n\n{users_message}"
         outdated = result.report or task.report or AgentReport()
-        earlier = tuple(filter(None, (str(replace(outdated, memory={})), *outdated.earlier)))
+        earlier = tuple(filter(None, (str(replace(outdated, memory=frozendict())), *outdated.earlier)))
         report = AgentReport(did=did.strip(), earlier=earlier, memory=outdated.memory)
         result = replace(result, report=report, summary="", reply="")
     draft = replace(

@@ -34,6 +34,8 @@ def values(of: shape.Type, name: str = "") -> st.SearchStrategy[Any]:
         return st.lists(values(of.item_type, name), max_size=3).map(tuple)
     if isinstance(of, shape.DictType):
         return st.dictionaries(values(of.key_type), values(of.value_type, name), max_size=2)
+    if isinstance(of, shape.FrozenDictType):
+        return st.dictionaries(values(of.key_type), values(of.value_type, name), max_size=2).map(frozendict)
     if isinstance(of, shape.EnumType):
         return st.sampled_from(list(of.cls))
     if isinstance(of, shape.StrType):

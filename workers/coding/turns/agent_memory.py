@@ -43,7 +43,7 @@ class AgentMemory:
                 self.warn(f"the agent's note {self.secrets.safe_name(name)!a} is not kept: {reason}")
             else:
                 notes[name] = text
-        return replace(report or AgentReport(), memory=notes) if report or notes else None
+        return replace(report or AgentReport(), memory=frozendict(notes)) if report or notes else None
 
     def _read_changed(self) -> dict[str, str]:
         texts = {}

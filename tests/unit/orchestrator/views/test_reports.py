@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.orchestrator.views.jobs.as_json import job_json, task_json
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, goals_of
-from codeconvoy.orchestrator.views.jobs.job_report import report_of
+from codeconvoy.orchestrator.views.jobs.job_report import events_between, report_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
 from codeconvoy.schemas.job.steering.follow_up import with_tasks
@@ -83,6 +83,13 @@ def test_programs_and_the_task_get_the_whole_report():
     assert {"did     Added coupons.", "caveat  No migration."} <= set(task_lines(task, ()))
     assert ToolResults(str).task(client, world.half.task_id)["data"]["report"] == str(HALF)
     assert "No migration." in str(ToolResults(str).job(client))
+
+
+def test_a_program_gets_one_event_for_each_goal_with_a_report():
+    world = ThreeGoals()
+    client = report_of(world.finish(), world.now)
+    assert [event.goal for event in events_between(None, client)] == [*client.goals, None]
+    assert not list(events_between(client, client))
 
 
 def test_a_pull_request_has_the_caveats_that_a_follow_up_has_left():

@@ -25,7 +25,7 @@ def memory(tmp_path, warnings):
 
 
 def notes_after(memory, files):
-    memory.restore(AgentReport(memory=GIVEN | files))
+    memory.restore(AgentReport(memory=frozendict(GIVEN | files)))
     return memory.add_to(AgentReport(did="It")).memory
 
 
@@ -62,3 +62,4 @@ def test_other_agents_get_the_notes_with_the_report():
     report = earlier.followed_by(AgentReport(memory={"a.md": "A secret"}))
     cleaned = report.for_record(lambda text: text.replace("secret", "mark"))
     assert str(cleaned) == "Memory: A mark\nMemory: Prices are in cents"
+    assert cleaned in {cleaned}, "the client keeps goals, with their reports, in a set"

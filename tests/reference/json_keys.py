@@ -509,7 +509,7 @@ class Preview(Shape):
 
     repository: str = CommonKeys.repository
     commit: str = "The commit that the job's `ref` points to."
-    workspace: str = CommonKeys.workspace
+    workspace: str = "The workspace that the job names. If it names none, the fleet may choose another."
     files: list[str] = "The files that the job selects."
     absent: list[str] = "The named files that don't exist yet, and may be created."
     skipped: list[SkippedFile] = "The files that the job names but can't edit."

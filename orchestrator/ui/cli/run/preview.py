@@ -67,8 +67,8 @@ def show_preview(job_preview: Preview, output: Output) -> None:
         return
     console = stdout()
     console.print(f"repository  {job_preview.spec.repository} at {job_preview.commit[:12]}")
-    later = "" if job_preview.names_workspace else ", or a later one of this ref"
-    console.print(f"workspace   {job_preview.spec.workspace}{later}")
+    workspace = job_preview.spec.workspace if job_preview.names_workspace else "chosen when the job starts"
+    console.print(f"workspace   {workspace}")
     roles = sorted({task.role for task in job_preview.tasks})
     if job_preview.tasks:
         planned = f"{len(job_preview.tasks)}, by {', '.join(roles)}"

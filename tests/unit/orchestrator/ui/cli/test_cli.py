@@ -190,6 +190,7 @@ def test_a_dry_run_shows_the_plan_and_needs_no_fleet(job: Path) -> None:
         (path, role) for path in ("a.py", "b.py") for role in ("pyupgrade", "isort")
     ]
     shown = convoy(job.parent, "submit", "job.yaml", "--dry-run")
+    assert "workspace   chosen when the job starts" in shown.stdout
     assert "tasks       4, by isort, pyupgrade" in shown.stdout
     assert "budget      none\nNothing was submitted" in shown.stdout
 

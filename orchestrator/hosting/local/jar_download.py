@@ -147,5 +147,8 @@ def _download(client: httpx2.Client, repository: str, jar: Jar, show: Callable[[
     except (httpx2.HTTPError, httpx2.InvalidURL, _WrongContent) as error:
         source = repository.rpartition("@")[2]
         reason = f"{jar.name} can't be downloaded from {source}: {str(error) or type(error).__name__}"
-        remedy = "Check the network, or name a Maven mirror in ~/.m2/settings.xml or MVNW_REPOURL"
+        remedy = (
+            "Check the network, and behind a proxy HTTPS_PROXY and SSL_CERT_FILE. "
+            "Or name a Maven mirror in ~/.m2/settings.xml or MVNW_REPOURL"
+        )
         raise Unavailable("Local Kafka", reason, remedy) from error

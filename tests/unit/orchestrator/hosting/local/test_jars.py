@@ -64,8 +64,9 @@ def test_a_download_that_breaks_off_is_retried(fetch, mirror):
 
 def test_a_jar_with_another_hash_is_never_stored_and_the_next_run_continues(fetch, mirror, tmp_path):
     mirror.files[B] = b"bad"
-    with pytest.raises(Unavailable, match=r"b-1.jar .* SHA-256"):
+    with pytest.raises(Unavailable, match=r"b-1.jar .* SHA-256") as failure:
         fetch()
+    assert "SSL_CERT_FILE" in failure.value.remedy
     assert not list(tmp_path.rglob("b-1.jar"))
     mirror.files = {B: b"bbb"}
     assert fetch() == INTACT

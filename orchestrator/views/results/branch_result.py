@@ -200,6 +200,10 @@ class BranchResult:
             return self
         return replace(self, views=views, history=history)
 
+    def seen_from(self, job: JobState) -> Self:
+        """Return the work whose next step is a job's. A plain `apply` would leave out a separate one."""
+        return self.part_with(job) if self.separate_workspace(job) else self
+
     @cached_property
     def main_part(self) -> Self:
         """The work that `apply` brings without an id. If none is ready, it is the whole result."""

@@ -55,4 +55,4 @@ def step_of(view: JobView, inbox: BranchInbox | None, *, has_workers: bool = Tru
             workspaces={},
             has_workers=has_workers,
         )
-    return inbox.next_step
+    return inbox.seen_from(view.job).next_step

@@ -165,7 +165,7 @@ def next_rows_of_job(view: JobView, inbox: BranchInbox | None) -> Iterator[tuple
     """Return the last rows of a job's summary. `inbox` is its result, if that is known."""
     if inbox is None:
         return _step_rows(step_of(view, None))
-    return next_rows(inbox, {goal.goal_id for goal in goals_now(view, inbox)})
+    return next_rows(inbox.seen_from(view.job), {goal.goal_id for goal in goals_now(view, inbox)})
 
 
 def next_rows(inbox: BranchInbox, among: Collection[str] | None = None) -> Iterator[tuple[str, str]]:

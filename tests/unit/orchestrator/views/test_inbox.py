@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.actions.publishing.undo import undo
 from codeconvoy.orchestrator.actions.submit import write_submission
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows_of_job
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.orchestrator.views.jobs.as_json import job_json
 from codeconvoy.orchestrator.views.jobs.goals import goals_of
@@ -23,6 +24,7 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job, find_job_or_task
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox, read_inboxes
 from codeconvoy.orchestrator.views.results.job_result import read_job_changes
+from codeconvoy.orchestrator.views.results.job_step import step_of
 from codeconvoy.orchestrator.views.results.whole_result import read_whole_result
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.job.state import JobState
@@ -365,6 +367,17 @@ def test_an_applied_goal_that_the_user_has_reset_away_is_not_ready_again(jobs):
     jobs.run("b.txt", "2\n")
     git(jobs.repo, "reset", "--hard", "HEAD~")
     assert states(jobs) == {"b.txt": "ready"}
+
+
+def test_the_step_of_a_job_in_a_named_workspace_applies_that_job(tmp_path):
+    repo = repository(tmp_path / "shop", FILES)
+    with goal_jobs(repo, ShopAgent(), "") as jobs:
+        plain = jobs.run("write b")
+        named = jobs.run("write c", workspace="apart")
+        inbox = jobs.wait(read_inbox(jobs.fleet, repo))
+    for job, command in ((plain, "convoy apply"), (named, f"convoy apply {named.job_id[:8]}")):
+        assert step_of(JobView(job), inbox).command == command
+        assert ("next", command) in next_rows_of_job(JobView(job), inbox)
 
 
 def test_a_refused_job_does_not_hold_back_the_result(tmp_path):

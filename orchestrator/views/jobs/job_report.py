@@ -34,7 +34,7 @@ class GoalReport:
     goal_id: str = ""
     """The id that the goal keeps through retries, follow-ups and updates. All methods take it, too."""
     report: AgentReport | None = None
-    """What the agent `did` and `tested`, with its `caveats` and `notes`; None if it has reported nothing."""
+    """The agent's `did`, `tested`, `caveats`, `notes` and `is_incomplete`; None if it has no report."""
     blocker: str = ""
     """The agent's words, if it is blocked. A message to the goal continues it."""
 
@@ -68,6 +68,7 @@ class JobReport:
     files: tuple[str, ...]
     """The files that its agents have changed."""
     goals: tuple[GoalReport, ...]
+    """Its own goals, and the earlier ones that it has carried onto your branch."""
     questions: tuple[OpenQuestion, ...]
     """The agents' questions that have no answer."""
     decisions: tuple[OpenDecision, ...]

@@ -63,6 +63,7 @@ class SimulatedFleet(SimulatedWorld):
     """The whole fleet, and the jobs that are its work."""
 
     loses_outputs = True
+    min_look_ahead = 2
 
     def __init__(self, plan: Plan, loop: SimulationLoop, engines: Engines) -> None:
         topics = Topics("sim", plan.partitions)
@@ -161,7 +162,7 @@ class SimulatedFleet(SimulatedWorld):
     def _pool(self, process: SimProcess) -> Engine:
         limits = PoolLimits(
             slots=self.random.choice((1, 4)),
-            look_ahead=self.random.choice((2, 400)),
+            look_ahead=self.random.choice((self.min_look_ahead, 400)),
             poll_seconds=0.5,
             idle_poll_seconds=5.0,
             drain_seconds=self.random.choice((0.5, 5.0)),

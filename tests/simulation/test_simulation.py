@@ -63,7 +63,7 @@ def test_gate(seed: int) -> None:
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", rotated(seeds(TRIAL_SEEDS), 1))
+@pytest.mark.parametrize("seed", rotated(seeds(TRIAL_SEEDS), 1, once_failed=[1]))
 def test_trial(seed: int) -> None:
     verdict = simulate("trial", seed)
     assert not verdict.problems, verdict.report()

@@ -51,6 +51,9 @@ def trial_plan_of(seed: int, *, stormy: bool = False) -> Plan:
 
 class SimulatedTrialFleet(SimulatedGatedFleet):
     reads_jobs = True
+    # The gate's tasks wait for the preflight, whose next round is written behind them. Two of them would fill
+    # a look-ahead of two, so that it is never read. A real worker reads 50,000 tasks ahead.
+    min_look_ahead = 400
 
     def _executor(self, process: SimProcess, handlers: Handlers) -> Executor:
         return BesidePreflight(super()._executor(process, handlers), handlers.fleet.jobs(), self.random)

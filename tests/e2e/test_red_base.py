@@ -67,7 +67,8 @@ def test_a_red_base(fleet, tmp_path):
     assert "Let the agents work anyway" in shown
     assert (status, result_branches(repo)) == (1, [])
 
-    status, shown = run_at_terminal(fleet, repo, NO_BUG, "rm bug", "y")
+    # The check has run before, so the agent starts at once. If it is stopped within its turn, it runs again.
+    status, shown = run_at_terminal(fleet, repo, NO_BUG, "rm -f bug", "y")
     assert status == 0, shown
     (branch,) = result_branches(repo)
     assert not git(repo, "ls-tree", branch)

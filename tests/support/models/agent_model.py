@@ -34,6 +34,8 @@ _STEP = re.compile(
     re.MULTILINE,
 )
 _OTHER_GOALS = re.compile(rf"{re.escape(OTHER_GOALS)}(?:\n\* .*)+")
+_RECENT_COMMITS = re.compile(r"^Recent commits:(?:\n[0-9a-f]{7,} .*)+", re.MULTILINE)
+"""Claude Code quotes the checkout's log before the goal, and its titles are the goals that have landed."""
 _LAST = re.compile(r"^(?:SAY (.+)|REFUSE)$", re.MULTILINE)
 _READ = {"Read", "read", "read_file", "view"}
 _EDIT = {"Edit", "edit", "replace"}
@@ -58,7 +60,7 @@ def editor(asked: Asked) -> Said:
 
 def prompts_in(asked: Asked) -> str:
     """Return all messages to the agent, without the goals of other agents, which are scripts too."""
-    return _OTHER_GOALS.sub("", "\n".join(_prompts(asked)))
+    return _RECENT_COMMITS.sub("", _OTHER_GOALS.sub("", "\n".join(_prompts(asked))))
 
 
 def perform(asked: Asked, wanted: str) -> Said:

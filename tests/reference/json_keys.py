@@ -145,7 +145,7 @@ class WatchedJob(Job):
     """A job that a command follows."""
 
     gate: Gate | None = "The state of the gate; null if the job has none."
-    next_step: NextStep | None = "The next step of the job's whole result; null until the job has ended."
+    next_step: NextStep | None = "The next step of the work applied with the job; null until the job ends."
 
 
 class JobStatus(Shape, source=job_facts.JobStatus):

@@ -148,7 +148,7 @@ def _download(client: httpx2.Client, repository: str, jar: Jar, show: Callable[[
         source = repository.rpartition("@")[2]
         reason = f"{jar.name} can't be downloaded from {source}: {str(error) or type(error).__name__}"
         remedy = (
-            "Check the network, and behind a proxy HTTPS_PROXY and SSL_CERT_FILE. "
-            "Or name a Maven mirror in ~/.m2/settings.xml or MVNW_REPOURL"
+            "Check the network, or name a Maven mirror in ~/.m2/settings.xml or MVNW_REPOURL. "
+            "If you use a proxy, set HTTPS_PROXY and SSL_CERT_FILE"
         )
         raise Unavailable("Local Kafka", reason, remedy) from error

@@ -68,7 +68,7 @@ class JobReport:
     files: tuple[str, ...]
     """The files that its agents have changed."""
     goals: tuple[GoalReport, ...]
-    """Its own goals, and the earlier ones that it has carried onto your branch."""
+    """The job's own goals, and the earlier goals that it has rebased because your branch has moved."""
     questions: tuple[OpenQuestion, ...]
     """The agents' questions that have no answer."""
     decisions: tuple[OpenDecision, ...]
@@ -88,7 +88,7 @@ class JobReport:
     dropped_output: tuple[str, ...] = ()
     """The ignored paths whose new or changed files were not kept. Most are caches and build output."""
     next_step: NextStep | None = None
-    """The job's next step, and after its end that of its whole result. None in the list of `jobs`."""
+    """The job's next step, and after its end that of the work applied with it. None in the list of `jobs`."""
 
     @property
     def has_succeeded(self) -> bool:

@@ -201,7 +201,7 @@ class BranchResult:
         return replace(self, views=views, history=history)
 
     def seen_from(self, job: JobState) -> Self:
-        """Return the work whose next step is a job's. A plain `apply` would leave out a separate one."""
+        """Return only a job's own workspace if `apply` needs its id; otherwise the whole result."""
         return self.part_with(job) if self.separate_workspace(job) else self
 
     @cached_property

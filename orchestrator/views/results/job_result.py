@@ -162,7 +162,7 @@ class JobChanges:
 
 @dataclass(frozen=True, slots=True)
 class JobDiff:
-    """What a job has changed or carried onto your branch, without the other work of jobs and of people."""
+    """The changes of a job and of the earlier goals that it has rebased, without any other work."""
 
     job: JobState
     """The last of the jobs that have made the changes."""

@@ -139,6 +139,8 @@ class TaskSpec(_Spec, frozen=True, kw_only=True):
     """Replaces the effort that the job has for the role; empty: the agent's own default."""
     fixed: tuple[str, ...] = ()
     """The names in the job's `given.from_file` that this task does not follow. Filled in by `convoy`."""
+    together: str = ""
+    """Names a set of tasks that only work together. The gate lands all of them, or none."""
 
 
 class OnMove(StrEnum):
@@ -557,6 +559,8 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     """The roles to which goals have moved while the job ran. Filled in by the fleet."""
     outline: tuple[str, ...] = ()
     """A line for each step of `goal`, also for those that earlier jobs have done. Filled in by the fleet."""
+    contract: str = ""
+    """The text that every step of `goal` gets, such as the interfaces between the steps."""
 
     def choice_of(self, task: TaskSpec) -> AgentChoice:
         """Return who works on a task: its own values, or else the job's."""

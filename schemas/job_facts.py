@@ -119,6 +119,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """See `Switches.carries_with_needs`. False in records from before that rule."""
     shares_plans: bool = False
     """See `Switches.shares_plans`. False in records from before that rule."""
+    judges_outcomes: bool = False
+    """See `Switches.judges_outcomes`. False in records from before that rule."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):

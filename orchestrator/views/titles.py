@@ -4,8 +4,8 @@ import re
 from collections.abc import Callable, Iterable
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
-from codeconvoy.schemas.job.branch.carrying import describe_lacking, own_units
-from codeconvoy.schemas.job.life_cycle.ending import count_carried, count_of_done, describe_failed_units
+from codeconvoy.schemas.job.branch.carrying import describe_lacking
+from codeconvoy.schemas.job.life_cycle.ending import count_carried, count_of_done, describe_undone_units
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, Unit
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -69,8 +69,8 @@ def _summary_of_goals(job: JobState, count: str | None) -> str:
         return f"“{subject_of(job.tasks[unit.authors[0]].task)}”"
 
     if count is None:
-        count = count_of_done(own_units(job))
-    return count + describe_failed_units(job, name_of)
+        count = count_of_done(job)
+    return count + describe_undone_units(job, name_of)
 
 
 def reply_command(state: TaskState) -> str:

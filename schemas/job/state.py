@@ -256,6 +256,17 @@ class TaskState(_State, frozen=True, kw_only=True):
         return bool(self.control.stop_reason)
 
     @property
+    def is_stopped_by_user(self) -> bool:
+        return self.is_stopped and self.control.is_stop_requested
+
+    @property
+    def is_incomplete(self) -> bool:
+        """Whether the task is done, but its agent's last report declares a part of the goal as missing."""
+        if self.status is not TaskStatus.DONE or self.task.terms.quota:  # a finder hands out the rest
+            return False
+        return self.task.report is not None and self.task.report.is_incomplete
+
+    @property
     def is_dropped(self) -> bool:
         """Whether a user has given up the unfinished task, and has not continued it since."""
         return self.status.is_unfinished and self.control.dropped_round == self.task.round

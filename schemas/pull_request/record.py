@@ -10,7 +10,7 @@ import msgspec
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.job.branch.publication import has_failed_to_publish
-from codeconvoy.schemas.job.life_cycle.ending import is_all_work_stopped
+from codeconvoy.schemas.job.life_cycle.outcome import is_all_work_stopped
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job.stopped_work import Obstacles, find_obstacles

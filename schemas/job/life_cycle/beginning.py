@@ -63,6 +63,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
             overlaps_preflight=fact.overlaps_preflight,
             carries_with_needs=fact.carries_with_needs,
             shares_plans=fact.shares_plans,
+            judges_outcomes=fact.judges_outcomes,
         ),
         gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),
     )

@@ -7,8 +7,9 @@ landed by then is published. If its budget is used up, nothing more is dispatche
 are paid for, end first.
 
     status            when
-    succeeded         every unit is done, and the check (if any) passed
-    partial           some units failed, others are done or left changes; or files changed faster than they
+    succeeded         every unit is done or was given up by a user, and every check passed: see `outcome`
+    partial           some units failed, others are done or left changes; or a goal is incomplete; or
+                      another folder's check could not start; or files changed faster than they
                       could be reviewed and tested; or a question has no answer
     failed            no unit is done, or the check failed, or the job could not begin
     cancelled         a user has cancelled the job, or has stopped all of its work
@@ -28,6 +29,7 @@ from codeconvoy.schemas.job.branch.publication import (
     start_publication,
 )
 from codeconvoy.schemas.job.campaign.end import campaign_outcome, expected_outcome, start_last_count
+from codeconvoy.schemas.job.life_cycle.outcome import incomplete_authors, status_of_work
 from codeconvoy.schemas.job.reviews.stages import judge_again, judgements
 from codeconvoy.schemas.job.reviews.written_tests import kept_tests
 from codeconvoy.schemas.job.scheduling.membership import on_target_changed
@@ -40,8 +42,6 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import CancelRequested, CloseAnswered, JobFinished, JobStatus, TargetChanged
 from codeconvoy.schemas.parts.group_records import TargetRequest
 from codeconvoy.schemas.proposals import Close
-from codeconvoy.schemas.results import Worked
-from codeconvoy.schemas.tasks import RevertWork
 from codeconvoy.schemas.text.excerpts import MAX_REASON_CHARS
 
 
@@ -144,42 +144,41 @@ def _end_by_units(step: Step) -> None:
     tests = kept_tests(unit for unit in units if not unit.is_test)
     if tests.missing:
         remarks.append(f"tests: {tests}"[:MAX_REASON_CHARS])
-    summary = count_of_done(units) + describe_failed_units(step)
-    step.ends(_status_of_units(step, units), "; ".join((summary, *remarks)))
+    summary = count_of_done(step) + describe_undone_units(step)
+    step.ends(status_of_work(step), "; ".join((summary, *remarks)))
     step.change(closing=step.job.closing.updated(remarks=tuple(remarks)))
 
 
-def _status_of_units(step: Step, units: Sequence[Unit]) -> JobStatus:
-    failed = [unit for unit in units if unit.stage is Stage.FAILED]
-    if not failed:
-        return JobStatus.SUCCEEDED
-    has_question = any(state.question for state in step.tasks.values())
-    if len(failed) < len(units) or has_question or any(_left_changes(step, unit) for unit in failed):
-        return JobStatus.PARTIAL
-    return JobStatus.CANCELLED if is_all_work_stopped(step) else JobStatus.FAILED
-
-
-def is_all_work_stopped(job: JobState | Step) -> bool:
-    """Return whether users have stopped each of the job's own tasks, or a task that it needs."""
-    states = (job.tasks[task_id] for unit in own_units(job) for task_id in unit.tasks)
-    controls = [state.control for state in states if state.status is not TaskStatus.SKIPPED]
-    return bool(controls) and all(control.stop_reason and control.is_stop_requested for control in controls)
-
-
-def count_of_done(units: Sequence[Unit]) -> str:
+def count_of_done(job: JobState | Step) -> str:
     """Return the count with which the reason begins if the units decide how a job ends."""
-    done = [unit for unit in units if unit.stage is not Stage.FAILED]
+    units = own_units(job)
+    done = [unit for unit in units if unit.stage is not Stage.FAILED and not incomplete_authors(job, unit)]
     what = "tasks" if any(unit.is_test or not unit.path for unit in units) else "files"
     return f"{len(done)} of {len(units)} {what} done"
 
 
-def describe_failed_units(
+def describe_undone_units(
     job: JobState | Step, title_of: Callable[[Unit], str] = lambda unit: unit.unit_id
 ) -> str:
     """Return the part of the reason that follows the count, as in `, 1 skipped; goal 2 and 1 more: CAUSE`.
 
     `title_of` is called for a goal that has neither a path nor a name.
     """
+    return _describe_failed(job, title_of) + _describe_incomplete(job, title_of)
+
+
+def _describe_incomplete(job: JobState | Step, title_of: Callable[[Unit], str]) -> str:
+    incomplete = [(unit, state) for unit in own_units(job) for state in incomplete_authors(job, unit)]
+    if not incomplete:
+        return ""
+    unit, state = incomplete[0]
+    name = _name_of(job, unit) or title_of(unit)
+    others = f" and {len(incomplete) - 1} more are" if incomplete[1:] else " is"
+    caveats = "; ".join(state.task.report.caveats if state.task.report else ())
+    return f"; {name}{others} incomplete: {caveats}".removesuffix(": ")[:MAX_REASON_CHARS]
+
+
+def _describe_failed(job: JobState | Step, title_of: Callable[[Unit], str]) -> str:
     failed = [unit for unit in own_units(job) if unit.stage is Stage.FAILED]
     if not failed:
         return ""
@@ -218,15 +217,6 @@ def _was_skipped(job: JobState | Step, unit: Unit) -> bool:
 
 def _name_of(job: JobState | Step, unit: Unit) -> str:
     return unit.path or next((job.tasks[task_id].name for task_id in unit.authors), "")
-
-
-def _left_changes(step: Step, unit: Unit) -> bool:
-    """Return whether a failed unit has changed files, and has not reverted all of them."""
-    states = [step.tasks[task_id] for task_id in (*unit.authors, *unit.tasks)]
-    for state in states:
-        if state.status is TaskStatus.DONE and isinstance(state.task.work, RevertWork):
-            return isinstance(state.result, Worked) and bool(state.result.stayed)
-    return any(state.changed for state in states)
 
 
 def _finish(step: Step) -> None:

@@ -81,7 +81,7 @@ def end_stopped(step: Step, state: TaskState) -> None:
 
 
 def on_dropped(step: Step, fact: TaskDropped) -> None:
-    """Mark a task as given up. No rule of the fold reads the mark: views and retries do."""
+    """Mark a task as given up. The task then no longer keeps its job from succeeding."""
     if fact.task_id == step.job.job_id:
         step.change(has_dropped_unstarted=True)
     state = step.tasks.get(fact.task_id)

@@ -87,6 +87,8 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """The pictures that the agent has shown since the latest follow-up began, each named by its path."""
     memory: frozendict[str, str] = frozendict()
     """The files that the agent has written to its memory, by name. Others get them once it is applied."""
+    further_work: tuple[str, ...] = ()
+    """Work that the plan's goal needs and that no step covers, as found by the agent of a step."""
 
     def followed_by(self, later: AgentReport) -> AgentReport:
         """Add a later report, and keep the texts of both."""
@@ -102,6 +104,7 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
             is_incomplete=self.is_incomplete or later.is_incomplete,
             earlier=(*later.earlier, *self.earlier),
             memory=self.memory | later.memory,
+            further_work=tuple(dict.fromkeys((*self.further_work, *later.further_work))),
         )
 
     def without(self, resolved: Collection[str]) -> AgentReport:
@@ -124,6 +127,7 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
             is_incomplete=self.is_incomplete,
             earlier=_bounded(map(clean, self.earlier), MAX_EARLIER, MAX_TEXT_CHARS),
             memory=frozendict({clean(name): clean(text) for name, text in self.memory.items()}),
+            further_work=_bounded(map(clean, self.further_work), MAX_CAVEATS, MAX_CAVEAT_CHARS),
         )
 
     @property
@@ -131,6 +135,7 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
         """Each current text with its label, the caveats first."""
         rows = [("outcome", INCOMPLETE)] if self.is_incomplete else []
         rows += [("caveat", caveat) for caveat in self.caveats]
+        rows += [("further work", work) for work in self.further_work]
         rows += [("report", note) for note in self.notes]
         rows += [("did", self.did), ("tested", self.tested)]
         rows += [("memory", _FRONT_MATTER.sub("", text).strip()) for text in self.memory.values()]

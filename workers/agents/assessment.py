@@ -12,7 +12,7 @@ import msgspec
 from codeconvoy.schemas.text.decoding import from_json
 
 _IN_MESSAGE = re.compile(
-    r'^(?:```\w*\n)?[ `]*(?P<json>\{\s*"(?:outcome|caveats)"\s*:.*?\})[ `]*$(?:\n```$)?',
+    r'^(?:```\w*\n)?[ `]*(?P<json>\{\s*"(?:outcome|caveats|further_work)"\s*:.*?\})[ `]*$(?:\n```$)?',
     re.DOTALL | re.MULTILINE,
 )
 """Matches an assessment on lines of its own, also as code."""
@@ -37,6 +37,8 @@ class Assessment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     outcome: AssessedOutcome
     caveats: tuple[str, ...] = ()
+    further_work: tuple[str, ...] = ()
+    """Work that no step of the plan covers. Only the agents of steps are told about this key."""
 
 
 def split_assessment(message: str) -> tuple[Assessment | None, str]:

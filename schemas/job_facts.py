@@ -119,6 +119,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """See `Switches.carries_with_needs`. False in records from before that rule."""
     shares_plans: bool = False
     """See `Switches.shares_plans`. False in records from before that rule."""
+    shares_messages: bool = False
+    """See `Switches.shares_messages`. False in records from before that rule."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):
@@ -598,6 +600,13 @@ class TurnBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """None for the worker's first turn in this round, whose cause only the job knows."""
 
 
+class NoteShared(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.NoteShared"):
+    """The agent of a plan's step has written a note to the agents of the other steps."""
+
+    task_id: str
+    text: str
+
+
 class ModelCalled(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ModelCalled"):
     """A coding agent makes the first model call of a round."""
 
@@ -705,6 +714,7 @@ FactPayload = (
     | GroupFact
     | CacheExpired
     | ModelCalled
+    | NoteShared
 )
 
 

@@ -23,6 +23,7 @@ from codeconvoy.schemas.parts.named_checks import ProjectCheck
 from codeconvoy.schemas.parts.project_setup import SetupRequest
 from codeconvoy.schemas.parts.reports import AgentReport
 from codeconvoy.schemas.parts.services import ServiceSpec
+from codeconvoy.schemas.parts.step_notes import StepNotes
 from codeconvoy.schemas.parts.ticket_records import TicketIssue
 from codeconvoy.schemas.parts.votes import PERSON
 
@@ -286,6 +287,8 @@ class Retry(_Spec, frozen=True, kw_only=True):
     """The settings that a client before 0.6.0 has taken from the pull request's base."""
     planner: RetriedTask | None = None
     """The planner of the earlier job, if its plan was not accepted."""
+    notes: StepNotes = StepNotes()
+    """What the steps of the earlier jobs have shared."""
 
 
 class IssueLink(_Spec, frozen=True, kw_only=True):

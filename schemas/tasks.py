@@ -20,6 +20,7 @@ from codeconvoy.schemas.parts.project_setup import SetupRequest
 from codeconvoy.schemas.parts.pull_records import Retest
 from codeconvoy.schemas.parts.reports import AgentReport
 from codeconvoy.schemas.parts.services import ServiceSpec
+from codeconvoy.schemas.parts.step_notes import StepNote
 from codeconvoy.schemas.parts.votes import Approval, Ballot, HeldProposal
 from codeconvoy.schemas.proposals import MergeTry, Terms
 from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT
@@ -81,7 +82,9 @@ class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     stacked_on: tuple[int, ...] = ()
     """The offsets of the proposals on which this rework builds, as far as they are still queued."""
     plan: str = ""
-    """The plan of which the task is a step, with its goal."""
+    """The plan of which the task is a step, with its goal and contract. Set at each dispatch."""
+    notes: tuple[StepNote, ...] = ()
+    """The notes of the other steps' agents. Set at each dispatch."""
 
 
 class CarryWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CarryWork"):
@@ -107,6 +110,8 @@ class ReviewWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The votes on earlier versions of the change, oldest first."""
     reply: str = ""
     """The author's final message after it got those votes."""
+    plan: str = ""
+    """If the task concerns a step of a plan: that plan, with its goal and contract."""
 
 
 class AddTestsWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.AddTestsWork"):
@@ -118,6 +123,8 @@ class AddTestsWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="cod
     test_directory: str
     """The folder in which a model or a program puts its one test file."""
     prepare: str = ""
+    plan: str = ""
+    """If the task concerns a step of a plan: that plan, with its goal and contract."""
 
 
 class TrialWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TrialWork"):
@@ -153,6 +160,8 @@ class TestWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """The answers of the tasks that this one needs."""
     was_overtaken: bool = False
     """The last feedback finds no fault with the work: others have changed its files in the meantime."""
+    plan: str = ""
+    """If the task concerns a step of a plan: that plan, with its goal and contract."""
 
 
 class PlanWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PlanWork"):
@@ -556,6 +565,18 @@ class Task(_Part, frozen=True, kw_only=True):
         if isinstance(self.work, EditWork | TestWork):
             return self.work.answers
         return ()
+
+    @property
+    def plan(self) -> str:
+        """The plan whose step the task writes, tests or reviews; empty if there is none."""
+        if isinstance(self.work, EditWork | TestWork | ReviewWork | AddTestsWork):
+            return self.work.plan
+        return ""
+
+    @property
+    def notes(self) -> tuple[StepNote, ...]:
+        """The notes that the agents of other steps had written when this author was dispatched."""
+        return self.work.notes if isinstance(self.work, EditWork) else ()
 
     @property
     def last_message(self) -> int:

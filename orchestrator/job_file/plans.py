@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.job_file.job_yaml import parse
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.plan_outline import MAX_CONTRACT_CHARS, MAX_SPEC_CHARS, has_shared_goal
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_decoding import as_spec
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, Retry, TaskSpec
@@ -42,7 +43,24 @@ def resolve_planner(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
     return replace(spec, pipeline=pipeline, plans_goals=True)
 
 
+def _shared_text_problems(spec: JobSpec) -> Iterator[BadInput]:
+    """Refuse a spec or a contract that would not reach every step whole."""
+    # A retry keeps the goal of its job, which may be older than this limit.
+    is_spec = not spec.retry.tasks and (spec.planner or has_shared_goal(spec, spec.tasks))
+    texts = (
+        ("goal", spec.goal if is_spec else "", MAX_SPEC_CHARS),
+        ("contract", spec.contract, MAX_CONTRACT_CHARS),
+    )
+    for field, text, limit in texts:
+        if len(text) > limit:
+            reason = f"it has {len(text):,} characters, but the steps of a plan can get only {limit:,}"
+            yield BadInput(field, reason, "Move it into a file of the repository, and name that")
+    if spec.contract and (spec.goals or spec.until):
+        yield BadInput("contract", "`goals` and `until` make no plan that could share it", "Use `tasks`")
+
+
 def planning_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    yield from _shared_text_problems(spec)
     if spec.plan_only and not (spec.planner or spec.plans_goals):
         yield BadInput("plan_only", "the job has no planner", "Set planner, or leave out plan_only")
     if not spec.plans_goals:

@@ -90,6 +90,7 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int, 
         overlaps_preflight=True,
         carries_with_needs=True,
         shares_plans=True,
+        shares_messages=True,
     )
     return _fact(job_id, submitted, now)
 

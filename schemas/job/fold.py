@@ -39,6 +39,7 @@ from codeconvoy.schemas.job.steering.conversations import (
     give_up_questions,
     withdraw_proposals,
 )
+from codeconvoy.schemas.job.steering.shared_notes import on_note
 from codeconvoy.schemas.job.steering.stopping import (
     count_call,
     on_dropped,
@@ -83,6 +84,7 @@ from codeconvoy.schemas.job_facts import (
     MergeAsked,
     MergeBegun,
     ModelCalled,
+    NoteShared,
     PullFact,
     PullReported,
     Queued,
@@ -231,6 +233,8 @@ def _on_fact(step: Step, payload: FactPayload, timestamp: int) -> None:
             on_command(step, payload)
         case TaskDelayed():
             on_delayed(step, payload)
+        case NoteShared():
+            on_note(step, payload)
         case TasksWaiting():
             on_waiting(step, payload)
         case CancelRequested():

@@ -1,43 +1,63 @@
-"""Describes a plan: to its user, and to the agent of each step."""
+"""Describes a plan: to its user, and to the agents that write or judge one of its steps."""
 
 from collections.abc import Sequence
 from itertools import accumulate
 
+from msgspec.structs import replace
+
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
-from codeconvoy.schemas.text.excerpts import both_ends
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.text.titles import title_of
 
 MAX_PLANNED_TASKS = 200
 MAX_SPEC_CHARS = 100_000
-"""The most of a plan's goal that a step gets. It travels in the record of each task."""
+"""The length of a plan's goal. It travels whole in the record of each task, so a longer one is refused."""
+MAX_CONTRACT_CHARS = 30_000
+"""The length of a plan's contract, which travels with its goal."""
+UNLISTED = (f"(The plan has more than {MAX_PLANNED_TASKS} steps, so they are not listed.)",)
+"""The outline of a job file with very many tasks. All of them are steps."""
 
 
 def describe_step(number: int, task: TaskSpec) -> str:
     needs = f" (after {', '.join(task.needs)})" if task.needs else ""
-    return f"{number}. {_name_step(task)}{needs}"
+    return f"{number}. {name_step(task.id, task.goal)}{needs}"
+
+
+def name_step(step_id: str, goal: str) -> str:
+    return ": ".join(filter(None, (step_id, title_of(goal))))
+
+
+def has_shared_goal(spec: JobSpec, tasks: Sequence[TaskSpec]) -> bool:
+    """Return whether the job's goal is the spec of these tasks, and not their default or their sum."""
+    if not (spec.goal and tasks and all(task.goal for task in tasks)):
+        return False
+    # The goal of `convoy run A B` only joins A and B. The job may have got further goals since.
+    return bool(spec.planner) or spec.goal not in accumulate((task.goal for task in tasks), "{}\n{}".format)
 
 
 def make_outline(spec: JobSpec, tasks: Sequence[TaskSpec]) -> tuple[str, ...]:
-    """Return a line for each task, if these are the steps of the job's goal."""
-    if not spec.goal or len(tasks) > MAX_PLANNED_TASKS or any(task.path or not task.goal for task in tasks):
+    """Return a line for each task, if these tasks share a spec or a contract."""
+    if not (spec.contract or has_shared_goal(spec, tasks)):
         return ()
-    # The goal of `convoy run A B` only joins A and B. The job may have got further goals since.
-    if not spec.planner and spec.goal in accumulate((task.goal for task in tasks), "{}\n{}".format):
-        return ()
-    return tuple(describe_step(number, task) for number, task in enumerate(tasks, 1))
+    if len(tasks) > MAX_PLANNED_TASKS:
+        return UNLISTED
+    steps = (replace(task, goal=task.goal or spec.goal) for task in tasks)
+    return tuple(describe_step(number, task) for number, task in enumerate(steps, 1))
 
 
-def describe_place(spec: JobSpec, task: TaskSpec) -> str:
-    """Return the plan as the agent of a task gets it; empty if the task is not one of its steps."""
-    name = _name_step(task)
-    if not any(name in line for line in spec.outline):
-        return ""
-    steps = "\n".join(spec.outline)
-    return (
-        f"Your task is the step “{name}” of this plan. Do only that step.\n{steps}\n\n"
-        f"The plan's goal, whose rules also apply to your step:\n{both_ends(spec.goal, MAX_SPEC_CHARS)}"
-    )
+def is_in_outline(spec: JobSpec, task: Task) -> bool:
+    """Return whether a task has the goal of a step. A goal that a user has added to the job is none."""
+    if not spec.outline or task.carried:
+        return False
+    title = title_of(task.goal)
+    return spec.outline == UNLISTED or any(title in line for line in spec.outline)
 
 
-def _name_step(task: TaskSpec) -> str:
-    return ": ".join(filter(None, (task.id, title_of(task.goal))))
+def describe_plan(spec: JobSpec, task: Task) -> list[str]:
+    """Return the paragraphs that the author and the judges of a step all get."""
+    parts = ["\n".join(("The steps of the plan:", *spec.outline))]
+    if spec.goal not in ("", task.goal):
+        parts.append(f"The plan's goal, whose rules apply to every step:\n{spec.goal}")
+    if spec.contract:
+        parts.append(f"The contract, which every step must keep:\n{spec.contract}")
+    return parts

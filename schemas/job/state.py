@@ -28,6 +28,7 @@ from codeconvoy.schemas.parts.messages import AgentQuestion, UserMessage, new_ru
 from codeconvoy.schemas.parts.paid_turns import TurnCosts
 from codeconvoy.schemas.parts.project_setup import ProjectSetup
 from codeconvoy.schemas.parts.reasons import CodedReason, Reason
+from codeconvoy.schemas.parts.step_notes import StepNotes
 from codeconvoy.schemas.parts.votes import PERSON
 from codeconvoy.schemas.persistent_map import PersistentHeap, PersistentMap
 from codeconvoy.schemas.proposals import MAX_CONTESTED, Terms
@@ -530,6 +531,8 @@ class JobState(_State, frozen=True, kw_only=True):
     claims: features.JobClaims = features.JobClaims()
     has_dropped_unstarted: bool = False
     """The user has given up the goals that never got a task. No rule of the fold reads it."""
+    notes: StepNotes = StepNotes()
+    """What the steps of the plan have shared, also in the jobs that this one continues."""
 
     @property
     def setup(self) -> ProjectSetup | None:

@@ -9,6 +9,7 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.campaign_finder import quota_of
+from codeconvoy.schemas.job.plan_briefing import PlanBriefing
 from codeconvoy.schemas.job.state import (
     MERGE_ROLE,
     NO_ORDINAL,
@@ -24,7 +25,7 @@ from codeconvoy.schemas.job.state import (
 )
 from codeconvoy.schemas.job.state_parts.delay_causes import noted
 from codeconvoy.schemas.job.state_parts.features import NEVER, Discussion
-from codeconvoy.schemas.job.user_rules import with_rules
+from codeconvoy.schemas.job.user_rules import with_instructions
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import FactPayload, JobStatus, Submission
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, StrategyOverride
@@ -122,7 +123,13 @@ class Step:
             tally=self.tally,
             **fields,
         )
-        return job, tuple(self.commands)
+        if job.spec is None or not job.spec.outline:
+            return job, tuple(self.commands)
+        briefing = PlanBriefing(job, job.spec)
+        return job, tuple(
+            Dispatch(briefing.add_to(command.task)) if isinstance(command, Dispatch) else command
+            for command in self.commands
+        )
 
     @property
     def spec(self) -> JobSpec:
@@ -326,7 +333,7 @@ class Step:
             if earlier.is_done:
                 self.move(state, TaskEvent.LANDED, change=self.job.change)
                 return
-        self.put_task(state := with_rules(state, self.job.rules))
+        self.put_task(state := with_instructions(self.job, state))
         self.commands.append(Dispatch(state.task))
 
     def send_to_service(self, task_id: str, work: Work, path: str = "", unit: str = "") -> None:
@@ -359,7 +366,7 @@ class Step:
         if state.suspended_by is not TaskEvent.BLOCKED:
             self._dispatch_round(state, feedback)
             return
-        task = msgspec.structs.replace(with_rules(state, self.job.rules).task, after=self.job.change)
+        task = msgspec.structs.replace(with_instructions(self.job, state).task, after=self.job.change)
         self.move(state, TaskEvent.STARTED, task=task, suspended_by=None)
         self.commands.append(Dispatch(task))
 
@@ -380,7 +387,7 @@ class Step:
             state = msgspec.structs.replace(state, task=task)
         troubles = () if why is None else state.troubles
         again = self.move(
-            self._with_rest_of_limit(with_rules(self._briefed(state, why), self.job.rules)),
+            self._with_rest_of_limit(with_instructions(self.job, self._briefed(state, why))),
             TaskEvent.NEXT_ROUND,
             suspended_by=None,
             conflict=state.conflict.updated(merge=None, strategy=strategy),

@@ -9,9 +9,10 @@ from collections.abc import Iterable, Sequence
 from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.state import TaskState
+from codeconvoy.schemas.job.plan_outline import is_in_outline
+from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.schemas.parts.messages import MAX_RULES_BYTES, UserMessage
+from codeconvoy.schemas.parts.messages import MAX_RULES_BYTES, UserMessage, new_rule
 from codeconvoy.schemas.tasks import EditWork
 
 
@@ -24,6 +25,19 @@ def check_rules(rules: Iterable[UserMessage]) -> None:
     if sum(len(f"{rule}{rule.by}".encode()) for rule in rules) > MAX_RULES_BYTES:
         reason = f"the rules of the job would have more than {MAX_RULES_BYTES:,} bytes"
         raise BadInput("text", reason, "Shorten it, or put it in a file of the repository and name that")
+
+
+def with_instructions(job: JobState, state: TaskState) -> TaskState:
+    """Return a task with the job's rules and, if it is a step, with the user's messages to other steps."""
+    task = state.task
+    relayed = [
+        replace(new_rule(str(note), note.by), is_relayed=True)
+        for note in job.notes.of_users
+        if note.goal_id != task.goal_id
+    ]
+    # Judges get these messages with the plan.
+    is_step = relayed and job.spec and isinstance(task.work, EditWork) and is_in_outline(job.spec, task)
+    return with_rules(state, (*job.rules, *relayed) if is_step else job.rules)
 
 
 def with_rules(state: TaskState, rules: Sequence[UserMessage]) -> TaskState:

@@ -109,6 +109,10 @@ class Stamp(_Record, frozen=True, kw_only=True):
     """The batch has passed a run that reused nothing but downloads."""
     is_warm: bool = False
     """The batch has passed only with caches, so its job still owes a run from scratch."""
+    red_output: str = ""
+    """In the last stamp of a batch that lands although it fails the check: the output of that run."""
+    red_cause: str = ""
+    """One line that explains `red_output`."""
 
     @property
     def is_green(self) -> bool:

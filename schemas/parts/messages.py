@@ -81,6 +81,8 @@ class UserMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """If the message is a review, the comments that its text asks the agent to answer."""
     interrupts: bool = False
     """A running agent is stopped for the message, also in the middle of a command or a reply."""
+    is_relayed: bool = False
+    """The message went to another step of the plan, which its text names. It counts as a rule."""
 
     @property
     def title_text(self) -> str:
@@ -92,6 +94,8 @@ class UserMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
     def __str__(self) -> str:
         """Return the message as agents and reviewers get it."""
+        if self.is_relayed:
+            return self.text
         if self.is_rule:
             return f"A rule from the user, for all tasks of this job:\n{self.text}"
         if self.comments:

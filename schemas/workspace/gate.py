@@ -56,6 +56,8 @@ def after_landing(gate: GateState, stamp: Stamp, head: int) -> GateState:
         gate = replace(gate, first_warm=head)
     if stamp.is_green:
         return _on_pass(gate, head, stamp.is_fresh)
+    if stamp.red_output:  # the next agent must not be shown failures that this batch has mended
+        return after_check(gate, head, stamp.red_output, stamp.red_cause, has_passed=False)
     return gate
 
 

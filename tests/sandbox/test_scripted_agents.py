@@ -124,6 +124,20 @@ def test_work_that_a_program_asks_for_and_undoes_is_reported(place: Place) -> No
     assert fleet.audit().clean
 
 
+def test_the_steps_of_a_plan_exchange_notes_without_a_further_turn(place: Place) -> None:
+    writer = sed("touch a; ~/convoy-note ids are $(echo STRINGS | tr A-Z a-z)", id="writer")
+    beside = sed("until ~/convoy-note | grep strings > beside; do echo busy; sleep 0.1; done", id="beside")
+    found = """echo '{"outcome": "done", "further_work": ["Add the route"]}'"""
+    later = sed(f"~/convoy-note > later; {found}", id="later", needs=["beside"])
+    job_id = place.fleet.submit(place.job(writer, beside, later, goal="Store the orders"))
+    job = place.fleet.ended(job_id)
+    files = place.files(job.published.branch)
+    assert files["later"] == files["beside"]
+    assert files["later"].endswith(b"not from the user: ids are strings\n")
+    assert job.tally.turns == {"first": 3}
+    assert state_of(job, "> later")[1].task.report.further_work == ("Add the route",)
+
+
 def test_the_files_that_the_check_writes_do_not_land(place: Place) -> None:
     check = "echo '# checked' >> $(ls calc.*); date > results.csv"  # the goal must not name the file
     spec = place.job(sed(f"echo work > own.txt; {check}; git add --all"), check=check)

@@ -37,8 +37,8 @@ class Assessment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     outcome: AssessedOutcome
     caveats: tuple[str, ...] = ()
-    further_work: tuple[str, ...] = ()
-    """Work that no step of the plan covers. Only the agents of steps are told about this key."""
+    further_work: tuple[str, ...] | None = None
+    """Work that no step of the plan covers; None: as before. Only the agents of steps are told about it."""
 
 
 def split_assessment(message: str) -> tuple[Assessment | None, str]:

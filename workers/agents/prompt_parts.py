@@ -53,6 +53,11 @@ def numbered_diff(diff: str) -> str:
     return "\n".join(lines)
 
 
+def describe_context(task: Task) -> list[str]:
+    """Return the texts that follow a task's goal: its plan, and the words of other agents."""
+    return [str(text) for text in (task.plan, *task.answers, *task.notes) if text]
+
+
 def reviewer_focus(task: Task, work: ReviewWork) -> str:
     # With its name in the prompt, a reviewer never gets the recorded reply of another one.
     return f"Look above all for: {work.lens}. Your vote is recorded under the name {task.role}."

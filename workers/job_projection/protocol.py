@@ -8,6 +8,7 @@ from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.parts.messages import UserMessage
+from codeconvoy.schemas.parts.step_notes import StepNotes
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.results import Imported
 from codeconvoy.workers.runtime.projection.job_index import JobSummary
@@ -115,6 +116,10 @@ class Jobs(Protocol):
 
     async def messages(self, job_id: str, task_id: str) -> Sequence[UserMessage]:
         """Return the user's messages to a task."""
+        ...
+
+    async def notes(self, job_id: str) -> StepNotes:
+        """Return what the steps of a job's plan have shared."""
         ...
 
     async def ledger(self, job_id: str, after: int) -> Ledger:

@@ -15,6 +15,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.parts.group_records import GroupRecord
 from codeconvoy.schemas.parts.messages import UserMessage
+from codeconvoy.schemas.parts.step_notes import StepNotes
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.text.decoding import from_msgpack
@@ -208,6 +209,11 @@ class StoredJobs(Jobs):
     async def messages(self, job_id: str, task_id: str) -> Sequence[UserMessage]:
         (raw,) = await self._reading(job_id)([job_states.messages_field(job_id, task_id)])
         return () if raw is None else from_msgpack(raw, type=tuple[UserMessage, ...])
+
+    @override
+    async def notes(self, job_id: str) -> StepNotes:
+        (raw,) = await self._reading(job_id)([job_states.part_field(job_id, "notes")])
+        return StepNotes() if raw is None else from_msgpack(raw, type=StepNotes)
 
     @override
     async def ledger(self, job_id: str, after: int) -> Ledger:

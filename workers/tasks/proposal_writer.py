@@ -12,6 +12,7 @@ from codeconvoy.schemas.job_facts import (
     FactPayload,
     JobFact,
     ModelCalled,
+    NoteShared,
     RefMoved,
     RetestEnded,
     TaskDelayed,
@@ -170,6 +171,11 @@ class ProposalWriter:
         """Write to the log of a task's job which model its agent really calls."""
         called = ModelCalled(task_id=task.task_id, chosen=task.choice, model=model, effort=effort)
         await self._report(task, ids.derived("model", task.task_id, self.source, self.now()), called)
+
+    async def report_note(self, task: Task, text: str) -> None:
+        """Write an agent's note for the other steps to the log of its task's job."""
+        fact_id = ids.derived("note", task.task_id, ids.sha256(text.encode()))
+        await self._report(task, fact_id, NoteShared(task_id=task.task_id, text=text))
 
     async def report_pause(self, task: Task, pause: WorkPaused) -> None:
         """Write to the log of a task's job that its deadlines are to wait."""

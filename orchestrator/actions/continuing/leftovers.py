@@ -78,7 +78,7 @@ class Leftovers:
                 tasks.append(task)
         retry = Retry(job=job.job_id, since=job.since, tasks=tuple(retried), follow_up=spec.retry.follow_up)
         states = (job.tasks[task_id] for unit in unfinished or units for task_id in _first_tasks(unit))
-        retry = replace(retry, answers=carry_answers(job, states), rules=job.rule_texts)
+        retry = replace(retry, answers=carry_answers(job, states), rules=job.rule_texts, notes=job.notes)
         left = {task.id for task in tasks}
         tasks = [replace(task, needs=tuple(need for need in task.needs if need in left)) for task in tasks]
         spec = with_open_question(job, with_tasks(spec, tasks, retry))

@@ -138,7 +138,9 @@ def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequen
     # If two users ask at the same moment, the work is still paid for once.
     updates = [other.job_id for other in jobs if other.purpose.is_update and other.ended]
     key = ids.derived("update", view.name, on_result[0].job_id, *updates[:1])
-    spec = with_tasks(job.spec, (), Retry(follow_up=key, rules=job.rule_texts, is_update=True))
+    spec = with_tasks(
+        job.spec, (), Retry(follow_up=key, rules=job.rule_texts, notes=job.notes, is_update=True)
+    )
     escalate = spec.escalate if job.spec.mode is JobMode.GOALS else ""
     spec = replace(redirect(on_account_of(job, spec), view.base), ref=view.base.ref, escalate=escalate)
     spec = with_limits_of(on_result[0], held_to(spec, view.base, on_result))

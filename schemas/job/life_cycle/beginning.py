@@ -63,7 +63,9 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
             overlaps_preflight=fact.overlaps_preflight,
             carries_with_needs=fact.carries_with_needs,
             shares_plans=fact.shares_plans,
+            shares_messages=fact.shares_messages,
         ),
+        notes=spec.retry.notes,
         gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),
     )
     if spec.group is not None:

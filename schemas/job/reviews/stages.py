@@ -15,7 +15,6 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job.branch.carrying import after_carrying
-from codeconvoy.schemas.job.plan_outline import describe_place
 from codeconvoy.schemas.job.reviews.after_landing import ReviewedFile, failures_of
 from codeconvoy.schemas.job.reviews.review import continue_review, start_review
 from codeconvoy.schemas.job.reviews.test_paths import test_path_for
@@ -95,7 +94,6 @@ def _start_edits(
             messages=earlier.messages,
             report=earlier.report,
             script=step.spec.script if has_script else "",
-            plan=describe_place(step.spec, spec),
         )
         step.send(
             task_id,

@@ -79,6 +79,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """If a goal that has landed warm can't be repaired, the goals that need it are not carried either."""
     shares_plans: bool = False
     """A plan waits for a user who watches. Its steps get the whole plan, and the reports of their needs."""
+    shares_messages: bool = False
+    """A user's message to one step of a plan reaches the other open steps."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):

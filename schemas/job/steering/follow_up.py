@@ -11,6 +11,7 @@ from codeconvoy.schemas.job.reviews.earlier_votes import with_veto
 from codeconvoy.schemas.job.scheduling.need_answers import carry_answers
 from codeconvoy.schemas.job.scheduling.needs import unmet_needs
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.steering.shared_notes import carry_notes
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, Retry, TaskSpec
 from codeconvoy.schemas.parts.reports import fit_reports
 from codeconvoy.schemas.tasks import EditWork, ImportWork
@@ -63,7 +64,11 @@ def follow_up(
         )
         continued.append(with_veto(job, state, retried))
     retry = Retry(
-        tasks=tuple(continued), follow_up=key, answers=carry_answers(job, states), rules=job.rule_texts
+        tasks=tuple(continued),
+        follow_up=key,
+        answers=carry_answers(job, states),
+        rules=job.rule_texts,
+        notes=carry_notes(job, states),
     )
     spec = with_open_question(job, with_tasks(job.spec, tasks, retry))
     return with_free_choice(job, on_account_of(job, spec), jobs)

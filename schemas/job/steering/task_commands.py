@@ -13,9 +13,10 @@ from codeconvoy.schemas.job.reviews.voting import on_vote_cast
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job.steering.added_goals import add_goal, listed_goals
-from codeconvoy.schemas.job.steering.conversations import on_message, on_rule, with_message, without_answer
+from codeconvoy.schemas.job.steering.conversations import on_rule, with_message, without_answer
 from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job.steering.resuming import resume_task
+from codeconvoy.schemas.job.steering.shared_notes import on_shared_message
 from codeconvoy.schemas.job.steering.stopping import author_of, on_stop_requested
 from codeconvoy.schemas.job.steering.switching import switch_agent
 from codeconvoy.schemas.job.steering.waiting_plans import accept_plan
@@ -118,7 +119,7 @@ def _apply_to_task(
 ) -> None:
     match action:
         case MessageSent():
-            on_message(step, state, action)
+            on_shared_message(step, state, action)
         case StopRequested():
             on_stop_requested(step, state, action)
         case ResumeRequested():

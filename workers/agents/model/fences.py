@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from codeconvoy.workers.agents.contract import Context
 from codeconvoy.workers.agents.model.delimiters import id_for
-from codeconvoy.workers.agents.prompt_parts import NUMBERED, fenced, numbered_diff
+from codeconvoy.workers.agents.prompt_parts import NUMBERED, describe_context, fenced, numbered_diff
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.source_code.charset import charset_of
 from codeconvoy.workers.source_code.text import EMPTY, UNENDED, Text, decode
@@ -101,4 +101,4 @@ def delimiter_id(context: Context) -> str:
     texts = (
         charset_of(file.content).decode(file.content) for file in files if file is not None and file.content
     )
-    return id_for(context.task.goal, *map(str, context.task.answers), *texts)
+    return id_for(context.task.goal, *describe_context(context.task), *texts)

@@ -31,6 +31,7 @@ from codeconvoy.workers.agents.prompt_parts import (
     DATA_NOTICE,
     KEEP_TESTS,
     arbitration_parts,
+    describe_context,
     discussion_parts,
     fenced,
     report_parts,
@@ -195,7 +196,7 @@ def _first_prompt(context: Context, role: Role, limit: int) -> Prompt:
         case other:
             raise AgentError(f"no agent does {type(other).__name__}")
     system = "\n\n".join((role.prompt or DEFAULT_PROMPTS[role.kind], DATA_NOTICE, how))
-    goal = "\n\n".join((f"Goal of the task:\n{context.task.goal}", *map(str, context.task.answers)))
+    goal = "\n\n".join((f"Goal of the task:\n{context.task.goal}", *describe_context(context.task)))
     if context.task.round > 1:
         # Also so that the reply to an earlier round, which came to nothing, is not given once more.
         goal += f"\n\n{_ROUND.format(context.task.round)}"

@@ -4,7 +4,7 @@ import asyncio
 import logging
 import math
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -19,6 +19,7 @@ from codeconvoy.schemas.job.life_cycle.preflight import is_cleared
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import MODEL_NAME
 from codeconvoy.schemas.parts.paid_turns import TurnCause
+from codeconvoy.schemas.parts.step_notes import StepNote
 from codeconvoy.schemas.proposals import StoredResult
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import Task
@@ -56,6 +57,7 @@ from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.attached_files import AttachedFiles
 from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.coding.turns.launch import agent_limits, connect_agent, make_socket_path
+from codeconvoy.workers.coding.turns.note_command import NoteCommand
 from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.transcript import Transcript
 from codeconvoy.workers.coding.wording.first_message import Briefing, Network
@@ -232,6 +234,7 @@ class AgentRuns:
                 has_earlier_pass=earlier is not None and earlier.passed,
                 is_repeated=begun.is_again,
                 inbox=await self._inbox(sandbox),
+                notes=self._install_notes(sandbox),
                 record=await self._start_transcript(stack),
                 warn=self.warnings.append,
                 refusals=Refusals(network.forwarding.failures),
@@ -418,6 +421,22 @@ class AgentRuns:
         if jobs is None or not kind_of(task.work).takes_messages:
             return Inbox(task.messages, files=files)
         return Inbox(task.messages, partial(jobs.messages, task.job_id, task.task_id), files=files)
+
+    def _install_notes(self, sandbox: Sandbox) -> NoteCommand | None:
+        tools = self.tools
+        task = self.task
+        if not (task.plan and kind_of(task.work).takes_messages):
+            return None
+
+        async def read() -> Sequence[StepNote]:
+            return (await tools.jobs.notes(task.job_id)).of_other_agents(task.goal_id) if tools.jobs else ()
+
+        async def send(text: str) -> None:
+            await tools.writer.report_note(task, clean_text(text, tools.redact))
+
+        notes = NoteCommand(sandbox.home, task.notes, read, send)
+        notes.install()
+        return notes
 
     async def _start_transcript(self, stack: AsyncExitStack) -> Callable[[EntryKind, str], None]:
         """Return the function that adds a text to the transcript, which is stored until `stack` closes."""

@@ -73,6 +73,8 @@ class CheckoutUpdates:
         if view is None or view.gate.red is None:
             return ""
         self._knows_red_head = True
+        if view.gate.red < self._checkout.snapshot:
+            return messages.outdated_red_message(shell_line(view.base.check))
         return messages.red_head_message(
             shell_line(view.base.check), view.gate.red_output, view.gate.red_cause, told
         )

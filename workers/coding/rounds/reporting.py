@@ -44,7 +44,7 @@ def report_after(earlier: AgentReport | None, ending: TurnEnding) -> AgentReport
         caveats = tuple(filter(None, map(str.strip, assessment.caveats)))
         is_incomplete = assessment.outcome is AssessedOutcome.INCOMPLETE
         report = replace(report, caveats=caveats, notes=(), is_incomplete=is_incomplete)
-    if assessment:
+    if assessment and assessment.further_work is not None:
         report = replace(report, further_work=tuple(filter(None, map(str.strip, assessment.further_work))))
     for message in ending.messages:
         report = _add_message(report, message, ending)

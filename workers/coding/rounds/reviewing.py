@@ -28,6 +28,7 @@ from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import review_messages
+from codeconvoy.workers.coding.wording.first_message import PLAN_FILE
 from codeconvoy.workers.coding.wording.messages import listed
 from codeconvoy.workers.llm.usage import total
 from codeconvoy.workers.snapshots.update import FileChange
@@ -181,6 +182,7 @@ async def _open_held(runs: AgentRuns, held: HeldChange) -> AsyncIterator[tuple[A
     record = runs.tools.writer.record(runs.task, replace(held.proposed, snapshot=snapshot))
     async with runs.open(StoredResult(proposal=record), snapshot) as run:
         run.write_to_home(review_messages.DIFF_FILE, held.change.diff)
+        run.write_to_home(PLAN_FILE, runs.task.plan)
         yield run, held.change
 
 
@@ -190,4 +192,5 @@ async def _open_file(runs: AgentRuns, since: int) -> AsyncIterator[tuple[AgentRu
     async with runs.open() as run:
         change = await change_of_file(runs.tools.held.files, runs.task, since, run.checkout.snapshot)
         run.write_to_home(review_messages.DIFF_FILE, change.diff)
+        run.write_to_home(PLAN_FILE, runs.task.plan)
         yield run, change

@@ -23,6 +23,7 @@ from codeconvoy.workers.coding.wording.first_message import (
     first_message,
     other_goals_note,
     paragraphs,
+    plan_note,
     standing_rules,
 )
 from codeconvoy.workers.coding.wording.meetings import IF_INDEPENDENT, ask_to_fit
@@ -57,8 +58,10 @@ class RoundOpening:
         calls_model = run.program.preset.calls_model
         run.rules = standing_rules(self._state.may_ask)
         run.write_to_home(OTHER_GOALS_FILE, other_goals_note(run.briefing))
-        run.write_to_home(PLAN_FILE, self._state.work.plan)
-        description = first_message(self._task, self._state.work, run.briefing, calls_model=calls_model)
+        run.write_to_home(PLAN_FILE, plan_note(self._task))
+        description = first_message(
+            self._task, self._state.work, run.briefing, calls_model, gets_notes=run.program.preset.listens
+        )
         if script := self._state.script:
             quota = self._task.terms.quota
             is_groundwork = bool(self._task.script and quota and quota.is_groundwork)

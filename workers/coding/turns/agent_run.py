@@ -27,6 +27,7 @@ from codeconvoy.workers.coding.turns.failures import ObjectedTurns, Objection, f
 from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.coding.turns.launch import start_agent
 from codeconvoy.workers.coding.turns.loops import LoopGuard, session_entries, tool_uses_in
+from codeconvoy.workers.coding.turns.note_command import NoteCommand
 from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.reported_cost import ReportedCost
 from codeconvoy.workers.coding.turns.run_reporter import RunReporter
@@ -103,6 +104,8 @@ class AgentRun:
     unanswered: tuple[str, ...] = ()
     """The questions and alerts that the agent has sent in the middle of its turns."""
     inbox: Inbox = field(default_factory=Inbox)
+    notes: NoteCommand | None = None
+    """Set for the author of a plan's step."""
     record: Callable[[EntryKind, str], None] = lambda kind, text: None
     """Adds a text to the transcript."""
     warn: Callable[[str], None] = lambda warning: None
@@ -200,7 +203,10 @@ class AgentRun:
         turn, stdin = await self._start(description, message, news)
         self.has_started = True
         try:
-            return turn, await turn.run(stdin)
+            ended = await turn.run(stdin)
+            if self.notes:
+                await self.notes.send_written()
+            return turn, ended
         finally:
             self.conversation.note_session(turn.progress)
             self.unanswered += turn.progress.unanswered
@@ -253,6 +259,9 @@ class AgentRun:
             # A resumed conversation has the pictures, but its job may have got further files.
             attached = self.inbox.attach(self.task.attachments, shows_pictures=not can_resume)
             message = paragraphs(message, attached)
+        # A script would take the words of another agent for its task. The command prints them.
+        if self.notes and self.program.preset.calls_model:
+            message = paragraphs(message, self.notes.take(is_new_conversation=not can_resume))
         message = paragraphs(message, self.refusals.take(), self.inbox.take(is_resumed=can_resume))
         instructions = paragraphs(self.instructions, self.rules)
         if can_resume and not self.has_started:
@@ -325,6 +334,8 @@ class AgentRun:
     async def _refresh_inbox(self) -> None:
         if not (self._is_replaying and self.url):
             await self.inbox.refresh()
+            if self.notes:
+                await self.notes.refresh()
 
     async def _is_awaited(self) -> bool:
         return self.sync.is_requested or await self.reporter.is_draft_requested()
@@ -374,6 +385,8 @@ class AgentRun:
         if self.calls.spent:
             note_success(START_STEP)
         self.conversation.note_session(progress)
+        if self.notes:
+            await self.notes.send_written()
         collected = await self.checkout.collect()
         self._loops.edits = {edit.path: edit.after for edit in collected.edits}
         await self.reporter.show(self._activity_of(progress, collected))
@@ -395,7 +408,8 @@ class AgentRun:
         """Return the messages that are no reason to interrupt a program, or to start another turn."""
         if not self.program.preset.listens:
             return ""
-        return paragraphs(self.sync.take_offer(), self.refusals.take())
+        notes = self.notes.take() if self.notes else ""
+        return paragraphs(self.sync.take_offer(), self.refusals.take(), notes)
 
     def _activity_of(self, progress: Progress, collected: Collected) -> Activity:
         cost_usd = progress.cost_usd

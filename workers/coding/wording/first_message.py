@@ -13,6 +13,7 @@ from codeconvoy.workers.agents.prompt_parts import KEEP_TESTS
 from codeconvoy.workers.coding.wording.message_form import describe_form
 from codeconvoy.workers.coding.wording.messages import listed, scope_of
 from codeconvoy.workers.coding.wording.pull_request_form import description_request
+from codeconvoy.workers.coding.wording.step_message import step_rules
 from codeconvoy.workers.git.trailers import one_line
 from codeconvoy.workers.git.writing.commit_text import purpose_of, subject_from
 from codeconvoy.workers.sandbox.services.ready_made import variables_of
@@ -123,7 +124,14 @@ def _outline(goal: str) -> str:
     return _as_line(f"{title}: {purpose}")
 
 
-def first_message(task: Task, work: EditWork, briefing: Briefing, calls_model: bool = True) -> str:
+def plan_note(task: Task, *, gets_notes: bool = False) -> str:
+    """Return the plan of a step, and how to work on it; empty for any other task."""
+    return task.plan and paragraphs(task.plan, step_rules(gets_notes=gets_notes))
+
+
+def first_message(
+    task: Task, work: EditWork, briefing: Briefing, calls_model: bool = True, *, gets_notes: bool = False
+) -> str:
     """Return the task of an agent that edits. It begins with the goal, which may be a slash command."""
     check_notice = "When you end, the check is run without a network, and you get its output if it fails."
     review_notice = _REVIEWED if task.terms.hold else ""
@@ -131,7 +139,7 @@ def first_message(task: Task, work: EditWork, briefing: Briefing, calls_model: b
     describes = briefing.has_pull_request and calls_model and not task.terms.quota
     return paragraphs(
         task.goal,
-        work.plan if calls_model else work.plan and _PLAN_IN_FILE,
+        plan_note(task, gets_notes=gets_notes) if calls_model else work.plan and _PLAN_IN_FILE,
         *map(str, task.answers),
         scope_of(task, work),
         protection_notice(task),

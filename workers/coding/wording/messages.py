@@ -64,7 +64,7 @@ def scope_of(task: Task, work: EditWork) -> str:
 def user_messages(sent: Sequence[UserMessage], *, is_resumed: bool) -> str:
     """Return the user's messages. A resumed conversation holds the agent's own question already."""
     texts = [_labelled(message, is_resumed) for message in sent]
-    if not all(message.question or message.comments for message in sent):
+    if not all(message.question or message.comments or message.is_relayed for message in sent):
         texts.append(f"If the user expects a reply, write it under '{Section.ANSWER}'.")
     return "\n\n".join(texts)
 
@@ -245,15 +245,22 @@ def moved_code_message(successors: Mapping[str, Sequence[str]], *, has_conflicts
     )
 
 
+_MEND_OWN = (
+    "Mend only those failures of the project's check that belong to your task, and break no test that passes."
+)
+
+
 def red_head_message(command: str, output: str, cause: str, told: str = "") -> str:
     """The branch may hold the agent's own earlier work. `told` is the text that this message follows."""
     failure = _failure(output, cause)
     if output.strip() and _without_numbers(last_lines(output, MAX_OUTPUT_CHARS)) in _without_numbers(told):
         failure = "Its output is above."
-    return (
-        "Mend only those failures of the project's check that belong to your task, and add no new one. It "
-        f"has failed with the work that is committed so far: {command}\n\n{failure}"
-    )
+    return f"{_MEND_OWN} It has failed with the work that is committed so far: {command}\n\n{failure}"
+
+
+def outdated_red_message(command: str) -> str:
+    """Quote no failure, since the changes after the check's last run may have mended it."""
+    return f"{_MEND_OWN} It failed before the latest commits, and has not run since: {command}"
 
 
 def _without_numbers(output: str) -> str:

@@ -17,6 +17,7 @@ from codeconvoy.workers.agents.prompt_parts import (
     weakening_parts,
 )
 from codeconvoy.workers.coding.wording.first_message import (
+    PLAN_FILE,
     Briefing,
     paragraphs,
     project_notes,
@@ -32,6 +33,7 @@ DISCUSSION_FILE = "convoy-earlier-reviews.txt"
 """The file in the agent's home with the earlier votes and the reply to them."""
 MAX_INLINE_BYTES = 24_000
 """The size limit of a diff or vote in a message, which may be one argument. Longer ones are only in files."""
+_PLAN_IN_FILE = f"The change is one step of a plan, and must keep its rules. First read all of ~/{PLAN_FILE}."
 
 
 def review_message(
@@ -77,6 +79,7 @@ def _change_parts(task: Task, diff: str) -> Sequence[str]:
     return (
         DATA_NOTICE,
         fenced("The author's task", task.goal),
+        task.plan and (_if_short(task.plan) or _PLAN_IN_FILE),
         f"Your copy of the project contains the change. Its whole diff is in ~/{DIFF_FILE}.",
         _if_short(diff),
     )

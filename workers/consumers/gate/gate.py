@@ -508,6 +508,10 @@ class Gate:
             await self._note_wrong_caches(stack, memory, size)
             if size == 1:  # in a batch, another change may have added the program
                 note_success(_change_step(stack))
+        elif verdicts := [run for run in memory.runs_on(size) if run.is_verdict]:
+            stack = replace(
+                stack, red_output=self.checks.quote_failure(verdicts[-1]), red_cause=verdicts[-1].cause
+            )
         records = stack.batch(size, basis)
         is_current = partial(self._is_current, stack, size)
         if self.snapshots is not None:

@@ -64,6 +64,9 @@ class Stack(WorkspaceFiles):
     """The prefix that is about to land has passed a run without caches."""
     is_warm: bool = False
     """See `Stamp.is_warm`."""
+    red_output: str = ""
+    """See `Stamp.red_output`."""
+    red_cause: str = ""
 
     @classmethod
     def on(cls, below: WorkspaceFiles, head: WorkspaceView) -> Stack:
@@ -120,6 +123,8 @@ class Stack(WorkspaceFiles):
                     merged=item.merged,
                     is_fresh=self.is_fresh,
                     is_warm=self.is_warm,
+                    red_output=self.red_output if n == size else "",
+                    red_cause=self.red_cause if n == size else "",
                 )
             )
             for n, item in enumerate(items, 1)

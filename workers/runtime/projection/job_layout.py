@@ -21,6 +21,7 @@ from codeconvoy.schemas.job.state_parts.campaign_progress import Campaign
 from codeconvoy.schemas.job.state_parts.features import AgentSlots
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.parts.step_notes import StepNotes
 from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.schemas.results import Imported, Planned, Published
 from codeconvoy.schemas.text import decoding
@@ -38,6 +39,7 @@ _PARTS: Mapping[str, type[msgspec.Struct]] = {
     "published": Published,
     "ledger": Ledger,
     "campaign": Campaign,
+    "notes": StepNotes,
 }
 _APART = {*_PARTS, "tasks", "units", "deadlines"}
 """Fields of a job that have fields of their own in Redis, or follow from others."""

@@ -68,7 +68,8 @@ def plan_texts(plan: Planned) -> Iterator[Text]:
 
 
 def _request_of(task: Task) -> str:
-    return task.messages[-1].text if task.continues and task.messages else task.goal
+    own = [message for message in task.messages if not message.is_relayed]
+    return own[-1].text if task.continues and own else task.goal
 
 
 def _entry_texts(entry: TranscriptEntry, step: str) -> Sequence[Text]:

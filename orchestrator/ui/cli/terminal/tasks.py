@@ -95,6 +95,7 @@ def _input_lines(task: Task, pending: Sequence[UserMessage]) -> Iterator[str]:
         yield f"file    {file.name}"
     for message in task.messages:
         label = "rule" if message.is_rule else "message"
+        label = "relayed" if message.is_relayed else label
         yield f"{'pending' if message in pending else label:<8}{message.by or 'convoy'}: {message.text}"
         for file in message.attachments:
             yield f"        with {file.name}"

@@ -57,6 +57,16 @@ def test_a_caveat_stays_until_the_next_assessment(later, caveats):
     assert after(HALF, later).caveats == caveats
 
 
+@pytest.mark.parametrize(
+    ("later", "further_work"),
+    [(ONLY_SLOW, ("No step adds the route",)), ('{"further_work": [" "], "outcome": "done"}', ())],
+)
+def test_further_work_stays_until_an_assessment_names_that_key_again(later, further_work):
+    report = after('{"outcome": "done", "further_work": ["No step adds the route"]}', later)
+    assert report.for_record(str).further_work == further_work
+    assert ("Further work: No step adds the route" in str(report)) == bool(further_work)
+
+
 @pytest.mark.parametrize("before", ["", "## Summary\nA table.", "## Commit\nAdd it"])
 def test_an_unknown_heading_is_a_note(before):
     assert after(f"{ONLY_SLOW}\n{before}\n## Blockers\nNo file.").notes == ("Blockers: No file.",)

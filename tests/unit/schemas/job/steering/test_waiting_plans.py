@@ -9,7 +9,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.open_requests import requests_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.fold import fold
-from codeconvoy.schemas.job.plan_outline import MAX_PLANNED_TASKS, make_outline
+from codeconvoy.schemas.job.plan_outline import MAX_PLANNED_TASKS, UNLISTED, make_outline
 from codeconvoy.schemas.job_facts import (
     CommandSubmitted,
     GoalAdded,
@@ -110,9 +110,9 @@ def test_a_step_gets_the_edited_goal_its_place_and_its_effort():
     task, work = world.one(EditWork)
     assert task.choice.effort == "max"
     assert work.plan == (
-        "Your task is the step “fee: Add a fee” of this plan. Do only that step.\n"
-        "1. fee: Add a fee\n2. show: Show the fee (after fee)\n\n"
-        "The plan's goal, whose rules also apply to your step:\nIn groschen"
+        "Your task is the step “fee: Add a fee” of a plan. Do only that step.\n\n"
+        "The steps of the plan:\n1. fee: Add a fee\n2. show: Show the fee (after fee)\n\n"
+        "The plan's goal, whose rules apply to every step:\nIn groschen"
     )
     cast(world, GoalAdded(text="Mend a typo", by="ann"))
     assert (world.queue[-1].goal, world.queue[-1].work.plan) == ("Mend a typo", "")
@@ -197,4 +197,4 @@ def test_a_goal_that_a_task_takes_as_its_own_is_no_plan():
 
 def test_an_outline_has_a_limit():
     assert len(make_outline(spec(), (FEE,) * MAX_PLANNED_TASKS)) == MAX_PLANNED_TASKS
-    assert make_outline(spec(), (FEE,) * (MAX_PLANNED_TASKS + 1)) == ()
+    assert make_outline(spec(), (FEE,) * (MAX_PLANNED_TASKS + 1)) == UNLISTED

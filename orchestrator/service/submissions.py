@@ -91,6 +91,7 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int, 
         carries_with_needs=True,
         shares_plans=True,
         judges_outcomes=True,
+        shares_messages=True,
     )
     return _fact(job_id, submitted, now)
 

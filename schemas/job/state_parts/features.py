@@ -81,6 +81,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """A plan waits for a user who watches. Its steps get the whole plan, and the reports of their needs."""
     judges_outcomes: bool = False
     """An incomplete goal makes the job partial, and a goal that a user has given up does not."""
+    shares_messages: bool = False
+    """A user's message to one step of a plan reaches the other open steps."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):

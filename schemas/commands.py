@@ -102,12 +102,13 @@ class GoalCommand(_Command, frozen=True, kw_only=True, tag="goal"):
 
 
 class ProceedCommand(_Command, frozen=True, kw_only=True, tag="proceed"):
-    """Let a campaign go on after its pilot, or accept a plan. `goal` and `tasks` replace the plan's."""
+    """Let a campaign go on after its pilot, or accept a plan. The last three fields replace the plan's."""
 
     question: Annotated[int, msgspec.Meta(ge=0, le=1_000)] | msgspec.UnsetType = msgspec.UNSET
     """The number of the planner's question, so that no revision is accepted unread."""
     goal: str | msgspec.UnsetType = msgspec.UNSET
     tasks: tuple[TaskSpec, ...] | msgspec.UnsetType = msgspec.UNSET
+    contract: str | msgspec.UnsetType = msgspec.UNSET
 
 
 TaskCommand = (
@@ -144,7 +145,11 @@ def action_of(command: TaskCommand) -> CommandAction:
             return GoalAdded(text=command.text, by=by, attachments=command.attachments)
         case ProceedCommand():
             return PilotApproved(
-                by=by, question=command.question or 0, goal=command.goal or "", tasks=command.tasks or ()
+                by=by,
+                question=command.question or 0,
+                goal=command.goal or "",
+                tasks=command.tasks or (),
+                contract=None if command.contract is msgspec.UNSET else command.contract,
             )
         case _:
             question = command.question if isinstance(command, AnswerCommand) else 0

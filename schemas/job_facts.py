@@ -123,6 +123,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """See `Switches.judges_outcomes`. False in records from before that rule."""
     shares_messages: bool = False
     """See `Switches.shares_messages`. False in records from before that rule."""
+    continues_plans: bool = False
+    """See `Switches.continues_plans`. False in records from before that rule."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):
@@ -410,6 +412,7 @@ class PilotApproved(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="co
     question: int = 0
     goal: str = ""
     tasks: tuple[TaskSpec, ...] = ()
+    contract: str | None = None
 
 
 class GoalAdded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.GoalAdded"):

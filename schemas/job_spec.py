@@ -20,6 +20,7 @@ from codeconvoy.schemas.parts.campaign_records import Example, FailedTask
 from codeconvoy.schemas.parts.gate_records import DirectoryCheck
 from codeconvoy.schemas.parts.messages import TaskAnswer, UserMessage
 from codeconvoy.schemas.parts.named_checks import ProjectCheck
+from codeconvoy.schemas.parts.plan_records import EarlierPlan
 from codeconvoy.schemas.parts.project_setup import SetupRequest
 from codeconvoy.schemas.parts.reports import AgentReport
 from codeconvoy.schemas.parts.services import ServiceSpec
@@ -289,6 +290,8 @@ class Retry(_Spec, frozen=True, kw_only=True):
     """The planner of the earlier job, if its plan was not accepted."""
     notes: StepNotes = StepNotes()
     """What the steps of the earlier jobs have shared."""
+    plan: EarlierPlan | None = None
+    """The plan of which the job's tasks are the unfinished steps. Its planner gets further turns."""
 
 
 class IssueLink(_Spec, frozen=True, kw_only=True):
@@ -605,6 +608,13 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     def changes_nothing(self) -> bool:
         """Whether the job ends with a plan or with settings, and has no branch."""
         return self.plan_only or self.setup is not None
+
+    @property
+    def owning_planner(self) -> str:
+        """The coding agent that plans the job and then follows its steps; empty if there is none."""
+        if self.retry.plan is not None:
+            return self.retry.plan.planner
+        return self.planner if self.plans_goals and not self.changes_nothing else ""
 
     @property
     def plan_waits(self) -> bool:

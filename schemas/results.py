@@ -11,6 +11,7 @@ from codeconvoy.schemas.parts.campaign_records import LeftProblem, Share
 from codeconvoy.schemas.parts.carried import CarriedChange
 from codeconvoy.schemas.parts.gate_records import DirectoryCheck
 from codeconvoy.schemas.parts.named_checks import ProjectCheck
+from codeconvoy.schemas.parts.plan_records import PlanChanges
 from codeconvoy.schemas.parts.project_setup import CheckCounts, CheckWrites, ProjectSetup
 from codeconvoy.schemas.parts.reports import AgentReport
 from codeconvoy.schemas.parts.votes import HeldProposal
@@ -165,6 +166,10 @@ class Planned(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """The last message of a coding agent that plans, with its doubts."""
     delivered: int = 0
     """The number of the last message of the user that the agent has read."""
+    contract: str = ""
+    """See `JobSpec.contract`. Empty in a further turn: the contract stays as it is."""
+    changes: PlanChanges | None = None
+    """Set in a further turn, in which `tasks` are only the steps that are new or rewritten."""
 
 
 class SkippedFile(_Result, frozen=True, kw_only=True):

@@ -16,6 +16,7 @@ from codeconvoy.schemas.parts.carried import CarriedChange
 from codeconvoy.schemas.parts.gate_records import DirectoryCheck, GateSettings
 from codeconvoy.schemas.parts.messages import TaskAnswer, UserMessage
 from codeconvoy.schemas.parts.named_checks import ProjectCheck, shell_line
+from codeconvoy.schemas.parts.plan_records import PlanProgress
 from codeconvoy.schemas.parts.project_setup import SetupRequest
 from codeconvoy.schemas.parts.pull_records import Retest
 from codeconvoy.schemas.parts.reports import AgentReport
@@ -180,7 +181,9 @@ class PlanWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     messages: tuple[UserMessage, ...] = ()
     """The user's answers to earlier versions of the plan."""
     continues: tuple[str, ...] = ()
-    """The planners of earlier jobs, the latest first."""
+    """The planner's earlier tasks, also those of earlier jobs, the latest first."""
+    progress: PlanProgress | None = None
+    """Set in a further turn, while the plan is being carried out."""
 
 
 class ImportWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ImportWork"):

@@ -18,6 +18,7 @@ from codeconvoy.workers.llm.clouds.cloud import TITLES, cloud_of
 from codeconvoy.workers.llm.prices import MODEL_PROVIDERS, budget_price
 from codeconvoy.workers.llm.provider import host_of
 from codeconvoy.workers.llm.providers.servers import NO_KEY, url_of
+from codeconvoy.workers.runtime.store.worker_slots import WorkerSlots
 
 ANNOUNCE_SECONDS = 10.0
 
@@ -50,13 +51,16 @@ def _server(role: Role) -> str:
     return host_of(url_of(role)) + (" without a key" if role.options.get("key") == NO_KEY else "")
 
 
-async def announce(fleet: Fleet, queue: str, stop: asyncio.Event) -> None:
+async def announce(fleet: Fleet, queue: str, worker: str, slots: int, stop: asyncio.Event) -> None:
     role, _ = split_queue(queue)
     declared = fleet.roles.get(role)
     described = presence_of(declared) if declared else Presence()
     shared = digest_shares(fleet.settings.sandbox.files, fleet.settings.sandbox.variables)
     presence = msgspec.json.encode(msgspec.structs.replace(described, shared=shared))
+    counted = WorkerSlots(fleet.redis, fleet.redis_prefix)
     while not stop.is_set():
         with suppress(RedisError, OSError):  # while Redis is unavailable, the key can't be read either
             await fleet.redis.set(presence_key(fleet.redis_prefix, queue), presence, ex=KEEP_SECONDS)
+        await counted.report(queue, worker, slots)
         await sleep_unless(stop, ANNOUNCE_SECONDS)
+    await counted.report(queue, worker, slots, seconds=0)

@@ -173,8 +173,8 @@ def _calls_model(role: Role) -> bool:
 
 def roles_asked(spec: JobSpec) -> tuple[str, ...]:
     stages = spec.pipeline
-    edits = stages.generate if spec.files or spec.planner or spec.until else ()
-    planner = (spec.planner,) if spec.planner else ()
+    planner = tuple(filter(None, (spec.planner, spec.owning_planner)))
+    edits = stages.generate if spec.files or planner or spec.until else ()
     tasks = (*(task.role for task in spec.tasks), *spec.added_roles)
     judges = (*stages.review, *stages.test) if JobMode.FILES in spec.mode else ()
     merger = (stages.merge,) if _merges(spec) else ()

@@ -15,7 +15,7 @@ from codeconvoy.schemas.job_decoding import as_spec
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, Retry, TaskSpec
 from codeconvoy.schemas.roles import Role, RoleKind
 
-_HINT = "# Each task's agent also gets `goal`. A task may have its own `effort` and `model`.\n"
+_HINT = "# Each task's agent also gets `goal` and `contract`. A task may have its own `effort` and `model`.\n"
 
 
 def resolve_planner(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
@@ -90,6 +90,7 @@ def planned_job(job: JobState) -> JobSpec:
         job.spec,
         workspace=workspace,
         tasks=job.planned.tasks,
+        contract=job.planned.contract or job.spec.contract,
         pipeline=replace(job.spec.pipeline, generate=()),
         files=(),
         exclude=(),
@@ -109,11 +110,11 @@ def planned_job(job: JobState) -> JobSpec:
 
 def job_file_text(spec: JobSpec) -> str:
     """Return a job as YAML for a person to edit: the plan first, and then the settings without defaults."""
-    settings = _without_defaults(replace(spec, given=None, goal="", tasks=()))
-    return f"{plan_text(spec.goal, spec.tasks)}\n# The settings of the job\n{_dump(settings)}"
+    settings = _without_defaults(replace(spec, given=None, goal="", contract="", tasks=()))
+    return f"{plan_text(spec.goal, spec.tasks, spec.contract)}\n# The settings of the job\n{_dump(settings)}"
 
 
-def plan_text(goal: str, tasks: Sequence[TaskSpec]) -> str:
+def plan_text(goal: str, tasks: Sequence[TaskSpec], contract: str = "") -> str:
     """Return the part of a job file that a person edits."""
     steps = [
         dict(
@@ -121,15 +122,19 @@ def plan_text(goal: str, tasks: Sequence[TaskSpec]) -> str:
         )
         for task in tasks
     ]
-    return _HINT + _dump({"goal": goal, "tasks": steps})
+    shared = {"contract": contract} if contract else {}
+    return _HINT + _dump({"goal": goal, **shared, "tasks": steps})
 
 
 def parse_plan_text(text: str) -> JobSpec:
-    """Return a job with only the goal and the tasks of an edited `plan_text`, or raise `BadInput`."""
+    """Return a job with only the fields of an edited `plan_text`, or raise `BadInput`."""
 
     def convert(raw: object) -> JobSpec:
-        if not isinstance(raw, dict) or raw.keys() != {"goal", "tasks"} or not all(raw.values()):
-            raise BadInput("plan", "it needs `goal` and `tasks`, and no other field", "Correct it")
+        has_known_keys = isinstance(raw, dict) and raw.keys() - {"contract"} == {"goal", "tasks"}
+        if not (isinstance(raw, dict) and has_known_keys and raw["goal"] and raw["tasks"]):
+            raise BadInput(
+                "plan", "it needs `goal` and `tasks`, and no other field but `contract`", "Correct it"
+            )
         return as_spec({**raw, "repository": "."})
 
     return parse(text.encode(), convert)

@@ -92,6 +92,7 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int, 
         shares_plans=True,
         judges_outcomes=True,
         shares_messages=True,
+        continues_plans=True,
     )
     return _fact(job_id, submitted, now)
 

@@ -28,6 +28,7 @@ from codeconvoy.schemas.job.life_cycle.following import follow_ref, on_ref_moved
 from codeconvoy.schemas.job.life_cycle.preflight import follow_preflight
 from codeconvoy.schemas.job.life_cycle.restore import on_restored
 from codeconvoy.schemas.job.life_cycle.submission_replies import on_submission, reply
+from codeconvoy.schemas.job.planning.turns import follow_plan
 from codeconvoy.schemas.job.rounds import on_answered
 from codeconvoy.schemas.job.scheduling.claiming import follow_claims, on_claim_answered
 from codeconvoy.schemas.job.scheduling.membership import on_group_changed, on_target_changed
@@ -114,6 +115,7 @@ PASSES: tuple[Callable[[Step], None], ...] = (
     give_up_questions,  # only now is it known whether the job has anything else to do
     follow_needs,  # again, to skip the dependants of the tasks whose questions were given up
     follow_ref,  # after all passes that end units, since it waits until none is open
+    follow_plan,  # after `follow_ref`, so that the planner judges the result with the user's commits
     run_campaign,  # after all passes that end units, since it replaces them
     follow_claims,  # after all passes that begin rounds. One that waits for a claim must not get an agent
     limit_agents,  # after all passes that dispatch to agents, since it holds their dispatches back

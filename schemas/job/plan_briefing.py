@@ -84,7 +84,7 @@ class PlanBriefing:
 
     def _partners_of(self, state: TaskState) -> list[str]:
         """Return the names of the other steps with the same `together`."""
-        steps = self._job.planned.tasks if self._job.planned else self._spec.tasks
+        steps = self._job.listed_tasks
         tied = [step for step in steps if step.together]
         own = next((step for step in tied if (step.id, step.goal) == (state.name, state.task.goal)), None)
         partners = (step for step in tied if own and step is not own and step.together == own.together)

@@ -5,6 +5,7 @@ from itertools import accumulate
 
 from msgspec.structs import replace
 
+from codeconvoy.schemas import ids
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.text.titles import title_of
@@ -43,6 +44,12 @@ def make_outline(spec: JobSpec, tasks: Sequence[TaskSpec]) -> tuple[str, ...]:
         return UNLISTED
     steps = (replace(task, goal=task.goal or spec.goal) for task in tasks)
     return tuple(describe_step(number, task) for number, task in enumerate(steps, 1))
+
+
+def digests_of(tasks: Sequence[TaskSpec], contract: str = "") -> tuple[str, ...]:
+    """Return a digest of each step, and of the contract. They show that a planner has repeated itself."""
+    texts = [repr((task.id, task.goal, task.needs, task.writes, task.together)) for task in tasks]
+    return tuple(ids.sha256(text.encode())[:16] for text in (*texts, contract) if text)
 
 
 def is_in_outline(spec: JobSpec, task: Task) -> bool:

@@ -23,6 +23,7 @@ from codeconvoy.schemas.job.life_cycle.ending import end_by_budget, give_up
 from codeconvoy.schemas.job.life_cycle.following import merge_check_id, on_merge_checked
 from codeconvoy.schemas.job.life_cycle.preflight import is_preflight
 from codeconvoy.schemas.job.life_cycle.submission_replies import refuse
+from codeconvoy.schemas.job.planning.revisions import on_revised
 from codeconvoy.schemas.job.reviews.before_landing import advance_held, on_held
 from codeconvoy.schemas.job.reviews.earlier_votes import after_round
 from codeconvoy.schemas.job.reviews.stages import advance
@@ -39,7 +40,7 @@ from codeconvoy.schemas.job.steering.conversations import (
 )
 from codeconvoy.schemas.job.steering.stopping import end_stopped, with_cost_stop
 from codeconvoy.schemas.job.steering.switching import was_switched
-from codeconvoy.schemas.job.steering.waiting_plans import hold_plan
+from codeconvoy.schemas.job.steering.waiting_plans import hold_plan, must_wait
 from codeconvoy.schemas.job.step import Step, more, strategies_for
 from codeconvoy.schemas.job.timing.deadlines import current
 from codeconvoy.schemas.job.turn_counts import note_next_cause
@@ -228,7 +229,7 @@ def _on_result(step: Step, state: TaskState, result: Result | None, answer: Answ
         asked = type(work).__name__
         got = type(result).__name__
         _fail(step, state, f"role {state.task.role} was asked for {asked} and answered {got}")
-    elif isinstance(result, Planned) and step.job.switches.shares_plans and step.spec.plan_waits:
+    elif isinstance(result, Planned) and must_wait(step, result):
         hold_plan(step, state, result)
     elif has_given_up(step, state) and can_escalate(step, state):
         escalate(step, state, why_unchanged(result)[:MAX_REASON_CHARS])
@@ -252,6 +253,8 @@ def _go_on(step: Step, state: TaskState, result: Result) -> None:
     match result:
         case Imported():
             on_imported(step, state, result)
+        case Planned(changes=changes) if changes is not None:
+            on_revised(step, result, changes)
         case Planned():
             on_planned(step, result)
         case Found():
@@ -260,6 +263,8 @@ def _go_on(step: Step, state: TaskState, result: Result) -> None:
             on_preflight(step, result)
         case Checked() if state.task.task_id == merge_check_id(step):
             on_merge_checked(step, result)
+        case Checked() if state.task.task_id == step.job.planning.check:
+            pass  # the planner gets the result
         case Checked():
             _on_last_check(step, result)
         case Published():

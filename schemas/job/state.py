@@ -19,9 +19,10 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state_parts import features
 from codeconvoy.schemas.job.state_parts.campaign_progress import Campaign
 from codeconvoy.schemas.job.state_parts.delay_causes import Trouble
+from codeconvoy.schemas.job.state_parts.planning import Planning
 from codeconvoy.schemas.job_facts import ApplyRefused, JobStatus, MergeBegun, Queued
 from codeconvoy.schemas.job_purpose import JobPurpose
-from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
 from codeconvoy.schemas.parts.branch_identity import BranchIdentity
 from codeconvoy.schemas.parts.findings import CheckFinding
 from codeconvoy.schemas.parts.messages import AgentQuestion, UserMessage, new_rule
@@ -356,8 +357,8 @@ class TaskState(_State, frozen=True, kw_only=True):
 
     @property
     def priority(self) -> int:
-        """The priority for a free agent. A rework that others wait for goes before new work."""
-        return self.task.priority + 1 if self.holds_turn else self.task.priority
+        """The priority for a free agent. A planner, or a rework that others wait for, goes first."""
+        return self.task.priority + 1 if self.holds_turn or self.task.plan_scope else self.task.priority
 
     @property
     def is_by_person(self) -> bool:
@@ -544,6 +545,19 @@ class JobState(_State, frozen=True, kw_only=True):
     """The user has given up the goals that never got a task. No rule of the fold reads it."""
     notes: StepNotes = StepNotes()
     """What the steps of the plan have shared, also in the jobs that this one continues."""
+    planning: Planning = Planning()
+
+    @property
+    def planner(self) -> str:
+        """The role that gets further turns while the job's plan is carried out; empty if none does."""
+        return self.spec.owning_planner if self.spec and self.switches.continues_plans else ""
+
+    @property
+    def listed_tasks(self) -> tuple[TaskSpec, ...]:
+        """The tasks of the job's plan or of its spec, with those that were added since."""
+        if self.planned is not None:
+            return self.planned.tasks
+        return self.spec.tasks if self.spec else ()
 
     @property
     def setup(self) -> ProjectSetup | None:

@@ -132,6 +132,8 @@ def kind_of(work: tasks.Work) -> WorkRules:
             return replace(kind, follows_close=True, survives_cancel=True)
         case tasks.PlanWork(setup=setup) if setup:
             return replace(kind, label="setup", runs_commands=True)
+        case tasks.PlanWork(progress=progress) if progress:  # if it fails, the steps still go on
+            return replace(kind, is_essential=False)
         case tasks.ImportWork(is_again=True):  # if it fails, the result is only behind its ref
             return replace(kind, is_essential=False)
         case tasks.ReviewWork(ballots=ballots) if ballots:

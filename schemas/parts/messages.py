@@ -83,6 +83,8 @@ class UserMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """A running agent is stopped for the message, also in the middle of a command or a reply."""
     is_relayed: bool = False
     """The message went to another step of the plan, which its text names. It counts as a rule."""
+    is_from_planner: bool = False
+    """The job's planner has sent the message, and not the user."""
 
     @property
     def title_text(self) -> str:
@@ -98,6 +100,8 @@ class UserMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
             return self.text
         if self.is_rule:
             return f"A rule from the user, for all tasks of this job:\n{self.text}"
+        if self.is_from_planner:
+            return f"A message from the agent that has planned your task:\n{self.text}"
         if self.comments:
             return f"Comments from the review of your work:\n{self.text}"
         if self.question:

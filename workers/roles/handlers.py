@@ -48,6 +48,7 @@ from codeconvoy.workers.runtime.bus.protocol import Bus, Reader
 from codeconvoy.workers.runtime.bus.tracing import Tracing
 from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
 from codeconvoy.workers.runtime.projection.protocol import Records, Workspaces
+from codeconvoy.workers.runtime.store.worker_slots import WorkerSlots
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.agent_work.context_agent import ContextAgent
 from codeconvoy.workers.tasks.agent_work.contexts import ContextReader
@@ -237,6 +238,7 @@ class Handlers:
             redact=fleet.redact,
             user=UserSetup(os.environ, settings.own_machine),
             jobs=fleet.jobs(),
+            slots=WorkerSlots(fleet.redis, fleet.redis_prefix),
             transcripts=fleet.kept_prompts(),
             folders=settings.folders,
         )

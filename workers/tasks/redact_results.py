@@ -41,7 +41,15 @@ def redact_payload(payload: ProposalPayload, redact: Redact) -> ProposalPayload:
 def _redact_result(result: Result, redact: Redact) -> Result:
     if isinstance(result, Planned):
         tasks = tuple(msgspec.structs.replace(task, goal=redact(task.goal)) for task in result.tasks)
-        return msgspec.structs.replace(result, tasks=tasks, summary=clean_text(result.summary, redact))
+        changes = result.changes
+        if changes is not None:
+            messages = {name: redact(text) for name, text in changes.messages.items()}
+            changes = msgspec.structs.replace(changes, messages=messages, missing=redact(changes.missing))
+        summary = clean_text(result.summary, redact)
+        contract = redact(result.contract)
+        return msgspec.structs.replace(
+            result, tasks=tasks, summary=summary, contract=contract, changes=changes
+        )
     if isinstance(result, Found):
         shares = tuple(
             msgspec.structs.replace(share, problems=tuple(_redact_problem(p, redact) for p in share.problems))

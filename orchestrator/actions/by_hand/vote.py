@@ -60,5 +60,5 @@ async def accept_plan(fleet: Fleet, job_id: str, question: int, edited: str | No
     command = ProceedCommand(job_id=job_id, by=user_name(), question=question)
     if edited is not None:
         plan = parse_plan_text(edited)
-        command = replace(command, goal=plan.goal, tasks=plan.tasks)
+        command = replace(command, goal=plan.goal, tasks=plan.tasks, contract=plan.contract)
     await send_command(fleet, command)

@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.branch.carrying import lacking_goals, own_units
 from codeconvoy.schemas.job.campaign.memory import with_memory
+from codeconvoy.schemas.job.planning.steps import plan_for_retry
 from codeconvoy.schemas.job.reviews.earlier_votes import with_veto
 from codeconvoy.schemas.job.scheduling.need_answers import carry_answers
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus, Unit
@@ -56,6 +57,7 @@ class Leftovers:
         if not any(unit.authors or unit.tester for unit in units):  # it has not begun any task
             retry = replace(spec.retry, job=job.job_id, rules=job.rule_texts)
             if job.planned and spec.plans_goals and not spec.plan_only:
+                retry = replace(retry, plan=plan_for_retry(job, ()))
                 spec = with_open_question(job, with_tasks(spec, job.planned.tasks, retry))
             elif planner := next((state.task for state in job.tasks.values() if state.task.plan_scope), None):
                 continues = (planner.task_id, *planner.continues)
@@ -79,6 +81,8 @@ class Leftovers:
         retry = Retry(job=job.job_id, since=job.since, tasks=tuple(retried), follow_up=spec.retry.follow_up)
         states = (job.tasks[task_id] for unit in unfinished or units for task_id in _first_tasks(unit))
         retry = replace(retry, answers=carry_answers(job, states), rules=job.rule_texts, notes=job.notes)
+        repeated = {task_id for unit in unfinished or units for task_id in unit.authors}
+        retry = replace(retry, plan=plan_for_retry(job, repeated))
         left = {task.id for task in tasks}
         tasks = [replace(task, needs=tuple(need for need in task.needs if need in left)) for task in tasks]
         spec = with_open_question(job, with_tasks(spec, tasks, retry))

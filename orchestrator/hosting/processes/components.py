@@ -249,7 +249,7 @@ class ComponentMaker:
         slots = declared.concurrency if declared is not None else service_slots(role, fleet.settings)
         programs = partial(digest_folders, program_folders(os.environ, fleet.settings.sandbox.variables))
         engine = self._pool_engine(queue, handler, slots, health, pause, programs)
-        loops: list[Engine] = [engine, chain.watch, partial(announce, fleet, queue)]
+        loops: list[Engine] = [engine, chain.watch, partial(announce, fleet, queue, agent_id, slots)]
         reach = partial(
             ReachChannel(fleet.redis, fleet.redis_prefix).serve, role, fleet.settings.bounds.places
         )

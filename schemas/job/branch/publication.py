@@ -21,15 +21,14 @@ def start_check(step: Step) -> bool:
     spec = step.spec
     checks = _tasks(step, "check")
     publications = _tasks(step, "publish")
-    shared = job.imported.shared_check if job.imported and not spec.check else None
-    other_checks = job.imported.other_checks if job.imported else ()
+    work = last_check_work(step)
     has_changes = bool(step.tally.changes)
     if publications:
         result = publications[-1].result
         may_repeat = len(publications) == len(checks) < MAX_CHECKS and not job.is_cancel_requested
         is_due = may_repeat and isinstance(result, Published) and result.needs_check
     else:  # a gate's branch gets no change without a check
-        inherits_check = (shared or other_checks) and not spec.changes_nothing
+        inherits_check = (work.shared or work.other_checks) and not spec.changes_nothing
         has_check = spec.check or inherits_check or (job.has_gate and spec.retry.other_checks)
         has_command = has_check or (spec.prepare and job.switches.has_fresh_check and not spec.plan_only)
         # A person's commit, which accepts or fixes the last problems, may be all that a retry has to publish.
@@ -37,19 +36,25 @@ def start_check(step: Step) -> bool:
         owes_check = job.ends_as is None or (job.gate.has_landed_warm and not job.is_cancel_requested)
         is_due = owes_check and not checks and bool(has_command or (job.has_gate and may_publish))
     if is_due:
-        work = CheckWork(
-            command=spec.check,
-            prepare=spec.prepare,
-            check_report=spec.check_report,
-            is_fresh=job.switches.has_fresh_check,
-            has_changes=has_changes or not job.switches.has_fresh_check,
-            control=control_of(job) if spec.purpose.is_update else "",
-            may_excuse=may_excuse(step),
-            shared=shared,
-            other_checks=other_checks,
-        )
         step.send_to_service(_task_id(step, "check", len(checks)), work)
     return is_due
+
+
+def last_check_work(step: Step) -> CheckWork:
+    """Return the run of the check that decides whether the job's result passes."""
+    job = step.job
+    spec = step.spec
+    return CheckWork(
+        command=spec.check,
+        prepare=spec.prepare,
+        check_report=spec.check_report,
+        is_fresh=job.switches.has_fresh_check,
+        has_changes=bool(step.tally.changes) or not job.switches.has_fresh_check,
+        control=control_of(job) if spec.purpose.is_update else "",
+        may_excuse=may_excuse(step),
+        shared=job.imported.shared_check if job.imported and not spec.check else None,
+        other_checks=job.imported.other_checks if job.imported else (),
+    )
 
 
 def start_publication(step: Step) -> bool:

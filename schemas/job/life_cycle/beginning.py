@@ -14,7 +14,7 @@ from codeconvoy.schemas.job.campaign_finder import repairs_check
 from codeconvoy.schemas.job.life_cycle.preflight import holds_agents, start_preflight
 from codeconvoy.schemas.job.life_cycle.project_setup import end_setup, start_setup
 from codeconvoy.schemas.job.life_cycle.submission_replies import refuse
-from codeconvoy.schemas.job.plan_outline import make_outline
+from codeconvoy.schemas.job.plan_outline import digests_of, make_outline
 from codeconvoy.schemas.job.reviews.stages import start_units
 from codeconvoy.schemas.job.reviews.test_paths import test_path_for
 from codeconvoy.schemas.job.scheduling.membership import admit, join_group, join_queue
@@ -22,6 +22,7 @@ from codeconvoy.schemas.job.scheduling.needs import order_tasks
 from codeconvoy.schemas.job.scheduling.task_graph import order_problems
 from codeconvoy.schemas.job.state import GIT_ROLE, TaskState
 from codeconvoy.schemas.job.state_parts.features import GateUse, PullNotes, Switches
+from codeconvoy.schemas.job.state_parts.planning import Planning
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, JobSubmitted
 from codeconvoy.schemas.job_settings import UNKNOWN_ROLE, JobSettings, with_settings
@@ -65,10 +66,13 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
             shares_plans=fact.shares_plans,
             judges_outcomes=fact.judges_outcomes,
             shares_messages=fact.shares_messages,
+            continues_plans=fact.continues_plans,
         ),
         notes=spec.retry.notes,
         gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),
     )
+    if (plan := spec.retry.plan) is not None:
+        step.change(planning=Planning(turns=plan.continues, earlier_steps=plan.steps, written=plan.written))
     if spec.group is not None:
         join_group(step, fact)
     elif fact.queued_at:
@@ -329,14 +333,20 @@ def _start_planner(step: Step, imported: Imported) -> None:
         messages=earlier.messages,
         continues=earlier.continues,
     )
-    step.send(ids.task_id(step.job.job_id, "plan", spec.planner, ""), spec.planner, "", work)
+    task_id = ids.task_id(step.job.job_id, "plan", spec.planner, "")
+    step.send(task_id, spec.planner, "", work)
+    turns = (task_id, *earlier.continues)
+    step.change(planning=step.job.planning.updated(turns=turns, seen_rules=len(step.job.inbox.rules)))
 
 
 def on_planned(step: Step, result: Planned) -> None:
     """Import what the plan names besides the job's files, then begin."""
     imported = step.job.imported
     assert imported is not None, "planned after the import"
-    step.change(planned=result)
+    written = (*step.job.planning.written, *digests_of(result.tasks, result.contract))
+    step.change(planned=result, planning=step.job.planning.updated(written=tuple(dict.fromkeys(written))))
+    if result.contract:
+        step.change(spec=msgspec.structs.replace(step.spec, contract=result.contract))
     if step.job.ends_as is not None:
         return
     known = {*imported.files, *imported.absent}

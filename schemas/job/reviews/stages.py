@@ -52,9 +52,14 @@ def start_units(step: Step, specs: tuple[TaskSpec, ...], files: frozenset[str]) 
                 ReviewedFile(step, unit).write_tests(spec.role, spec.goal)
 
 
-def start_goal(step: Step, spec: TaskSpec, number: int) -> None:
-    """Create the unit of a goal that comes after the job's first ones, and dispatch its author."""
-    _start_edits(step, edit_unit_id(spec, number), [(spec, _NEW)], frozenset())
+def start_goal(step: Step, spec: TaskSpec, number: int, earlier: RetriedTask = _NEW) -> str:
+    """Create the unit of a goal that comes after the job's first ones, and dispatch its author.
+
+    Returns the id of the author's task.
+    """
+    unit_id = edit_unit_id(spec, number)
+    _start_edits(step, unit_id, [(spec, earlier)], frozenset())
+    return step.units[unit_id].authors[0]
 
 
 def edit_unit_id(spec: TaskSpec, number: int) -> str:

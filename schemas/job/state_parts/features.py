@@ -83,6 +83,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """An incomplete goal makes the job partial, and a goal that a user has given up does not."""
     shares_messages: bool = False
     """A user's message to one step of a plan reaches the other open steps."""
+    continues_plans: bool = False
+    """A coding agent that has planned the job gets further turns, until the request is met."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):
@@ -427,6 +429,8 @@ class TaskControl(Part, frozen=True, kw_only=True):
     """The latest stop came from a user. Set only with `Switches.cancels_if_stopped`."""
     called: ModelCalled | None = None
     """What the task's agent has really called in its latest round."""
+    is_withdrawn: bool = False
+    """The task is a step that its planner no longer needs. It also counts as dropped."""
 
 
 class ExtraRounds(Part, frozen=True, kw_only=True):

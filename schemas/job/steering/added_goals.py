@@ -17,9 +17,15 @@ def listed_goals(job: JobState) -> tuple[TaskSpec, ...]:
     spec = job.spec
     if spec is None or spec.mode != JobMode.GOALS or spec.until or spec.changes_nothing:
         return ()
-    if job.planned:
-        return job.planned.tasks
-    return spec.tasks
+    return job.listed_tasks
+
+
+def replace_goals(step: Step, tasks: tuple[TaskSpec, ...]) -> None:
+    """Store the job's list of tasks. A retry reads it, and so does a job that has not begun yet."""
+    if step.job.planned is not None:
+        step.change(planned=replace(step.job.planned, tasks=tasks))
+    else:
+        step.change(spec=replace(step.spec, tasks=tasks))
 
 
 def add_goal(step: Step, goal: str, attachments: tuple[Attachment, ...] = ()) -> None:
@@ -35,10 +41,6 @@ def add_goal(step: Step, goal: str, attachments: tuple[Attachment, ...] = ()) ->
     tasks = (*listed, added)
     if (error := unplannable(tasks)) is not None:
         raise error
-    # A retry finds the job's tasks in these lists, and so does a job that has not begun yet.
-    if step.job.planned is not None:
-        step.change(planned=replace(step.job.planned, tasks=tasks))
-    else:
-        step.change(spec=replace(step.spec, tasks=tasks))
+    replace_goals(step, tasks)
     if own_units(step):
         start_goal(step, added, len(tasks))

@@ -77,7 +77,7 @@ def _check_recipient(state: TaskState, sent: MessageSent) -> None:
     task = state.task
     question = state.question
     if task.plan_scope and not state.waiting_plan:
-        remedy = f"See the job: convoy watch {task.job_id}. After its end, use `convoy retry`"
+        remedy = f'Send the message to its job: convoy tell {task.job_id} "…"'
         raise BadInput("task_id", "a planner takes a message only while its plan waits", remedy)
     if not (kind_of(task.work).takes_messages or state.waiting_plan):
         reason = f"task {task.task_id} of role {task.role} is not the author of a change"
@@ -128,12 +128,36 @@ def on_message(step: Step, state: TaskState, sent: MessageSent) -> None:
     state = with_message(state, sent)
     if state.is_stopped:
         resume_task(step, state)
-        return
-    step.put_task(state)
-    if state.status is TaskStatus.ASKING:
+    elif state.status is TaskStatus.ASKING:
+        step.put_task(state)
         end_wait(step, state)
-    elif sent.task_id not in step.job.inbox.addressed:
-        step.change(inbox=step.job.inbox.updated(addressed=(*step.job.inbox.addressed, sent.task_id)))
+    else:
+        _address(step, state)
+
+
+def send_planners_message(step: Step, state: TaskState, text: str) -> None:
+    """Give a step a message from its planner. A failed step continues, and so do the steps that need it.
+
+    Raises:
+        BadInput: the task can't take the message.
+    """
+    state = replace(state, conversation=state.conversation.updated(question=None))  # only the user answers
+    state = with_message(state, MessageSent(task_id=state.task.task_id, text=text, by=""))
+    *earlier, message = state.task.messages
+    work = replace(state.task.work, messages=(*earlier, replace(message, is_from_planner=True)))
+    state = replace(state, task=replace(state.task, work=work))
+    if state.status is TaskStatus.FAILED:
+        resume_task(step, state)
+    else:
+        _address(step, state)
+
+
+def _address(step: Step, state: TaskState) -> None:
+    """Store a task with a new message, which gets another round if its agent misses that."""
+    step.put_task(state)
+    inbox = step.job.inbox
+    if state.task.task_id not in inbox.addressed:
+        step.change(inbox=inbox.updated(addressed=(*inbox.addressed, state.task.task_id)))
 
 
 def on_rule(step: Step, added: RuleAdded) -> None:

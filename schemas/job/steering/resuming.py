@@ -22,7 +22,7 @@ def resume_task(step: Step, state: TaskState) -> None:
     _check_resumable(state, unit)
     state = replace(state, control=state.control.updated(stop_reason="", nano_usd=0))
     if state.is_blocked:
-        _wait_again(step, state)
+        wait_again(step, state)
     else:
         step.send_again(replace(state, extra_rounds=state.extra_rounds.updated(free=state.task.round)), None)
         _reopen(step, unit)
@@ -31,7 +31,7 @@ def resume_task(step: Step, state: TaskState) -> None:
     pending = [unit]
     while pending:
         for skipped in _skipped_for(step, pending.pop()):
-            _wait_again(step, skipped)
+            wait_again(step, skipped)
             pending.append(step.units[skipped.unit])
 
 
@@ -62,7 +62,7 @@ def _skipped_for(step: Step, unit: Unit) -> Iterator[TaskState]:
                 yield state
 
 
-def _wait_again(step: Step, state: TaskState) -> None:
+def wait_again(step: Step, state: TaskState) -> None:
     """Let a task that has never started wait for its needs. It is skipped again if another one has failed."""
     step.suspend(state, TaskEvent.BLOCKED, reason="")
     step.affected.append(state.task.task_id)

@@ -4,16 +4,26 @@ The planner's task asks a question, and keeps the plan as its result meanwhile. 
 round, in which the planner revises the plan. The job gets a plan only when the user accepts one.
 """
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.life_cycle.beginning import on_planned
+from codeconvoy.schemas.job.plan_outline import digests_of
 from codeconvoy.schemas.job.state import TaskEvent, TaskState
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job_facts import PilotApproved
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.parts.messages import AgentQuestion
+from codeconvoy.schemas.parts.plan_records import StepState, StepStatus
 from codeconvoy.schemas.results import Planned
+from codeconvoy.schemas.text.titles import title_of
+
+
+def must_wait(step: Step, plan: Planned) -> bool:
+    """Return whether a plan waits for its user. A revision of a running plan never does."""
+    return step.job.switches.shares_plans and step.spec.plan_waits and plan.changes is None
 
 
 def hold_plan(step: Step, state: TaskState, plan: Planned) -> None:
@@ -36,11 +46,26 @@ def accept_plan(step: Step, accepted: PilotApproved) -> None:
         if task.path or not task.goal.strip() or task.role not in roles:
             remedy = f"Give it a goal, no path, and one of these roles: {', '.join(roles)}"
             raise BadInput(f"tasks[{i}]", "it is no step for the agents of this job", remedy)
-    plan = replace(plan, tasks=tuple(map(_fix_own_choices, accepted.tasks)) or plan.tasks)
+    edited = tuple(map(_fix_own_choices, accepted.tasks)) or plan.tasks
+    _remember_edits(step, plan, edited)
+    contract = plan.contract if accepted.contract is None else accepted.contract
+    plan = replace(plan, tasks=edited, contract=contract)
     step.change(spec=replace(step.spec, goal=accepted.goal or step.spec.goal))
     step.move(state, TaskEvent.LANDED, result=plan, conversation=state.conversation.updated(question=None))
     step.restart_deadline()
     on_planned(step, plan)
+
+
+def _remember_edits(step: Step, plan: Planned, edited: Sequence[TaskSpec]) -> None:
+    """Keep the planner's further turns from bringing back what the user has removed or rewritten."""
+    kept = {task.id or task.goal for task in edited}
+    removed = tuple(
+        StepStatus(id=task.id, title=title_of(task.goal), state=StepState.DECLINED, is_earlier=True)
+        for task in plan.tasks
+        if (task.id or task.goal) not in kept
+    )
+    written = digests_of(plan.tasks, plan.contract)
+    step.change(planning=step.job.planning.updated(earlier_steps=removed, written=written))
 
 
 def _fix_own_choices(task: TaskSpec) -> TaskSpec:

@@ -78,6 +78,7 @@ from codeconvoy.workers.relocation import (
     suspect_worker,
 )
 from codeconvoy.workers.runtime.projection.protocol import Records, WorkspaceFiles
+from codeconvoy.workers.runtime.store.worker_slots import WorkerSlots
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox
@@ -117,6 +118,7 @@ class Tools:
     user: UserSetup = field(default_factory=UserSetup)
     jobs: Jobs | None = None
     """The source of messages for running agents."""
+    slots: WorkerSlots | None = None
     transcripts: RedisPrompts | None = None
     folders: tuple[Path, ...] = ()
     online_program: AgentProgram | None = None

@@ -5,9 +5,10 @@ from collections.abc import Sequence
 import msgspec
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.plan_outline import MAX_PLANNED_TASKS
+from codeconvoy.schemas.job.plan_outline import MAX_CONTRACT_CHARS, MAX_PLANNED_TASKS
 from codeconvoy.schemas.job.scheduling.task_graph import order_problems
 from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.results import Checked, Planned
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.text import decoding
 from codeconvoy.schemas.text.globs import compile_globs
@@ -18,80 +19,126 @@ MAX_PLAN_BYTES = 250_000
 """The size limit of a plan: half that of a job file, which must hold the plan."""
 
 _REQUEST = """\
-Plan the goal below, and do not carry it out: read the project, and split the goal into tasks for other \
-coding agents. Your own edits of the project are discarded."""
+Plan the goal below, and do not carry it out: split it into steps for other coding agents. Your own edits of \
+the project are discarded."""
+_WIDE = """\
+{width} agents can work at the same time, and the user waits for the longest chain of steps. Plan for the \
+shortest time:
+
+- A goal that needs fewer than about 200 new or changed lines is one step. Write that plan at once.
+- Split a larger goal into at most {width} steps that all start at once, and that have about the same amount \
+to write. Give each step its own files. Settle their interfaces in `contract`, so that none waits for another.
+- Plan no step to integrate, review or test the whole. You get further turns: when a step fails, and when \
+all have ended. You then see the check's result, and can add steps.
+- No agent starts before you end. So read only what you need for the split, such as the sizes and imports of \
+files. Leave the inside of each step to its agent, and keep the plan short."""
+_NARROW = """\
+Only one agent can work at a time, and each step costs money, so use few steps. One is enough unless the \
+goal is too large for one conversation. You get a further turn if a step fails, and can add steps then."""
 _FORMAT = """\
 Write the plan as JSON to {path}, in this form:
 
-{{"tasks": [
-  {{"id": "storage", "goal": "Add a table for ..."}},
-  {{"id": "api", "goal": "Add an endpoint that ...", "needs": ["storage"]}}
+{{"contract": "storage.py has save(order: Order) -> int, which ...",
+ "tasks": [
+  {{"id": "storage", "goal": "Store orders in a table\\n\\nWrite storage.py ..."}},
+  {{"id": "api", "goal": "Add an endpoint for orders\\n\\nWrite api.py ..."}}
 ]}}
 
+Every step's agent gets the whole goal, the contract and the first line of each step, so repeat none of these.
+
+- `contract` is optional. It holds what several steps must agree on, and what neither the goal nor the code \
+settles: new modules, signatures, data formats, and which step writes a shared helper.
 - `id` is a short, unique name without spaces.
-- `goal` is the task. Its agent also gets the overall goal, the first line of each task, and the reports of \
-the tasks that it needs, so don't repeat those. Begin with a line that could be a commit subject. Then name \
-the files, the interfaces that other tasks rely on, and how to tell that the task is done. If the goal \
-leaves something open, decide it there.
-- `needs` lists the tasks whose changes must be merged before this one starts. All other tasks run at the \
-same time, each in its own copy, so list only real dependencies. Such tasks may edit the same file, but \
-should not edit the same lines.
-- `writes` is optional: globs of the only files that the task may edit.{roles}
+- `goal` begins with a line that could be a commit subject. Then name the step's files, and its tests.
+- `needs` is optional: the ids of the steps that must be merged before this one starts. It makes the user \
+wait, so use it only if a contract can't replace it.
+- `together` is optional: a name, such as "async". Each step is merged only if it breaks no test that passes \
+so far. Steps that can't do that alone get the same name, and are checked and merged as one.
+- `writes` is optional: globs of the only files that the step may edit.{roles}
 
-Each task becomes one commit, and must break nothing, so put a change and its tests into \
-one task. Every task costs money, so use few: one is enough for a small goal, and the limit is {limit}.
-
-The user reads your final message beside the plan, and no agent does. Write only your doubts there: what you \
-have assumed or decided that the user may want otherwise."""
+The limit is {limit} steps. The user reads your final message beside the plan, and no agent does. Write only \
+your doubts there, briefly: what you have assumed or decided that the user may want otherwise."""
 REVISE = """\
 The user has answered your plan, which is in {path}. Revise that file as far as the answer calls for it, and \
 carry nothing out. No other agent sees the answer. End with your reply, and the doubts that remain."""
 
 
-class _PlannedTask(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+class PlannedTask(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """A step, as a planner writes it."""
+
     goal: str
     id: str = ""
     needs: tuple[str, ...] = ()
     role: str = ""
     writes: tuple[str, ...] = ()
+    together: str = ""
 
 
-class _Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    tasks: tuple[_PlannedTask, ...]
+class _Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    tasks: tuple[PlannedTask, ...]
+    contract: str = ""
 
 
-def plan_message(task: Task, roles: Sequence[str], briefing: Briefing, path: str) -> str:
-    choice = f"\n- `role` is optional, and chooses the task's agent: {', '.join(roles)}." if roles[1:] else ""
+def plan_message(
+    task: Task, roles: Sequence[str], briefing: Briefing, path: str, width: int, preflight: Checked | None
+) -> str:
+    """Return a planner's task. `preflight` is the check's run on the unchanged project, if that has ended."""
+    choice = f"\n- `role` is optional, and chooses the step's agent: {', '.join(roles)}." if roles[1:] else ""
     protected = task.terms.protect
     if protected:
-        protection_note = f"No task may create, change or delete files that match {listed(protected)}."
+        protection_note = f"No step may create, change or delete files that match {listed(protected)}."
     else:
         protection_note = ""
     return paragraphs(
         _REQUEST,
         f"The goal:\n{task.goal}",
         protection_note,
-        project_notes(task, briefing),
+        project_notes(task, briefing, _describe_preflight(preflight)),
+        _WIDE.format(width=width) if width > 1 else _NARROW,
         _FORMAT.format(path=path, roles=choice, limit=MAX_PLANNED_TASKS),
     )
 
 
-def encode_plan(tasks: Sequence[TaskSpec]) -> str:
-    plan = _Plan(decoding.convert(tasks, tuple[_PlannedTask, ...], from_attributes=True))
-    return msgspec.json.format(msgspec.json.encode(plan)).decode()
+def _describe_preflight(preflight: Checked | None) -> str:
+    if preflight is None or not (preflight.passed or preflight.is_red):
+        return "It is not known yet whether the check passes."
+    counts = f" Its tests: {preflight.counts}." if preflight.counts else ""
+    return f"The check {'passes' if preflight.passed else 'fails'} so far.{counts}"
 
 
-def parse_plan(content: bytes, roles: Sequence[str]) -> tuple[TaskSpec, ...]:
-    """Return the tasks of a plan. The roles share the tasks that name none.
+def encode_plan(plan: Planned) -> str:
+    tasks = decoding.convert(plan.tasks, tuple[PlannedTask, ...], from_attributes=True)
+    return msgspec.json.format(msgspec.json.encode(_Plan(tasks, plan.contract))).decode()
+
+
+def parse_plan(content: bytes, roles: Sequence[str]) -> Planned:
+    """Return a planner's first plan.
 
     Raises:
         BadInput, msgspec.DecodeError: the plan is not valid.
     """
+    plan = decode_answer(content, _Plan)
+    if not 1 <= len(plan.tasks) <= MAX_PLANNED_TASKS:
+        raise BadInput("tasks", f"the plan has {len(plan.tasks)} steps", f"Plan 1 to {MAX_PLANNED_TASKS}")
+    planned = check_parts(plan.tasks, plan.contract, roles)
+    for problem in order_problems(planned.tasks):
+        raise problem
+    return planned
+
+
+def decode_answer[T](content: bytes, kind: type[T]) -> T:
     if len(content) > MAX_PLAN_BYTES:
         raise BadInput("tasks", f"the plan has more than {MAX_PLAN_BYTES:,} bytes", "Shorten the goals")
-    planned = decoding.from_json(content, type=_Plan).tasks
-    if not 1 <= len(planned) <= MAX_PLANNED_TASKS:
-        raise BadInput("tasks", f"the plan has {len(planned)} tasks", f"Plan 1 to {MAX_PLANNED_TASKS}")
+    answer = decoding.from_json(content, type=kind)
+    if b"\\u0000" in msgspec.json.encode(answer).replace(b"\\\\", b""):
+        raise BadInput("tasks", "a text holds a zero byte", "Leave it out")
+    return answer
+
+
+def check_parts(planned: Sequence[PlannedTask], contract: str, roles: Sequence[str]) -> Planned:
+    """Validate the contract, and each step by itself. The roles share the steps that name none."""
+    if len(contract) > MAX_CONTRACT_CHARS:
+        raise BadInput("contract", f"it has more than {MAX_CONTRACT_CHARS:,} characters", "Shorten it")
     tasks = []
     for i, task in enumerate(planned):
         role = task.role or roles[i % len(roles)]
@@ -99,10 +146,6 @@ def parse_plan(content: bytes, roles: Sequence[str]) -> tuple[TaskSpec, ...]:
             raise BadInput(f"tasks[{i}].role", f"unknown role {role!r}", f"Use one of: {', '.join(roles)}")
         if not task.goal.strip():
             raise BadInput(f"tasks[{i}].goal", "it is empty", "Write what the agent should do")
-        if any("\0" in text for text in (task.goal, *task.writes)):
-            raise BadInput(f"tasks[{i}]", "it holds a zero byte", "Leave it out")
         compile_globs(task.writes, f"tasks[{i}].writes")
-        tasks.append(TaskSpec(role=role, goal=task.goal, writes=task.writes, id=task.id, needs=task.needs))
-    for problem in order_problems(tasks):
-        raise problem
-    return tuple(tasks)
+        tasks.append(TaskSpec(**msgspec.structs.asdict(task) | {"role": role}))
+    return Planned(tasks=tuple(tasks), contract=contract)

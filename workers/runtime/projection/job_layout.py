@@ -1,7 +1,7 @@
 """Lays out jobs as fields of a partition's hash in Redis.
 
     j:JOB           the header: the job's own fields, and the numbers of its tasks and units
-    o:JOB PART      the spec, what the import, the planner and git have answered, the ledger, and a campaign
+    o:JOB PART      the spec, what the import, the planner and git have answered, and the other large parts
     k:JOB NUMBER    each task
     u:JOB NUMBER    each unit
     m:JOB TASK      a copy of the messages to a task, which its worker polls
@@ -19,6 +19,7 @@ from codeconvoy.schemas.errors import TornState
 from codeconvoy.schemas.job.state import JobState, TaskState, Unit, restored
 from codeconvoy.schemas.job.state_parts.campaign_progress import Campaign
 from codeconvoy.schemas.job.state_parts.features import AgentSlots
+from codeconvoy.schemas.job.state_parts.planning import Planning
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.parts.step_notes import StepNotes
@@ -40,6 +41,7 @@ _PARTS: Mapping[str, type[msgspec.Struct]] = {
     "ledger": Ledger,
     "campaign": Campaign,
     "notes": StepNotes,
+    "planning": Planning,
 }
 _APART = {*_PARTS, "tasks", "units", "deadlines"}
 """Fields of a job that have fields of their own in Redis, or follow from others."""

@@ -179,7 +179,7 @@ class Actions:
         """Open the plan in the user's editor. An edit is kept until the job has taken it."""
         if (state := self.planner) is None or state.waiting_plan is None:
             return
-        text = plan_text(state.task.terms.goal, state.waiting_plan.tasks).strip()
+        text = plan_text(state.task.terms.goal, state.waiting_plan.tasks, state.waiting_plan.contract).strip()
         kept = self.view.form.unsent.pop(_name_edit(state), {TEXT: text})
         editor = Buffer(document=Document(kept[TEXT]), tempfile_suffix=".yaml")
         await editor.open_in_editor()

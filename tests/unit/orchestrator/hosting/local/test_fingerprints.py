@@ -127,7 +127,7 @@ def test_a_standing_fleet_names_the_shared_files_and_variables_that_have_changed
         asyncio.run(report_outdated_shares(fleet(), JobSpec(repository=".", goal="g"), notes.append))
         return "".join(notes)
 
-    asyncio.run(announce(fleet(), "runner", stop))
+    asyncio.run(announce(fleet(), "runner", "runner/1", 1, stop))
     redis.get = AsyncMock(return_value=redis.set.call_args.args[1])
     assert b"first-" not in redis.get.return_value
     assert not warnings()

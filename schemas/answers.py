@@ -43,6 +43,13 @@ class Refusal(msgspec.Struct, frozen=True, kw_only=True):
         return cls(field=bad.field, reason=bad.reason, remedy=bad.remedy)
 
 
+class Misfit(msgspec.Struct, frozen=True, kw_only=True):
+    """A task whose part can't be merged with the rest of its set."""
+
+    task_id: str
+    reason: str
+
+
 class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """The outcome of a round. A round has one answer, however often it is requested."""
 
@@ -101,3 +108,5 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """The proposal is sent back only because one in its `stacked_on` has not landed."""
     is_warm: bool = False
     """See `Stamp.is_warm`."""
+    misfits: tuple[Misfit, ...] = ()
+    """See `Proposed.misfits`."""

@@ -12,7 +12,7 @@ from enum import StrEnum
 
 import msgspec
 
-from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.answers import Misfit, Refusal
 from codeconvoy.schemas.events import Consistency, Entry, Strategy, Usage
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.parts.applied import AppliedChanges
@@ -249,6 +249,8 @@ class Terms(_Record, frozen=True, kw_only=True):
     """A rework costs no round, so `is_last_round` does not rule it out."""
     earlier_check_seconds: float | None = None
     """Set if the edits precede their job's preflight verdict: how long an earlier preflight took to pass."""
+    together: str = ""
+    """The task's set. Its edits are held as a part, and land in the set's joint change."""
 
 
 class Judged(_Record, frozen=True, kw_only=True):
@@ -266,7 +268,7 @@ class Notice(_Record, frozen=True, kw_only=True):
 
 
 class QueuedRound(_Record, frozen=True, kw_only=True):
-    """A round whose proposal was in the gate's queue when a rework began on top of it."""
+    """A round whose proposal had not landed when a rework, or a set's joint change, built on it."""
 
     task_id: str
     round: int
@@ -345,6 +347,16 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The changes that the author has asked for, or was sent back with. Its edits may rewrite them."""
     meetings: tuple[Meeting, ...] = ()
     """The functions in which the edits were merged with other work, and which no agent has read since."""
+    parts: tuple[QueuedRound, ...] = ()
+    """The held proposals that were merged into this one, if it is the joint change of a set."""
+    misfits: tuple[Misfit, ...] = ()
+    """The tasks whose parts a joint change lacks. It is then held, so that they can build on it."""
+
+    @property
+    def is_part(self) -> bool:
+        """Whether it waits for the other parts of its set."""
+        is_joint = bool(self.parts) or self.approval is not None
+        return bool(self.terms.together and (self.edits or self.stacked_on)) and not is_joint
 
     @property
     def last_seen(self) -> int:

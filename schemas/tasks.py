@@ -79,7 +79,8 @@ class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     report: AgentReport | None = None
     """The report on the goal so far. The result of each round replaces it."""
     stacked_on: tuple[int, ...] = ()
-    """The offsets of the proposals on which this rework builds, as far as they are still queued."""
+    """The offsets of the proposals on which this rework builds, as far as they are still queued.
+    For the member of a set, it is the offset of the set's latest joint change."""
     plan: str = ""
     """The plan of which the task is a step, with its goal."""
 
@@ -300,6 +301,13 @@ class MergeWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     tried: tuple[Tried, ...] = ()
 
 
+class JoinWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.JoinWork"):
+    """Merge the parts of a set onto the newest snapshot, and propose them as one change."""
+
+    parts: tuple[int, ...]
+    """The offset of each member's latest part on `proposals`."""
+
+
 class GateWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.GateWork"):
     """Run the workspace's gate until the proposal of the task's round has left the queue."""
 
@@ -350,6 +358,7 @@ Work = (
     | CarryWork
     | FollowWork
     | RetestWork
+    | JoinWork
 )
 
 

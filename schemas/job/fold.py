@@ -33,6 +33,7 @@ from codeconvoy.schemas.job.scheduling.claiming import follow_claims, on_claim_a
 from codeconvoy.schemas.job.scheduling.membership import on_group_changed, on_target_changed
 from codeconvoy.schemas.job.scheduling.needs import follow_needs
 from codeconvoy.schemas.job.scheduling.parallel import count_goal_cost, limit_agents
+from codeconvoy.schemas.job.scheduling.together import follow_sets, return_failed_sets
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job.steering.conversations import (
     deliver_messages,
@@ -111,6 +112,9 @@ PASSES: tuple[Callable[[Step], None], ...] = (
     follow_needs,  # the tasks that it starts are work to do, so a question may stay open
     give_up_questions,  # only now is it known whether the job has anything else to do
     follow_needs,  # again, to skip the dependants of the tasks whose questions were given up
+    return_failed_sets,  # it begins rounds, or ends all members of a set
+    follow_sets,  # after all passes that end members, since a set is joined without those
+    follow_needs,  # again, to skip the dependants of failed sets
     follow_ref,  # after all passes that end units, since it waits until none is open
     run_campaign,  # after all passes that end units, since it replaces them
     follow_claims,  # after all passes that begin rounds. One that waits for a claim must not get an agent

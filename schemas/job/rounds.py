@@ -28,6 +28,7 @@ from codeconvoy.schemas.job.reviews.earlier_votes import after_round
 from codeconvoy.schemas.job.reviews.stages import advance
 from codeconvoy.schemas.job.scheduling.claiming import note_collision
 from codeconvoy.schemas.job.scheduling.parallel import is_paused, queue_paused
+from codeconvoy.schemas.job.scheduling.together import end_set, on_member_answered, with_joint_base
 from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.features import ClaimState, TaskCost
 from codeconvoy.schemas.job.steering.conversations import (
@@ -86,7 +87,7 @@ def on_answered(step: Step, fact: RoundAnswered) -> None:
         state = msgspec.structs.replace(state, former=former)
     if isinstance(fact.result, Worked | Asked):
         state = with_result(state, fact.result)
-    _on_outcome(step, after_round(state, fact), fact)
+    _on_outcome(step, with_joint_base(step, after_round(state, fact), fact), fact)
     advance_held(step, state.author)
 
 
@@ -97,7 +98,15 @@ def _on_outcome(step: Step, state: TaskState, fact: RoundAnswered) -> None:
         state = with_cost_stop(step, state)
     if state.is_stopped and (not has_landed or isinstance(fact.result, Asked)):
         end_stopped(step, state)
-    elif was_switched(step, state, answer):
+    elif not on_member_answered(step, state, fact):
+        _on_own_outcome(step, state, fact)
+
+
+def _on_own_outcome(step: Step, state: TaskState, fact: RoundAnswered) -> None:
+    """Handle the end of a round for which neither a user's stop nor the task's set has a rule."""
+    answer = fact.answer
+    has_landed = fact.answer.kind is AnswerKind.LANDED
+    if was_switched(step, state, answer):
         step.send_again(state.with_free_round(), None)
     elif is_paused(step, state, answer):
         queue_paused(step, state)
@@ -106,8 +115,12 @@ def _on_outcome(step: Step, state: TaskState, fact: RoundAnswered) -> None:
     elif has_landed and isinstance(fact.result, Asked) and kind_of(state.task.work).takes_messages:
         on_asked(step, state, fact.result)
     elif has_landed:
+        state, siblings = end_set(step, state)
         note_missed_rules(step, state)
         _on_landed(step, state, fact)
+        for sibling in siblings:
+            note_missed_rules(step, sibling)
+            _on_result(step, sibling, sibling.result or Worked(), answer)
     elif answer.is_head_red and isinstance(state.task.work, CarryWork) and control_of(step.job):
         # No author can help. The job goes on, since its own goals may repair the branch.
         step.move(state, TaskEvent.FAILED, reason=answer.check_cause)

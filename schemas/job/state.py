@@ -54,7 +54,7 @@ class TaskStatus(StrEnum):
     QUEUED = "queued"
     """The task's proposal waits for the gate's check."""
     HELD = "held"
-    """The task's proposal waits for the tester, the reviewers or the arbiter."""
+    """The task's proposal waits for the tester, the reviewers or the arbiter, or for the rest of its set."""
     LAST_CALL = "last_call"
     """The deadline has passed. A result that is stored already is still taken."""
     HUMAN = "human"
@@ -233,6 +233,7 @@ class TaskState(_State, frozen=True, kw_only=True):
     control: features.TaskControl = features.TaskControl()
     paid_turns: features.PaidTurns = features.PaidTurns()
     claim: features.ClaimState = features.ClaimState()
+    joint: features.SetMember = features.SetMember()
 
     @property
     def why(self) -> Reason:
@@ -329,6 +330,11 @@ class TaskState(_State, frozen=True, kw_only=True):
     def waits_for_needs(self) -> bool:
         """Whether the task will start when its needs are met."""
         return self.is_blocked and self.status is TaskStatus.WAITING
+
+    @property
+    def waits_for_set(self) -> bool:
+        """Whether the task's part is finished, and waits to land with the other parts of its set."""
+        return self.status is TaskStatus.HELD and self.joint.part is not None and self.joint.work is None
 
     @property
     def waits_for_turn(self) -> bool:
@@ -530,6 +536,8 @@ class JobState(_State, frozen=True, kw_only=True):
     claims: features.JobClaims = features.JobClaims()
     has_dropped_unstarted: bool = False
     """The user has given up the goals that never got a task. No rule of the fold reads it."""
+    sets: Mapping[str, features.TaskSet] = {}
+    """The sets of tasks that land together, by name."""
 
     @property
     def setup(self) -> ProjectSetup | None:

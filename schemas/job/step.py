@@ -12,6 +12,7 @@ from codeconvoy.schemas.job.campaign_finder import quota_of
 from codeconvoy.schemas.job.state import (
     MERGE_ROLE,
     NO_ORDINAL,
+    RUNNER_ROLE,
     TRANSITIONS,
     JobState,
     TaskEvent,
@@ -23,7 +24,7 @@ from codeconvoy.schemas.job.state import (
     preflight_id,
 )
 from codeconvoy.schemas.job.state_parts.delay_causes import noted
-from codeconvoy.schemas.job.state_parts.features import NEVER, Discussion
+from codeconvoy.schemas.job.state_parts.features import NEVER, Discussion, SetMember
 from codeconvoy.schemas.job.user_rules import with_rules
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import FactPayload, JobStatus, Submission
@@ -406,7 +407,9 @@ class Step:
             task = msgspec.structs.replace(task, workspace=self.spec.workspace)
             state = msgspec.structs.replace(state, former=None)
         task = msgspec.structs.replace(task, after=self.job.change, former=state.former, work=work)
-        return self._with_last_round(msgspec.structs.replace(state, task=task, queued=None, acceptance=None))
+        joint = SetMember(part=state.joint.part, landed_in=state.joint.landed_in)
+        briefed = msgspec.structs.replace(state, task=task, queued=None, acceptance=None, joint=joint)
+        return self._with_last_round(briefed)
 
     def _with_last_round(self, state: TaskState) -> TaskState:
         terms = msgspec.structs.replace(state.task.terms, is_last_round=not self.can_retry(state))
@@ -501,7 +504,7 @@ def task_for_worker(state: TaskState) -> Task:
     """Return the task that a worker gets for the present round.
 
     That is a merge worker's task if the round's proposal is being merged, is accepted, or is to overwrite
-    other changes.
+    other changes. It is a runner's task if the round joins the parts of a set.
     """
     task = state.task
     former = state.task.former
@@ -519,6 +522,8 @@ def task_for_worker(state: TaskState) -> Task:
         reworked = state.acceptance.held if state.acceptance.is_reworked else None
         release = ReleaseWork(approval=approval, reworked=reworked)
         return msgspec.structs.replace(task, role=MERGE_ROLE, work=release)
+    if state.joint.work is not None:
+        return msgspec.structs.replace(task, role=RUNNER_ROLE, work=state.joint.work)
     if state.strategy is not Strategy.LAST_WRITER_WINS or former is None:
         return task
     return msgspec.structs.replace(

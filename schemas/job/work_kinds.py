@@ -78,6 +78,7 @@ _KINDS: Mapping[type[tasks.Work], WorkRules] = {
     ),
     tasks.TrialWork: WorkRules("tests", results.Tested, RUNNER_ROLE, is_stored=True, runs_commands=True),
     tasks.ReleaseWork: WorkRules("release", results.Worked, MERGE_ROLE),
+    tasks.JoinWork: WorkRules("join", results.Worked, RUNNER_ROLE),
     tasks.PlanWork: WorkRules(
         "plan", results.Planned, agent_kind=RoleKind.PLAN, is_stored=True, is_essential=True
     ),

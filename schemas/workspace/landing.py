@@ -20,6 +20,7 @@ So every replica, every rebuild and every audit agrees. The rules, in this order
    exactly when it leaves the queue, it is sent back. A stacked rework is sent back only if those have not
    landed: otherwise the gate proposes it as an ordinary one.
 8. A proposal that edits reserved files is merged once they are free: see `claims`.
+9. The part of a set is held as it is. Its job has the parts merged into one ordinary proposal.
 """
 
 from collections.abc import Iterable, Iterator
@@ -315,10 +316,12 @@ def _on_proposed(
         check_silencing(proposed)
         if proposed.terms.takes_turns:
             known = msgspec.structs.replace(known, edited=claims.list_edited(proposed))
-        if proposed.extends is not None:  # conflicts are left to the author's task
+        if proposed.extends is not None or proposed.misfits:  # conflicts are left to the author's task
             return _hold(workspace, record, known, offset)
         if must_explain(proposed):
             return _question(workspace, record, known, proposed)
+        if proposed.is_part:
+            return _hold(workspace, record, known, offset)
         stale = _stale_reads(workspace, proposed)
         is_judgement = isinstance(proposed.result, Reviewed | Tested)
         if stale and (is_judgement or proposed.terms.consistency is Consistency.STRONG):
@@ -368,9 +371,9 @@ def _question(
 def _hold(
     workspace: Workspace, record: ProposalRecord, known: Round, offset: int
 ) -> tuple[Workspace, Verdict]:
-    return _settle(
-        workspace, record, known, Answer(kind=AnswerKind.HELD, change=workspace.changes, held=offset)
-    )
+    misfits = record.payload.misfits if isinstance(record.payload, Proposed) else ()
+    held = Answer(kind=AnswerKind.HELD, change=workspace.changes, held=offset, misfits=misfits)
+    return _settle(workspace, record, known, held)
 
 
 def _stale_reads(workspace: Workspace, proposed: Proposed) -> tuple[str, ...]:

@@ -73,7 +73,7 @@ def tasks_on_the_way(job: JobState) -> list[str]:
     return [
         task_id
         for task_id, state in job.tasks.items()
-        if state.status in on_the_way and kind_of(state.task.work).is_authored
+        if state.status in on_the_way and kind_of(state.task.work).is_authored and not state.waits_for_set
     ]
 
 

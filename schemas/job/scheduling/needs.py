@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.job.reviews.stages import advance, edit_unit_id
 from codeconvoy.schemas.job.scheduling.need_answers import answers_for, with_answers
+from codeconvoy.schemas.job.scheduling.together import join_set
 from codeconvoy.schemas.job.state import JobState, Stage, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.features import Dependencies
 from codeconvoy.schemas.job.step import Dispatch, Step
@@ -19,12 +20,13 @@ from codeconvoy.schemas.parts.messages import TaskAnswer
 
 
 def order_tasks(step: Step, specs: Sequence[TaskSpec]) -> None:
-    """Give the tasks that were just created their names and priorities, and hold back those with needs."""
+    """Give the tasks that were just created names, sets and priorities, and hold back those with needs."""
     carried: dict[int, list[TaskAnswer]] = {}
     for earlier_answer in step.spec.retry.answers:
         for index in earlier_answer.tasks:
             carried.setdefault(index, []).append(earlier_answer.answer)
-    if not carried and not any(spec.id or spec.needs or spec.priority is not None for spec in specs):
+    is_ordered = any(spec.id or spec.needs or spec.together or spec.priority is not None for spec in specs)
+    if not (carried or is_ordered):
         return
     positions = dict(_created_tasks(step, specs))
     listed = {task_id: specs[index] for task_id, index in positions.items()}
@@ -41,6 +43,7 @@ def order_tasks(step: Step, specs: Sequence[TaskSpec]) -> None:
         priorities[unit] = max(own, priorities.get(unit, own))
     for task_id, spec in listed.items():
         state = with_answers(step.tasks[task_id], carried.get(positions[task_id], ()))
+        state = join_set(step, state, spec.together)
         dependencies = Dependencies(
             needs=needs[task_id],
             dependants=tuple(dependants[task_id]),

@@ -9,7 +9,7 @@ from typing import Any, Self
 
 import msgspec
 
-from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.answers import Answer, Refusal
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_facts import MergeBegun, ModelCalled, Submission
 from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, JobSpec
@@ -23,6 +23,7 @@ from codeconvoy.schemas.parts.queue_records import MergeWish
 from codeconvoy.schemas.parts.ticket_records import IssueProgress
 from codeconvoy.schemas.parts.votes import Approval, Ballot, HeldProposal
 from codeconvoy.schemas.results import PullRequestLink
+from codeconvoy.schemas.tasks import JoinWork
 
 NEVER = 2**63 - 1
 """A time later than any deadline."""
@@ -138,6 +139,17 @@ class GateUse(Part, frozen=True, kw_only=True):
     """A change has landed through the gate since that task was dispatched."""
     has_landed_warm: bool = False
     """A change of the job has landed after a run with caches."""
+
+
+class TaskSet(Part, frozen=True, kw_only=True):
+    """Tasks that land as one change. The rules are in `together`."""
+
+    members: tuple[str, ...] = ()
+    """The ids of the tasks that have not landed, including those that have failed."""
+    failure: Answer | None = None
+    """The gate's answer to the latest joint change, until members are sent back for it."""
+    setbacks: int = 0
+    """The number of joint changes that a conflict or an error has kept from being checked."""
 
 
 class Following(Part, frozen=True, kw_only=True):
@@ -280,6 +292,19 @@ class Dependencies(Part, frozen=True, kw_only=True):
     """The ids of the tasks that need this one."""
     is_blocked: bool = False
     """The task's needs have not been met, so it was never dispatched."""
+
+
+class SetMember(Part, frozen=True, kw_only=True):
+    """A task's share in the joint change of its set. The rules are in `together`."""
+
+    part: int | None = None
+    """The offset of the task's latest part on `proposals`."""
+    work: JoinWork | None = None
+    """Set while the task carries the joint change."""
+    task_ids: tuple[str, ...] = ()
+    """The members whose parts are in `work`."""
+    landed_in: str = ""
+    """The id of the carrier's goal, if the part has landed in the change of that other goal."""
 
 
 class WaitState(Part, frozen=True, kw_only=True):

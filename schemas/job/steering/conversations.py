@@ -273,7 +273,7 @@ def give_up_questions(step: Step) -> None:
 def _keeps_questions_open(step: Step) -> bool:
     has_blocker = False
     for state in step.tasks.values():
-        if state.is_blocked or not state.status.is_open:
+        if state.is_blocked or state.waits_for_set or not state.status.is_open:
             continue
         if state.blocker:
             has_blocker = True

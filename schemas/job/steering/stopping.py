@@ -11,6 +11,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.reviews.before_landing import advance_held
 from codeconvoy.schemas.job.reviews.stages import advance
 from codeconvoy.schemas.job.scheduling.parallel import starts_agent
+from codeconvoy.schemas.job.scheduling.together import withdraw_part
 from codeconvoy.schemas.job.state import JobState, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -55,7 +56,9 @@ def _stop(step: Step, state: TaskState, reason: str, *, is_requested: bool = Fal
     if state.waits_for_person:
         step.restart_deadline()
     state = _marked(state, reason, is_requested=is_requested)
-    if state.status in _NOT_DISPATCHED:
+    # A part may be landing right now. The answers to both voids show whether the request came in time.
+    may_be_landing = withdraw_part(step, state)
+    if state.status in _NOT_DISPATCHED and not may_be_landing:
         end_stopped(step, state)
     elif (voided := step.move(state, TaskEvent.GIVEN_UP, reason=reason)) is not None:
         step.void(voided)

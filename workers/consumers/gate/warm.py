@@ -63,4 +63,4 @@ def _has_more_goals(job: JobState, stacked: Container[str]) -> bool:
     """Return whether further changes are to come. Those that the job knows as queued may have landed."""
     others = (state for task_id, state in job.tasks.items() if task_id not in stacked)
     coming = (state for state in others if state.status.is_open and state.status is not TaskStatus.QUEUED)
-    return any(kind_of(state.task.work).is_authored for state in coming)
+    return any(kind_of(state.task.work).is_authored and not state.waits_for_set for state in coming)

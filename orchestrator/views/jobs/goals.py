@@ -197,6 +197,15 @@ class GoalView:
         return report is not None and report.is_incomplete
 
     @property
+    def awaits_rest(self) -> bool:
+        """Whether the goal is incomplete, and the user has not accepted that by applying it."""
+        return self.is_incomplete and self.result is not ResultState.APPLIED
+
+    @property
+    def state_for_programs(self) -> str:
+        return INCOMPLETE if self.awaits_rest else self.result
+
+    @property
     def label(self) -> str:
         """The state in a word or two. Every page and every table shows this one."""
         if self.is_incomplete:
@@ -397,7 +406,7 @@ def progress(goals: Sequence[GoalView], *, for_programs: bool = False) -> str:
 
 def _after_drop(goal: GoalView) -> GoalView:
     is_given_up = any(task.state.is_dropped for task in (*goal.authors, *goal.helpers))
-    if is_given_up and goal.result is ResultState.STOPPED:
+    if is_given_up and goal.result in (ResultState.STOPPED, ResultState.DONE):
         return goal.standing_as(ResultState.DROPPED)
     return goal
 

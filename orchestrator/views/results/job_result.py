@@ -17,12 +17,17 @@ from codeconvoy.orchestrator.views.history.history import remover_of, writers_of
 from codeconvoy.orchestrator.views.lookup import current_job, latest_retry, related_jobs
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_step import read_ended_result
-from codeconvoy.orchestrator.views.results.left_work import facts_of_ended, finishing_job, has_work_left
+from codeconvoy.orchestrator.views.results.left_work import (
+    facts_of_ended,
+    finishing_job,
+    has_work_left,
+    unfinished_units,
+)
 from codeconvoy.orchestrator.views.results.summary import DiffSize
 from codeconvoy.orchestrator.views.tasks.drafts import DraftDiff
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.branch.carrying import describe_lacking
-from codeconvoy.schemas.job.state import JobState, Stage, TaskState
+from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.next_step import decide_step
@@ -147,12 +152,7 @@ class JobChanges:
         retried = {job.spec.retry.job for job in self.jobs if job.spec}
         latest = latest_tasks(self.jobs)
         for job in self.jobs:
-            authors = (
-                task_id
-                for unit in job.units.values()
-                if unit.stage is not Stage.DONE
-                for task_id in unit.authors
-            )
+            authors = (task_id for unit in unfinished_units(job) for task_id in unit.authors)
             has_rest = job is self.latest or any(latest[task_id][0] is job for task_id in authors)
             unsettled = self.inbox.without_settled(job) if self.inbox else job
             is_left = has_rest and has_work_left(unsettled) and job.job_id not in retried

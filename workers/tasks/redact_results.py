@@ -62,6 +62,9 @@ def _redact_result(result: Result, redact: Redact) -> Result:
             summary=clean_text(result.summary, redact, 2 * MAX_ANSWER_CHARS),
             reply=clean_text(result.reply, redact, MAX_BALLOT_CHARS),
         )
+    if isinstance(result, Checked):
+        uncounted = tuple(_redact_words(check, redact) for check in result.uncounted)
+        result = msgspec.structs.replace(result, uncounted=uncounted)
     return _redact_words(result, redact)
 
 

@@ -90,7 +90,7 @@ def on_dropped(step: Step, fact: TaskDropped) -> None:
     state = step.tasks.get(fact.task_id)
     if state is None or state.status.is_open or state.task.round != fact.round:
         return
-    if state.status.is_unfinished or step.job.planner:  # a planner must not bring a landed step back either
+    if state.has_work_left or step.job.planner:  # a planner must not bring a landed step back either
         step.put_task(replace(state, control=state.control.updated(dropped_round=fact.round)))
 
 

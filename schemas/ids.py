@@ -37,6 +37,11 @@ def job_id(key: bytes, partition: int, offset: int) -> str:
     return derived("job", partition, offset)
 
 
+def retry_key(job_id: str) -> str:
+    """Return the key of a job's retry. If two users retry a job at the same moment, one job starts."""
+    return f"retry-{job_id}"
+
+
 def next_job_id(unreached: str) -> str:
     """Derive the id of the job that takes over the key of one whose host was never reached."""
     return derived("next job", unreached)

@@ -609,8 +609,9 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     @property
     def authors(self) -> tuple[str, ...]:
         """The roles that the job names to plan its work, and to do it."""
-        edits = self.pipeline.generate if self.files or self.planner or self.until else ()
-        return tuple(dict.fromkeys(filter(None, (self.planner, *edits, *(task.role for task in self.tasks)))))
+        planner = self.planner or self.owning_planner
+        edits = self.pipeline.generate if self.files or planner or self.until else ()
+        return tuple(dict.fromkeys(filter(None, (planner, *edits, *(task.role for task in self.tasks)))))
 
     @property
     def has_default_deadline(self) -> bool:

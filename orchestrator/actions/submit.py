@@ -138,8 +138,7 @@ def _select(spec: JobSpec, choose: Callable[[Sequence[str]], Selection]) -> Sele
 def submission_key(spec: JobSpec, given: str) -> str:
     """Return the key of a submission. All submissions with the same key start one job."""
     if spec.retry.job:
-        # If two users retry a job at the same moment, its work is still paid for once.
-        return f"retry-{spec.retry.job}"
+        return ids.retry_key(spec.retry.job)
     if spec.purpose.is_restart:
         return f"afresh-{spec.workspace}"
     return spec.retry.follow_up or given or uuid.uuid4().hex

@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.actions.cancel import Stopped, cancel, cancel_task
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
 from codeconvoy.orchestrator.actions.continuing.limits import check_new_limits, first_given, with_new_limits
 from codeconvoy.orchestrator.actions.continuing.retry import retry, retry_task
-from codeconvoy.orchestrator.actions.continuing.tell import add_rule, add_rules, tell
+from codeconvoy.orchestrator.actions.continuing.tell import add_rule, add_rules, tell, tell_planner
 from codeconvoy.orchestrator.actions.continuing.update import update
 from codeconvoy.orchestrator.actions.groups.one_target import drop_target, find_ticket_author, retry_target
 from codeconvoy.orchestrator.actions.project.job_of_goals import choose_ref
@@ -50,6 +50,7 @@ from codeconvoy.schemas.commands import GoalCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.steering.stopping import author_of
+from codeconvoy.schemas.job.steering.task_commands import takes_messages
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.options.table import JobOptions
 from codeconvoy.schemas.parts.attachments import Attachment, without_contents
@@ -280,6 +281,12 @@ class Steering:
             if state is None and (author := await find_ticket_author(fleet, job)):
                 wanted = author.task.task_id
             elif state is None:
+                latest = await self._latest_job(wanted, prefers_task=True)
+                if latest.planner and not (takes_messages(latest) or latest.membership.group):
+                    check_new_limits(latest, limits)
+                    telling = partial(tell_planner, fleet, latest, text, budget, attachments)
+                    switching = await self._switch(wanted, limits, is_message=True)
+                    return with_new_limits(await switching.complete(await self._after_end(telling)), limits)
                 if budget is not None:
                     raise BadInput("--budget", "a rule starts no job", "Leave it out")
                 if option is not None:

@@ -28,13 +28,13 @@ from codeconvoy.schemas.job.life_cycle.following import follow_ref, on_ref_moved
 from codeconvoy.schemas.job.life_cycle.preflight import follow_preflight
 from codeconvoy.schemas.job.life_cycle.restore import on_restored
 from codeconvoy.schemas.job.life_cycle.submission_replies import on_submission, reply
-from codeconvoy.schemas.job.planning.turns import follow_plan
+from codeconvoy.schemas.job.planning.turns import follow_plan, return_failed_sets
 from codeconvoy.schemas.job.rounds import on_answered
 from codeconvoy.schemas.job.scheduling.claiming import follow_claims, on_claim_answered
 from codeconvoy.schemas.job.scheduling.membership import on_group_changed, on_target_changed
 from codeconvoy.schemas.job.scheduling.needs import follow_needs
 from codeconvoy.schemas.job.scheduling.parallel import count_goal_cost, limit_agents
-from codeconvoy.schemas.job.scheduling.together import follow_sets, return_failed_sets
+from codeconvoy.schemas.job.scheduling.together import follow_sets
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job.steering.conversations import (
     deliver_messages,

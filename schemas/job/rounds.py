@@ -19,7 +19,7 @@ from codeconvoy.schemas.job.campaign.tasks import has_given_up, on_found
 from codeconvoy.schemas.job.cost import has_ledger, round_cost
 from codeconvoy.schemas.job.escalation import can_escalate, escalate
 from codeconvoy.schemas.job.life_cycle.beginning import field_of, on_imported, on_planned, on_preflight
-from codeconvoy.schemas.job.life_cycle.ending import end_by_budget, give_up
+from codeconvoy.schemas.job.life_cycle.ending import end_by_budget, end_by_failed_check, give_up
 from codeconvoy.schemas.job.life_cycle.following import merge_check_id, on_merge_checked
 from codeconvoy.schemas.job.life_cycle.preflight import is_preflight
 from codeconvoy.schemas.job.life_cycle.submission_replies import refuse
@@ -298,12 +298,12 @@ def _on_last_check(step: Step, result: Checked) -> None:
         case Checked(is_ref_red=True):
             on_red_ref(step, result)
         case Checked(passed=False, exit_code=exit_code, reason=cause) if cause:
-            step.ends(JobStatus.FAILED, f"the check failed with exit status {exit_code}: {cause}")
+            end_by_failed_check(step, f"the check failed with exit status {exit_code}: {cause}")
         case Checked(passed=False, exit_code=exit_code, detail=detail):
             # Jobs without a preflight include those on old logs, whose reasons must stay as they were.
             excerpt = last_lines(detail, 500) if step.job.switches.has_preflight else detail[-500:]
             output = f": {excerpt}" if detail.strip() else ", without output"
-            step.ends(JobStatus.FAILED, f"the check failed with exit status {exit_code}{output}")
+            end_by_failed_check(step, f"the check failed with exit status {exit_code}{output}")
         case _:
             pass
 

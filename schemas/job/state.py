@@ -277,7 +277,12 @@ class TaskState(_State, frozen=True, kw_only=True):
     @property
     def is_dropped(self) -> bool:
         """Whether a user has given up the unfinished task, and has not continued it since."""
-        return self.has_work_left and self.control.dropped_round == self.task.round
+        return self.has_work_left and self.is_marked_dropped
+
+    @property
+    def is_marked_dropped(self) -> bool:
+        """Whether the task was dropped after its last round. Only the step of a plan can be so when done."""
+        return self.control.dropped_round == self.task.round
 
     @property
     def needs(self) -> tuple[str, ...]:

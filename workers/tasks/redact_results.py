@@ -5,7 +5,7 @@ import msgspec
 from codeconvoy.schemas.parts.problems import Problem
 from codeconvoy.schemas.parts.votes import MAX_BALLOT_CHARS
 from codeconvoy.schemas.proposals import ProposalPayload, Proposed, Unmerged, Void
-from codeconvoy.schemas.results import MAX_ANSWER_CHARS, Asked, Found, Planned, Result, Worked
+from codeconvoy.schemas.results import MAX_ANSWER_CHARS, Asked, Checked, Found, Planned, Result, Worked
 from codeconvoy.workers.redact import Redact
 
 MAX_CHARS = 10_000

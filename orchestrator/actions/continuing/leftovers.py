@@ -11,9 +11,9 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.branch.carrying import lacking_goals, own_units
 from codeconvoy.schemas.job.campaign.memory import with_memory
 from codeconvoy.schemas.job.life_cycle.outcome import UnitOutcome, outcome_of
-from codeconvoy.schemas.job.planning.steps import plan_for_retry
 from codeconvoy.schemas.job.reviews.earlier_votes import with_veto
 from codeconvoy.schemas.job.scheduling.need_answers import carry_answers
+from codeconvoy.schemas.job.scheduling.plan_steps import plan_for_retry
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job.steering.conversations import without_answer
@@ -94,7 +94,7 @@ class Leftovers:
         return with_free_choice(job, spec, self.jobs)
 
     def _is_dropped(self, unit: Unit) -> bool:
-        return any(self.job.tasks[task_id].is_dropped for task_id in _first_tasks(unit))
+        return any(self.job.tasks[task_id].is_marked_dropped for task_id in _first_tasks(unit))
 
     def _is_finished(self, unit: Unit) -> bool:
         if not unit.path:

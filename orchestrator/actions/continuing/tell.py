@@ -17,13 +17,14 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.job_file.attachment_checks import attachment_problems, check_recipient
 from codeconvoy.orchestrator.job_file.task_commands import check_text
-from codeconvoy.orchestrator.views.lookup import continuing_jobs, latest_retry, latest_task, task_in
+from codeconvoy.orchestrator.views.lookup import continuing_jobs, find_job, latest_retry, latest_task, task_in
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.commands import AnswerCommand, RuleCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.steering.conversations import with_message
 from codeconvoy.schemas.job.steering.follow_up import follow_up
+from codeconvoy.schemas.job.steering.planner_retry import retry_with_message
 from codeconvoy.schemas.job.steering.task_commands import takes_messages
 from codeconvoy.schemas.job.user_rules import check_rules
 from codeconvoy.schemas.job_facts import JobStatus, MessageSent
@@ -82,6 +83,23 @@ async def tell(
     await store_uploads(fleet, attachments)
     key = "" if seen is None else ids.derived("message", task.task_id, seen, text)
     return Continuation(job, state, taken_by=await send_command(fleet, command, key))
+
+
+async def tell_planner(
+    fleet: Fleet, job: JobState, text: str, usd: float | None = None, attachments: Sequence[Attachment] = ()
+) -> Continuation:
+    """Plan the retry that takes a message to the planner of a job which takes no more messages itself.
+
+    Raises:
+        BadInput: the text is empty or too long, or no step of the job can continue.
+    """
+    check_text(text)
+    job = await find_job(fleet.jobs(), job.job_id)  # the caller may have waited for its end
+    if not job.ended:
+        return Continuation(job, is_ending=True)
+    spec = retry_with_message(job, text)
+    spec = replace(spec, attachments=joined(spec.attachments, attachments))
+    return Continuation(job, successor=await plan_successor(fleet, job, spec, usd))
 
 
 async def add_rule(

@@ -132,6 +132,8 @@ async def _undo_goal(
         reason = f"{short} is still in progress"
         raise BadInput("goal", reason, f"Stop it first: convoy cancel {short}")
     unfinished = [member for member in members if member.has_work_left and not paths]
+    # A planner must not plan a dropped step again, also if that step was finished.
+    declined = [last] if last_job.planner and not paths and last not in unfinished else []
     if changes.own:
         job_ids = {member.task.job_id for member in changes.goal}
         owner = [member for member in changes.jobs if member.job_id in job_ids][-1]
@@ -152,7 +154,7 @@ async def _undo_goal(
         undone = Undone(last_job.change, summary, PublishOutcome(), last_job, is_reverted=False)
     else:
         raise BadInput("goal", f"{short} has changed nothing", "`convoy apply` brings nothing of it anyway")
-    await _drop(fleet, last_job, unfinished)
+    await _drop(fleet, last_job, (*unfinished, *declined))
     return undone
 
 
@@ -186,7 +188,10 @@ async def _drop(fleet: Fleet, job: JobState, states: Sequence[TaskState]) -> Non
         task = state.task
         fact = TaskDropped(task_id=task.task_id, round=task.round, by=user_name())
         await write_fact(fleet, job.job_id, fact, f"{task.task_id}/{task.round}")
-    await _await_drop(fleet, job, lambda now: all(now.tasks[one.task.task_id].is_dropped for one in states))
+    task_ids = [state.task.task_id for state in states]
+    await _await_drop(
+        fleet, job, lambda now: all(now.tasks[task_id].is_marked_dropped for task_id in task_ids)
+    )
 
 
 async def _await_drop(fleet: Fleet, job: JobState, is_marked: Callable[[JobState], bool]) -> None:

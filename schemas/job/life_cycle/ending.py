@@ -29,7 +29,13 @@ from codeconvoy.schemas.job.branch.publication import (
     start_publication,
 )
 from codeconvoy.schemas.job.campaign.end import campaign_outcome, expected_outcome, start_last_count
-from codeconvoy.schemas.job.life_cycle.outcome import UnitOutcome, list_gaps, outcome_of, status_of_work
+from codeconvoy.schemas.job.life_cycle.outcome import (
+    UnitOutcome,
+    list_gaps,
+    outcome_of,
+    requested_units,
+    status_of_work,
+)
 from codeconvoy.schemas.job.reviews.stages import judge_again, judgements
 from codeconvoy.schemas.job.reviews.written_tests import kept_tests
 from codeconvoy.schemas.job.scheduling.membership import on_target_changed
@@ -77,6 +83,15 @@ def on_cancel_requested(step: Step, request: CancelRequested) -> None:
     reason = f"cancelled by {request.requested_by}"
     full_reason = f"{reason}: {request.reason}" if request.reason else reason
     give_up(step, JobStatus.CANCELLED, full_reason)
+
+
+def end_by_failed_check(step: Step, reason: str) -> None:
+    """Fail a job after its last check. The work of a plan that has not come far enough is partial instead."""
+    verdict = step.job.planning.verdict
+    if verdict is not None and verdict.missing and step.tally.changes:
+        step.ends(JobStatus.PARTIAL, "; ".join((reason, *list_gaps(step))))
+    else:
+        step.ends(JobStatus.FAILED, reason)
 
 
 def end_by_budget(step: Step, reason: str, ceiling: str = "", group_usd: float = 0.0) -> None:
@@ -148,7 +163,7 @@ def _decide_outcome(step: Step) -> None:
 
 def count_of_done(job: JobState | Step) -> str:
     """Return the count with which the reason begins if the units decide how a job ends."""
-    units = own_units(job)
+    units = requested_units(job)
     done = [unit for unit in units if outcome_of(job, unit) in (UnitOutcome.DONE, UnitOutcome.OPEN)]
     what = "tasks" if any(unit.is_test or not unit.path for unit in units) else "files"
     return f"{len(done)} of {len(units)} {what} done"
@@ -177,7 +192,7 @@ def _describe_incomplete(job: JobState | Step, title_of: Callable[[Unit], str]) 
 
 
 def _describe_failed(job: JobState | Step, title_of: Callable[[Unit], str]) -> str:
-    failed = [unit for unit in own_units(job) if unit.stage is Stage.FAILED]
+    failed = [unit for unit in requested_units(job) if unit.stage is Stage.FAILED]
     if not failed:
         return ""
     started = [unit for unit in failed if not _was_skipped(job, unit)]

@@ -73,6 +73,8 @@ def list_gaps(step: Step) -> list[str]:
     checked = last_check(step)
     gaps = [str(check) for check in (checked.uncounted if checked else ()) if not check.has_started]
     gaps += step.job.imported.unusable_checks if step.job.imported else ()
+    if (verdict := step.job.planning.verdict) is not None and verdict.missing:
+        gaps.append(f"the request is not met: {verdict.missing}")
     for state in carried_tasks(step):
         before = state.task.carried.report if state.task.carried else None
         if state.is_incomplete and not (before and before.is_incomplete):
@@ -81,8 +83,17 @@ def list_gaps(step: Step) -> list[str]:
     return gaps
 
 
+def requested_units(job: JobState | Step) -> list[Unit]:
+    """Return the job's own units, without the steps that its planner has withdrawn."""
+    return [
+        unit
+        for unit in own_units(job)
+        if not any(job.tasks[task_id].control.is_withdrawn for task_id in unit.authors)
+    ]
+
+
 def _status_of_units(step: Step) -> JobStatus:
-    units = own_units(step)
+    units = requested_units(step)
     outcomes = {outcome_of(step, unit) for unit in units}
     if outcomes == {UnitOutcome.GIVEN_UP}:
         return JobStatus.CANCELLED

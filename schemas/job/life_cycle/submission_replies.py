@@ -87,9 +87,9 @@ def _is_same(again: JobSpec, first: JobSpec) -> bool:
     retry = msgspec.structs.replace(
         again.retry, other_checks=first.retry.other_checks, pulled_settings=first.retry.pulled_settings
     )
-    return (
-        msgspec.structs.replace(again, retry=retry, outline=first.outline, contract=first.contract) == first
-    )
+    if first.owning_planner:  # it writes the contract
+        again = msgspec.structs.replace(again, contract=first.contract)
+    return msgspec.structs.replace(again, retry=retry, outline=first.outline) == first
 
 
 def _as_submitted(job: JobState, spec: JobSpec) -> JobSpec:

@@ -3,7 +3,7 @@
 Suppose that a planner has split "Add refunds" into the steps `api`, `storage` and `docs`.
 
 1. `storage` lands, and its agent reports that partial refunds are missing. `turns` gives the planner a
-   further turn: a new task, which continues the conversation, and gets the list of `steps`. `api` and `docs`
+   further turn: a new task, which continues the conversation, and gets the list of steps. `api` and `docs`
    go on meanwhile.
 2. The planner answers with a new step, `partial`. That answer is a fact on the job's log, so a crash can
    neither lose nor repeat it. `revisions` starts the step, and records revision 1.

@@ -11,8 +11,15 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.plan_outline import MAX_PLANNED_TASKS, digests_of, make_outline
-from codeconvoy.schemas.job.planning.steps import PlanStep, steps_of
 from codeconvoy.schemas.job.reviews.stages import advance, start_goal
+from codeconvoy.schemas.job.scheduling.plan_steps import PlanStep, steps_of
+from codeconvoy.schemas.job.scheduling.together import (
+    join_again,
+    join_set,
+    list_failed_sets,
+    open_members,
+    return_set,
+)
 from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.steering.added_goals import replace_goals
 from codeconvoy.schemas.job.steering.conversations import send_planners_message
@@ -53,7 +60,7 @@ def on_revised(step: Step, answer: Planned, changes: PlanChanges) -> None:
     _link_steps(step)
     _renew_outline(step, answer.contract)
     messages = {name: _joined(late, changes.messages, name) for name in (*late, *changes.messages)}
-    messaged = [one.id for one in steps_of(step) if one.id in messages and _tell(step, one, messages[one.id])]
+    messaged = _send_messages(step, messages)
 
     revision = PlanRevision(
         number=len(step.job.planning.revisions) + 1,
@@ -117,7 +124,7 @@ def _create_step(step: Step, number: int, old: TaskState | None = None) -> None:
     messages = old.task.messages if old else ()
     task_id = start_goal(step, spec, number, RetriedTask(index=number - 1, messages=messages))
     step.take_dispatched(lambda task: task.task_id == task_id)
-    state = replace(step.tasks[task_id], name=spec.id)
+    state = join_set(step, replace(step.tasks[task_id], name=spec.id), spec.together)
     if old is not None:
         state = replace(state, task=state.task.with_choice(old.task.choice), commands=old.commands)
     step.suspend(state, TaskEvent.BLOCKED, dependencies=state.dependencies.updated(is_blocked=True))
@@ -143,6 +150,20 @@ def _link_steps(step: Step) -> None:
         if one.state is StepState.SKIPPED:
             wait_again(step, state)
         step.affected.append(one.task_id)
+
+
+def _send_messages(step: Step, messages: Mapping[str, str]) -> list[str]:
+    """Deliver the planner's messages, and return the ids of the steps that have got one."""
+    addressed = [one for one in steps_of(step) if one.id in messages]
+    failed_sets = [failed for failed in list_failed_sets(step) if failed.name in step.job.planning.seen_sets]
+    advised = [one for one in addressed if any(one.task_id in failed.task_ids for failed in failed_sets)]
+    told = [one for one in addressed if one not in advised and _tell(step, one, messages[one.id])]
+    for failed in failed_sets:
+        if advice := {one.task_id: messages[one.id] for one in advised if one.task_id in failed.task_ids}:
+            return_set(step, failed.name, advice)
+        elif any(member.task.task_id not in failed.task_ids for member in open_members(step, failed.name)):
+            join_again(step, failed.name)
+    return [one.id for one in (*advised, *told)]
 
 
 def _tell(step: Step, one: PlanStep, text: str) -> bool:

@@ -1,7 +1,8 @@
 """Decides when a planner gets a further turn, and when its plan has ended.
 
-While steps are open, the planner gets a turn if a step has failed, is incomplete or has found further work,
-or if the user has sent a message to the job. All that happens during a turn shares the next one.
+While steps are open, the planner gets a turn if a step has failed, is incomplete or has found further work, if
+a set of steps fails its check, or if the user has sent a message to the job. All that happens during a turn
+shares the next one.
 
 When no step is left, the check runs, and the planner gets a final turn. Its answer is the verdict, unless it
 changes the plan, or other work has begun meanwhile. A plan whose only step is complete needs no final turn.
@@ -12,7 +13,8 @@ from collections.abc import Sequence
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job.branch.publication import last_check_work
 from codeconvoy.schemas.job.planning.revisions import withdraw_step
-from codeconvoy.schemas.job.planning.steps import PlanStep, describe_steps, steps_of
+from codeconvoy.schemas.job.scheduling.plan_steps import PlanStep, describe_steps, steps_of
+from codeconvoy.schemas.job.scheduling.together import FailedSet, list_failed_sets, return_set
 from codeconvoy.schemas.job.state import RUNNER_ROLE, TaskState
 from codeconvoy.schemas.job.state_parts.planning import ProgressMark
 from codeconvoy.schemas.job.step import Step
@@ -41,11 +43,24 @@ def follow_plan(step: Step) -> None:
     if (turn is not None and turn.status.is_open) or not (steps := steps_of(step)):
         return
     if step.open_units:
-        has_news = has_new_message or any(one.needs_planner for one in _newly_ended(step, steps))
-        if has_news and not _reached_limit(step):
+        has_step_news = any(one.needs_planner for one in _newly_ended(step, steps))
+        if (has_new_message or has_step_news or list_failed_sets(step)) and not _reached_limit(step):
             _start_turn(step, steps)
     elif not step.open_tasks and step.job.planning.verdict is None:
         _conclude(step, steps)
+
+
+def return_failed_sets(step: Step) -> None:
+    """Ask all members of a set to mend its failed check, unless a planner is going to choose among them."""
+    turn = _last_turn(step)
+    if step.job.planner and turn is not None and turn.status.is_open:
+        return
+    seen_sets = step.job.planning.seen_sets
+    for failed in list_failed_sets(step):
+        if not step.job.planner or failed.name in seen_sets or _reached_limit(step):
+            return_set(step, failed.name, {})
+    if seen_sets:
+        step.change(planning=step.job.planning.updated(seen_sets=()))
 
 
 def _conclude(step: Step, steps: Sequence[PlanStep]) -> None:
@@ -130,10 +145,11 @@ def _start_turn(step: Step, steps: Sequence[PlanStep]) -> None:
     ended = _newly_ended(step, steps)
     with_details = {one.task_id for one in (*ended, *(one for one in steps if one.needs_planner))}
     checked = _checked(step) if is_final else None
+    failed_sets = list_failed_sets(step)
     progress = PlanProgress(
         steps=(*planning.earlier_steps, *describe_steps(steps, with_details)),
         is_final=is_final,
-        checks=(_state_of(checked),) if checked else (),
+        checks=(_state_of(checked),) if checked else tuple(_state_of_set(one, steps) for one in failed_sets),
         contract=step.spec.contract,
         notes=tuple(map(str, (*job.rules, *job.notes.entries))),
         written=planning.written,
@@ -153,6 +169,7 @@ def _start_turn(step: Step, steps: Sequence[PlanStep]) -> None:
         is_final=is_final,
         turn_mark=_mark_now(step),
         seen_rules=len(job.inbox.rules),
+        seen_sets=tuple(failed.name for failed in failed_sets),
         seen_rounds={**planning.seen_rounds, **{one.task_id: one.task.task.round for one in ended}},
     )
     step.change(planning=planning)
@@ -184,6 +201,11 @@ def _checked(step: Step) -> Checked | None:
 def _failed_check(step: Step) -> Checked | None:
     checked = _checked(step)
     return checked if checked is not None and not checked.passed else None
+
+
+def _state_of_set(failed: FailedSet, steps: Sequence[PlanStep]) -> CheckState:
+    members = tuple(one.id for one in steps if one.task_id in failed.task_ids)
+    return CheckState(passed=False, output=last_lines(failed.output, MAX_OUTPUT_CHARS), steps=members)
 
 
 def _state_of(checked: Checked) -> CheckState:

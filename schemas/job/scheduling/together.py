@@ -79,14 +79,17 @@ def return_set(step: Step, name: str, advice: Mapping[str, str]) -> None:
         _fail_members(step, members, f"{_describe_failure(name, failure)}\n{failure.check_output[-500:]}")
 
 
-def return_failed_sets(step: Step) -> None:
-    for failed in list_failed_sets(step):
-        return_set(step, failed.name, {})
+def join_again(step: Step, name: str) -> None:
+    """Forget a set's failure without asking a member to mend it, because a further part is on its way."""
+    _put_set(step, name, failure=None)
 
 
 def join_set(step: Step, state: TaskState, name: str) -> TaskState:
     """Return a task that is yet to be dispatched as a member of a set. Without a gate, there are no sets."""
     task = state.task
+    for other, task_set in step.job.sets.items():
+        if task.task_id in task_set.members:  # a planner has rewritten the task
+            _put_set(step, other, members=tuple(one for one in task_set.members if one != task.task_id))
     if not (name and task.terms.is_gated and state.status.is_open):
         return state
     _put_set(step, name, members=(*step.job.sets.get(name, TaskSet()).members, task.task_id))

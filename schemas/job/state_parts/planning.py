@@ -41,6 +41,8 @@ class Planning(Part, frozen=True, kw_only=True):
     """The steps whose end the planner was shown, by task id, each with its last round."""
     seen_rules: int = 0
     """The number of the user's messages to the job that the planner was shown."""
+    seen_sets: tuple[str, ...] = ()
+    """The sets whose failed check the planner was shown in its latest turn, until they are sent back."""
     check: str = ""
     """The id of the latest task that checks the result for the planner."""
     written: tuple[str, ...] = ()

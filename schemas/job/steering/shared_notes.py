@@ -13,7 +13,13 @@ from msgspec.structs import replace
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.plan_outline import is_in_outline, name_step
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
-from codeconvoy.schemas.job.steering.conversations import NO_ANSWER, TRY_AGAIN, on_message, with_message
+from codeconvoy.schemas.job.steering.conversations import (
+    FINISH,
+    NO_ANSWER,
+    TRY_AGAIN,
+    on_message,
+    with_message,
+)
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.user_rules import with_instructions
 from codeconvoy.schemas.job_facts import MessageSent, NoteShared
@@ -70,7 +76,7 @@ def _with_decisions(
     is_step = job.spec and isinstance(state.task.work, EditWork) and is_in_outline(job.spec, state.task)
     for message in messages if is_step and job.switches.shares_messages else ():
         # Review comments are about the lines of one step, and ask its agent for answers.
-        if not (message.comments or message.text in (NO_ANSWER, TRY_AGAIN)):
+        if not (message.comments or message.text in (NO_ANSWER, TRY_AGAIN, FINISH)):
             note = _note_on(state, both_ends(message.text, MAX_DECISION_CHARS))
             question = both_ends(message.question, MAX_DECISION_CHARS)
             notes = notes.with_note(replace(note, question=question, by=message.by))

@@ -20,6 +20,7 @@ from codeconvoy.schemas.job.steering.conversations import (
     without_answer,
 )
 from codeconvoy.schemas.job.steering.follow_up import follow_up
+from codeconvoy.schemas.job.steering.planner_retry import retry_with_message
 from codeconvoy.schemas.job.steering.resuming import resume_task
 from codeconvoy.schemas.job.steering.shared_notes import on_shared_message
 from codeconvoy.schemas.job.steering.stopping import author_of, on_stop_requested
@@ -41,6 +42,7 @@ from codeconvoy.schemas.job_facts import (
     UpkeepEnded,
     VoteCast,
 )
+from codeconvoy.schemas.parts.attachments import joined
 from codeconvoy.schemas.parts.group_records import TargetRequest
 from codeconvoy.schemas.text.excerpts import MAX_REASON_CHARS
 
@@ -66,6 +68,10 @@ def _apply(step: Step, fact: CommandSubmitted) -> AnswerSubmission | StartFollow
     if step.job.spec is None:
         remedy = "Give the whole id, as `convoy jobs -o json` prints it"
         raise BadInput("job_id", f"there is no job {step.job.job_id!r}", remedy)
+    if isinstance(action, RuleAdded) and step.job.ended and step.job.planner and not step.spec.group:
+        spec = retry_with_message(step.job, action.text)
+        spec = replace(spec, attachments=joined(spec.attachments, action.attachments))
+        return StartFollowUp(submission, spec, ids.job_id(ids.retry_key(step.job.job_id).encode(), 0, 0))
     if isinstance(action, RuleAdded | GoalAdded | PilotApproved | CancelRequested):
         _apply_to_job(step, action)
         return AnswerSubmission(submission, None)

@@ -41,7 +41,7 @@ class PlanStep(NamedTuple):
         task = self.task
         if task.control.is_withdrawn:
             return StepState.WITHDRAWN
-        if task.is_stopped_by_user or task.control.dropped_round == task.task.round:
+        if task.is_stopped_by_user or task.is_marked_dropped:
             return StepState.DECLINED
         match task.status:
             case TaskStatus.DONE:

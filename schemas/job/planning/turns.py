@@ -1,8 +1,8 @@
 """Decides when a planner gets a further turn, and when its plan has ended.
 
-While steps are open, the planner gets a turn if a step has failed, is incomplete or has found further work, if
-a set of steps fails its check, or if the user has sent a message to the job. All that happens during a turn
-shares the next one.
+While steps are open, the planner gets a turn if a step has failed, is incomplete or has found further work,
+if a set of steps fails its check, or if the user has sent a message to the job. All that happens during a
+turn shares the next one.
 
 When no step is left, the check runs, and the planner gets a final turn. Its answer is the verdict, unless it
 changes the plan, or other work has begun meanwhile. A plan whose only step is complete needs no final turn.

@@ -147,5 +147,5 @@ def check_parts(planned: Sequence[PlannedTask], contract: str, roles: Sequence[s
         if not task.goal.strip():
             raise BadInput(f"tasks[{i}].goal", "it is empty", "Write what the agent should do")
         compile_globs(task.writes, f"tasks[{i}].writes")
-        tasks.append(TaskSpec(**msgspec.structs.asdict(task) | {"role": role}))
+        tasks.append(TaskSpec(**msgspec.structs.asdict(msgspec.structs.replace(task, role=role))))
     return Planned(tasks=tuple(tasks), contract=contract)

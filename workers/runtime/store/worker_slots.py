@@ -4,6 +4,7 @@ import time
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import Any
 
 from redis.asyncio import Redis
 from redis.exceptions import RedisError
@@ -31,7 +32,7 @@ class WorkerSlots:
 
     async def count(self, queues: Iterable[str]) -> int:
         """Return the slots of all workers of these queues; 0 if Redis is unavailable."""
-        members: list[bytes] = []
+        members: list[Any] = []
         with suppress(RedisError, OSError):
             for queue in queues:
                 members += await self.redis.zrangebyscore(self._key(queue), time.time(), "+inf")

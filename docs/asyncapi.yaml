@@ -911,8 +911,7 @@ components:
           type: boolean
           default: false
         fleet_agents:
-          description: The coding agents that may get a job's `goals`, and whether each takes a model. Set by the
-            fleet.
+          description: The coding agents that convoy.toml may name, and whether each takes a model. Set by the fleet.
           type: object
           additionalProperties:
             type: boolean
@@ -935,6 +934,10 @@ components:
           items:
             type: string
           default: []
+        awaits_file:
+          description: The job names its coding agents itself, and has yet to take the rest from convoy.toml.
+          type: boolean
+          default: false
       required: []
       additionalProperties: false
     GoalCommand:
@@ -999,7 +1002,8 @@ components:
         title:
           type: string
         state:
-          description: '`ready` if it is on the branch, `done` if it needed no change, or else `stopped` or `dropped`.'
+          description: '`ready` if it is on the branch, `done` if it needed no change, `incomplete` if its agent
+            has left a part undone, or else `stopped` or `dropped`.'
           type: string
         detail:
           type: string
@@ -1619,7 +1623,7 @@ components:
           type: boolean
           default: false
         goals:
-          description: Each of these gets a coding agent. The settings that the job leaves out come from its convoy.toml.
+          description: 'Each of these gets a coding agent: the job''s `agent`, or else that of its convoy.toml.'
           type: array
           items:
             type: string
@@ -1673,6 +1677,10 @@ components:
           items:
             type: string
           default: []
+        contract:
+          description: The text that every step of `goal` gets, such as the interfaces between the steps.
+          type: string
+          default: ''
       required:
       - repository
       additionalProperties: false
@@ -2550,6 +2558,10 @@ components:
           items:
             type: string
           default: []
+        together:
+          description: Names a set of tasks that only work together. The gate lands all of them, or none.
+          type: string
+          default: ''
       required:
       - role
       additionalProperties: false

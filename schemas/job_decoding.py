@@ -72,12 +72,16 @@ def as_spec(raw: object) -> JobSpec:
 
 
 def _with_overrides(fields: dict[str, Any]) -> dict[str, Any]:
-    """Record which settings a job with `goals` has written. Even an empty one overrides convoy.toml."""
+    """Record which settings a new job has written. Even an empty one overrides convoy.toml."""
     if not fields.get("goals"):
         for name in PARTS:
             if fields.get(name):
                 raise BadInput(name, "it applies only to `goals`", "Use `goals`, or leave it out")
-        return fields
+        if "retry" in fields or not any(map(fields.get, ("tasks", "planner", "until", "files"))):
+            return fields
+    elif fields.get("plans_goals"):
+        remedy = 'To have a goal planned, set `goal` and `planner`, as in "planner": "claude-code"'
+        raise BadInput("plans_goals", "only `convoy` fills it in", remedy)
     names = [name for name in OVERRIDABLE if name in fields]
     if isinstance(budget := fields.get("budget"), dict) and "usd" not in budget:
         names.remove("budget")

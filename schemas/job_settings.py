@@ -11,6 +11,7 @@ from codeconvoy.schemas.parts.agent_choice import PARTS, AgentWish
 from codeconvoy.schemas.parts.named_checks import ProjectCheck
 from codeconvoy.schemas.parts.services import ServiceSpec
 
+SETTINGS_FILE = "convoy.toml"
 UNKNOWN_ROLE = ""
 """Stands for the agents of a job's `goals` until its settings have been read."""
 
@@ -50,7 +51,7 @@ class JobLimits(_Fields, frozen=True, kw_only=True):
 
 
 class GoalSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """The further settings of a job with `goals`. Jobs that continue it keep its limits."""
+    """The further settings of a new job for coding agents. Jobs that continue it keep its limits."""
 
     agents: tuple[str, ...]
     model: str
@@ -90,13 +91,14 @@ def with_settings(spec: JobSpec, settings: JobSettings) -> JobSpec:
         if follows_check and spec.purpose.is_continuation:
             spec = replace(spec, retry=replace(spec.retry, replaces_check=True))
         spec = replace(spec, setup=None, **checks.without(given))
-    if spec.goals and settings.goals is not None:
-        return _with_tasks(spec, settings.goals, given)
-    return spec
+    if settings.goals is not None and spec.awaits_settings:
+        spec = _with_limits_and_models(spec, settings.goals, given)
+        if spec.goals:
+            return _with_tasks(spec, settings.goals, given)
+    return replace(spec, given=replace(given, awaits_file=False)) if given.awaits_file else spec
 
 
-def _with_tasks(spec: JobSpec, settings: GoalSettings, given: GivenSettings) -> JobSpec:
-    """Give each goal an agent. The agents of a plan or of a campaign share the tasks that it will make."""
+def _with_limits_and_models(spec: JobSpec, settings: GoalSettings, given: GivenSettings) -> JobSpec:
     if "budget" not in given.names:
         spec = replace(spec, budget=_choose_budget(spec.budget, settings, given))
     if "deadline_seconds" not in given.names:
@@ -105,19 +107,26 @@ def _with_tasks(spec: JobSpec, settings: GoalSettings, given: GivenSettings) -> 
         spec = replace(spec, models=dict.fromkeys(settings.agents, settings.model) | spec.models)
     if settings.effort:
         spec = replace(spec, efforts=dict.fromkeys(settings.agents, settings.effort) | spec.efforts)
+    return replace(spec, **settings.limits.without(given))
+
+
+def _with_tasks(spec: JobSpec, settings: GoalSettings, given: GivenSettings) -> JobSpec:
+    """Give each goal an agent. The agents of a plan or of a campaign share the tasks that it will make."""
     if spec.plans_goals or spec.until:
         pipeline = replace(spec.pipeline, generate=tuple(dict.fromkeys(settings.agents)))
         spec = replace(spec, pipeline=pipeline, planner=settings.agents[0] if spec.plans_goals else "")
     else:
         spec = replace(spec, tasks=_tasks_of_goals(spec, settings.agents))
     given = replace(given, is_from_command=False, goal_details=(), from_file=settings.from_file)
-    return replace(spec, goals=(), given=given, **settings.limits.without(given))
+    return replace(spec, goals=(), given=given)
 
 
 def _choose_budget(submitted: Budget, settings: GoalSettings, given: GivenSettings) -> Budget:
     """Return the file's budget, or else the default if an agent of the job calls a model."""
     if settings.usd or settings.is_unlimited:
         return submitted.with_usd(settings.usd)
+    if given.awaits_file:  # its agents were known when it got the default
+        return submitted
     if submitted.is_default and any(map(given.fleet_agents.get, settings.agents)):
         return submitted
     return submitted.with_usd(None)
@@ -151,7 +160,7 @@ def with_agent_wish(spec: JobSpec, wish: AgentWish) -> JobSpec:
 def with_budget(spec: JobSpec, usd: float | None) -> JobSpec:
     """Return a job with a budget that convoy.toml does not replace. None leaves it to the fleet."""
     given = spec.given
-    if given and spec.goals:
+    if given and spec.awaits_settings:
         names = tuple(name for name in OVERRIDABLE if name in (*given.names, "budget"))
         given = replace(given, names=names)
     return replace(spec, given=given, budget=spec.budget.with_usd(usd))

@@ -405,7 +405,7 @@ class GivenSettings(_Spec, frozen=True, kw_only=True):
     is_complete: bool = False
     """These are all overrides, so the git worker reads the other settings from the job's commit."""
     fleet_agents: dict[str, bool] = {}
-    """The coding agents that may get a job's `goals`, and whether each takes a model. Set by the fleet."""
+    """The coding agents that convoy.toml may name, and whether each takes a model. Set by the fleet."""
     is_from_command: bool = False
     """The goals come from `convoy run` or the like, so they need no check. It is cleared when the
     settings have been read."""
@@ -413,6 +413,8 @@ class GivenSettings(_Spec, frozen=True, kw_only=True):
     """One for each of the job's `goals`, or none. They move to the tasks."""
     from_file: tuple[str, ...] = ()
     """Which of `agent`, `model` and `effort` have come from convoy.toml. Set when that has been read."""
+    awaits_file: bool = False
+    """The job names its coding agents itself, and has yet to take the rest from convoy.toml."""
 
 
 class JobMode(Flag):
@@ -539,7 +541,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     internet: bool = False
     """Coding agents may reach public web servers, if their workers allow that."""
     goals: tuple[str, ...] = ()
-    """Each of these gets a coding agent. The settings that the job leaves out come from its convoy.toml."""
+    """Each of these gets a coding agent: the job's `agent`, or else that of its convoy.toml."""
     agent: tuple[str, ...] = ()
     """The coding agents that get the `goals` one after the other. A single name needs no list."""
     model: str = ""
@@ -592,6 +594,17 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
         """Return the job in which an agent has this model and effort, unless a task names others."""
         models, efforts = choice.over(self.models, self.efforts)
         return msgspec.structs.replace(self, models=models, efforts=efforts)
+
+    @property
+    def awaits_settings(self) -> bool:
+        """Whether the job's convoy.toml has not been read yet, and may still set its check and its limits."""
+        return bool(self.goals) or (self.given is not None and self.given.awaits_file)
+
+    @property
+    def authors(self) -> tuple[str, ...]:
+        """The roles that the job names to plan its work, and to do it."""
+        edits = self.pipeline.generate if self.files or self.planner or self.until else ()
+        return tuple(dict.fromkeys(filter(None, (self.planner, *edits, *(task.role for task in self.tasks)))))
 
     @property
     def has_default_deadline(self) -> bool:

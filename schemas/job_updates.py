@@ -56,7 +56,8 @@ class GoalOutcome(msgspec.Struct, frozen=True, kw_only=True):
     """The task's `id` in the submission."""
     title: str
     state: str
-    """`ready` if it is on the branch, `done` if it needed no change, or else `stopped` or `dropped`."""
+    """`ready` if it is on the branch, `done` if it needed no change, `incomplete` if its agent has left
+    a part undone, or else `stopped` or `dropped`."""
     detail: str
     report: AgentReport | None = None
     """What the agent `did` and `tested`, with its `caveats` and `notes`; None if it has reported nothing."""

@@ -9,7 +9,7 @@ from codeconvoy.schemas.job_spec import PullRequestSpec, TaskSpec
 from codeconvoy.schemas.parts.branch_identity import BranchIdentity
 from codeconvoy.schemas.parts.campaign_records import LeftProblem, Share
 from codeconvoy.schemas.parts.carried import CarriedChange
-from codeconvoy.schemas.parts.gate_records import DirectoryCheck
+from codeconvoy.schemas.parts.gate_records import DirectoryCheck, UncountedCheck
 from codeconvoy.schemas.parts.named_checks import ProjectCheck
 from codeconvoy.schemas.parts.project_setup import CheckCounts, CheckWrites, ProjectSetup
 from codeconvoy.schemas.parts.reports import AgentReport
@@ -154,6 +154,8 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """What a preflight's check writes without any edit."""
     has_failed_prepare: bool = False
     """A preflight has not come as far as the check, because `prepare` has failed."""
+    uncounted: tuple[UncountedCheck, ...] = ()
+    """The checks of other folders that a last check has passed without."""
 
 
 class Planned(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Planned"):
@@ -233,6 +235,8 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """Kept goals are not carried, since their authors wait for the user. `left_out` names them."""
     ref: str = ""
     """The ref that the workspace follows. A job that names its workspace keeps `HEAD` as its own."""
+    unusable_checks: tuple[str, ...] = ()
+    """For each other folder whose convoy.toml is invalid, why its check can't run."""
 
 
 class PullRequestLink(_Result, frozen=True, kw_only=True):

@@ -67,7 +67,7 @@ class Preview:
     names_workspace: bool = True
     """If false, the fleet chooses the workspace, and `spec` has only the name of the first one."""
     short: JobSpec | None = None
-    """The job with `goals`. If there is one, `spec` only has the settings that the client expects."""
+    """The job before its convoy.toml is read. `spec` then has the settings that the client expects."""
 
     @property
     def submitted(self) -> JobSpec:
@@ -93,8 +93,8 @@ def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
     spec = complete(resolve_goals(resolve_planner(job, roles), roles))
     check(spec, roles)
     source = open_with_files(spec.repository, spec.ref, cache)
-    short = spec if spec.goals else None
-    if spec.goals:  # a local fleet has to know which workers to start
+    short = spec if spec.awaits_settings else None
+    if spec.awaits_settings:  # a local fleet has to know which workers to start
         spec = with_project_settings(spec, roles, source)
         check(spec, roles)
     check_free(source, spec.branch or f"convoy/{spec.workspace}")
@@ -121,7 +121,7 @@ def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
 
 
 def with_project_settings(spec: JobSpec, roles: Mapping[str, Role], source: Source) -> JobSpec:
-    """Return a job of `goals` as the fold will complete it, if its ref does not move meanwhile."""
+    """Return a job as the fold will complete it, if its ref does not move meanwhile."""
     edits = spec.given.uncommitted if spec.given else ()
     files = SettingsFiles.at(source.repo, source.commit).with_edits(edits)
     return choose_settings(files, resolve_goals(spec, roles)).spec

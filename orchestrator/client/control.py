@@ -180,7 +180,11 @@ class JobControl:
             is_starting = kind is not FleetKind.STANDING
             if preview is not None:
                 begun = await submit_job(fleet, preview, self.on_note, is_starting=is_starting, key=key)
-            if short.goals and not short.group and (recorded := await read_recorded(fleet, begun, short)):
+            if (
+                short.awaits_settings
+                and not short.group
+                and (recorded := await read_recorded(fleet, begun, short))
+            ):
                 if note := describe_differences(own, recorded):
                     self.on_note(note)
                 new_roles = sorted({*roles_asked(recorded)} - {*roles_asked(expected)})

@@ -148,7 +148,7 @@ def make_remote_job(repository: str, ref: str, goals: Sequence[str], options: Jo
 
 
 def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn, here: Path | None = None) -> JobSpec:
-    """Return the job of a job file, overridden by the options. convoy.toml applies only to `goals`."""
+    """Return the job of a job file, overridden by the options."""
     _check_names(options)
     if options.get("until"):
         raise BadInput("--until", f"{str(path)!r} is a file, not a goal", "Set until in the job file")
@@ -169,12 +169,13 @@ def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn, here: Pat
     wanted = pull_request_of(spec.pull_request, options)
     spec = replace(spec, pull_request=wanted)
     if spec.goals:
-        spec = with_uncommitted_settings(_with_typed_settings(spec, options), cache)
+        spec = _with_typed_settings(spec, options)
     else:
         authors = [task.role for task in spec.tasks] or spec.pipeline.generate
         models = spec.models | models_of(authors, chosen.model)
         efforts = spec.efforts | dict.fromkeys(authors if chosen.effort else (), chosen.effort)
-        spec = replace(spec, given=GivenSettings(names=CHECK_SETTINGS), models=models, efforts=efforts)
+        spec = replace(_with_typed_names(spec, options), models=models, efforts=efforts)
+    spec = with_uncommitted_settings(spec, cache)
     spec = replace(
         spec,
         ref=ref,
@@ -211,11 +212,16 @@ def _check_names(options: Mapping[str, object]) -> None:
 
 def _with_typed_settings(spec: JobSpec, options: JobOptions) -> JobSpec:
     """Add the options to the overrides of a job of goals."""
+    return with_agent_wish(_with_typed_names(spec, options), wish_of(options))
+
+
+def _with_typed_names(spec: JobSpec, options: JobOptions) -> JobSpec:
+    """Record which keys of convoy.toml the options override."""
     typed = [OPTIONS[key] for key in FILE_KEYS if OPTIONS[key].is_given(options.get(key))]
     fields = {option.field.partition(".")[0] or option.name for option in typed}
     given = spec.given or GivenSettings()
     given = replace(given, names=tuple(name for name in OVERRIDABLE if name in (*fields, *given.names)))
-    return with_agent_wish(replace(spec, given=given), wish_of(options))
+    return replace(spec, given=given)
 
 
 def _over_defaults(defaults: JobDefaults, options: Mapping[str, object]) -> JobDefaults:

@@ -113,7 +113,7 @@ def _roles_with_checkouts(spec: JobSpec, roles: Mapping[str, Role]) -> list[str]
     names = [
         name for name in possible_roles(spec, roles) if name in roles and roles[name].provider == CODING_AGENT
     ]
-    if any((spec.check, spec.prepare, spec.until, spec.goals)):
+    if any((spec.check, spec.prepare, spec.until, spec.awaits_settings)):
         names.append(RUNNER_ROLE)
     return names
 

@@ -1,4 +1,4 @@
-"""Checks a job with `goals`, as far as that is possible before its convoy.toml has been read."""
+"""Prepares a job for its convoy.toml, and checks its `goals` as far as that is possible without that file."""
 
 from collections.abc import Iterator, Mapping
 
@@ -8,7 +8,8 @@ from codeconvoy.orchestrator.job_file.catching import caught
 from codeconvoy.orchestrator.job_file.model_checks import takes_model
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_settings import OVERRIDABLE
-from codeconvoy.schemas.job_spec import GivenSettings, JobSpec, Pipeline
+from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS, JOB_SECONDS, GivenSettings, JobSpec, Pipeline
+from codeconvoy.schemas.options.table import CHECK_SETTINGS
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
 from codeconvoy.workers.project_settings.goal_settings import check_agents
@@ -17,7 +18,7 @@ from codeconvoy.workers.project_settings.goal_settings import check_agents
 def resolve_goals(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
     """Record in a job which agents its convoy.toml may name, since git workers need no roles file."""
     if not spec.goals:
-        return spec
+        return _resolve_named_agents(spec, roles)
     given = spec.given or GivenSettings(names=_changed_fields(spec))
     return replace(
         spec,
@@ -25,6 +26,20 @@ def resolve_goals(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
         pipeline=Pipeline(generate=(), review=(), test=(), merge=spec.pipeline.merge),
         given=replace(given, is_complete=True, fleet_agents=coding_agents(roles)),
     )
+
+
+def _resolve_named_agents(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
+    """Have a new job that names coding agents, as for `tasks` or as `planner`, take its convoy.toml."""
+    given = spec.given or GivenSettings()
+    if given.is_complete or spec.setup is not None or spec.purpose.is_continuation:
+        return spec
+    if not spec.plans_goals and coding_agents(roles).keys().isdisjoint(spec.authors):
+        # A bulk edit ignores the file, and so do its retries.
+        return replace(spec, given=spec.given and GivenSettings(names=CHECK_SETTINGS))
+    written = {*given.names, *_changed_fields(spec)}
+    names = tuple(name for name in OVERRIDABLE if name in written)
+    given = replace(given, names=names, is_complete=True, fleet_agents=coding_agents(roles), awaits_file=True)
+    return replace(spec, given=given)
 
 
 def goal_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
@@ -55,5 +70,6 @@ def coding_agents(roles: Mapping[str, Role]) -> dict[str, bool]:
 
 def _changed_fields(spec: JobSpec) -> tuple[str, ...]:
     """Return the overrides of a job that was built in Python, where no field is absent."""
-    plain = JobSpec(repository=spec.repository, budget=spec.budget.with_usd(None))
+    seconds = CAMPAIGN_SECONDS if spec.until else JOB_SECONDS
+    plain = JobSpec(repository=spec.repository, budget=spec.budget.with_usd(None), deadline_seconds=seconds)
     return tuple(name for name in OVERRIDABLE if getattr(spec, name) != getattr(plain, name))

@@ -173,13 +173,12 @@ def _calls_model(role: Role) -> bool:
 
 def roles_asked(spec: JobSpec) -> tuple[str, ...]:
     stages = spec.pipeline
-    edits = stages.generate if spec.files or spec.planner or spec.until else ()
-    planner = (spec.planner,) if spec.planner else ()
-    tasks = (*(task.role for task in spec.tasks), *spec.added_roles)
     judges = (*stages.review, *stages.test) if JobMode.FILES in spec.mode else ()
     merger = (stages.merge,) if _merges(spec) else ()
     stronger = (spec.escalate,) if spec.escalate else ()
-    return tuple(dict.fromkeys((*planner, *edits, *tasks, *stronger, *judges, *merger, *spec.accept.roles)))
+    return tuple(
+        dict.fromkeys((*spec.authors, *spec.added_roles, *stronger, *judges, *merger, *spec.accept.roles))
+    )
 
 
 def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
@@ -237,7 +236,9 @@ def _texts(spec: JobSpec) -> Iterator[BadInput]:
     if spec.directory:
         yield from caught(_check_spelling, spec.directory, "directory", spec.directory.rstrip("/"))
     yield from caught(_check_spelling, spec.test_directory, "test_directory", spec.test_directory.rstrip("/"))
-    if not spec.goals:  # otherwise they may build on keys of convoy.toml, and are checked with those
+    if (
+        not spec.awaits_settings
+    ):  # otherwise they may build on keys of convoy.toml, and are checked with those
         yield from caught(check_reporting, spec.check, spec.check_report, spec.recheck, spec.directory)
         yield from caught(check_prepare_inputs, spec.prepare, spec.prepare_inputs, spec.directory)
 

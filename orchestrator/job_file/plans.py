@@ -137,7 +137,7 @@ class _Dumper(yaml.SafeDumper):
     """Writes a text of several lines as a block, and a list of names on one line."""
 
     def represent_scalar(self, tag: str, value: str, style: str | None = None) -> yaml.ScalarNode:
-        if "\x85" in value:  # YAML reads it as a line feed unless it is escaped
+        if not set(value).isdisjoint("\x85\u2028\u2029"):  # YAML takes these for line breaks unless escaped
             style = '"'
         elif "\n" in value:
             style = "|"

@@ -32,6 +32,7 @@ from codeconvoy.schemas.job.state import (
 from codeconvoy.schemas.job.work_kinds import queue_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.parts.paid_turns import TurnCosts, TurnReason
+from codeconvoy.schemas.parts.reports import INCOMPLETE
 from codeconvoy.schemas.queues import queue_name, split_queue
 from codeconvoy.schemas.results import Checked, Reviewed, Tested
 from codeconvoy.workers.runtime.engine.fold_consumer import Changes, Observer
@@ -180,7 +181,7 @@ class JobMetrics(Collector, Observer[JobState]):
     def _expose(self, role: str) -> None:
         if role not in self._roles:
             self._roles.add(role)
-            for outcome in (status for status in TaskStatus if not status.is_open):
+            for outcome in (INCOMPLETE, *(status for status in TaskStatus if not status.is_open)):
                 self._tasks.labels(role, outcome)
 
     # Counters -----------------------------------------------------------------------------------
@@ -202,7 +203,9 @@ class JobMetrics(Collector, Observer[JobState]):
 
     def _count_task(self, state: TaskState, pool: str) -> None:
         """Count a task that has ended. One that is begun again counts again."""
-        self._tasks.labels(queue_of(state.task, pool), state.status).inc()
+        self._tasks.labels(
+            queue_of(state.task, pool), INCOMPLETE if state.is_incomplete else state.status
+        ).inc()
         match state.result:
             case Reviewed(approved=approved):
                 verdict = "approved" if approved else "rejected"

@@ -133,7 +133,7 @@ def _outcome(job: JobState, goal: GoalView) -> GoalOutcome:
         task_id=goal.task_id,
         name=name,
         title=goal.title[:MAX_LINE_CHARS],
-        state=goal.result,
+        state=goal.state_for_programs,
         detail=goal.phrase[:MAX_LINE_CHARS],
         report=goal.report,
         blocker=goal.blocker,

@@ -16,7 +16,8 @@ from codeconvoy.schemas.group.command import ci_of, goal_of
 from codeconvoy.schemas.group.failures import failure_of
 from codeconvoy.schemas.group.fold import merge
 from codeconvoy.schemas.job.branch.carrying import has_all_goals, own_units
-from codeconvoy.schemas.job.state import JobState, Stage
+from codeconvoy.schemas.job.life_cycle.outcome import outcome_of
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.stopped_work import Obstacles, find_obstacles
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
@@ -254,7 +255,7 @@ def member_of(job: JobState) -> GroupMember | None:
             member,
             ticket=job.spec.ticket,
             title=title_of(goal_of(job.spec))[:_TITLE_CHARS],
-            budget_usd=None if job.spec.goals and not job.spec.budget.usd else job.spec.budget.usd,
+            budget_usd=None if job.spec.awaits_settings and not job.spec.budget.usd else job.spec.budget.usd,
             revision=f"{_revision(job)} {membership.stated_at}",
         )
     if not job.ended:  # the rest reads all tasks, and this runs for each fact
@@ -287,7 +288,7 @@ def rule_digest(text: str) -> str:
 
 def _goal_ids(job: JobState, *, is_done: bool) -> Iterator[str]:
     for unit in own_units(job):
-        if (unit.stage is Stage.DONE) == is_done:
+        if outcome_of(job, unit).is_owed != is_done:
             for task_id in unit.authors or (unit.tester,):
                 yield job.tasks[task_id].task.goal_id if task_id in job.tasks else task_id
 

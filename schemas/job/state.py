@@ -267,9 +267,14 @@ class TaskState(_State, frozen=True, kw_only=True):
         return self.task.report is not None and self.task.report.is_incomplete
 
     @property
+    def has_work_left(self) -> bool:
+        """Whether the task has ended, and a user can continue it or drop it."""
+        return self.status.is_unfinished or self.is_incomplete
+
+    @property
     def is_dropped(self) -> bool:
         """Whether a user has given up the unfinished task, and has not continued it since."""
-        return self.status.is_unfinished and self.control.dropped_round == self.task.round
+        return self.has_work_left and self.control.dropped_round == self.task.round
 
     @property
     def needs(self) -> tuple[str, ...]:

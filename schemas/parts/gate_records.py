@@ -1,7 +1,7 @@
 """The records that a workspace's gate writes to `proposals`, and its settings."""
 
 from enum import StrEnum
-from typing import Any
+from typing import Any, override
 
 import msgspec
 
@@ -46,6 +46,23 @@ class DirectoryCheck(_Record, frozen=True, kw_only=True):
         """The settings with which the check runs, by their names in a job or a gate."""
         fields = msgspec.structs.asdict(self)
         return {name: value for name, value in fields.items() if name not in ("check", "control")}
+
+
+class UncountedCheck(_Record, frozen=True, kw_only=True):
+    """Another folder's check that has not passed, and for which no change is to blame."""
+
+    directory: str
+    cause: str
+    has_started: bool
+    """If so, the check fails in the same way on the user's commit. If not, nothing has tested the folder."""
+    remedy: str = ""
+
+    @override
+    def __str__(self) -> str:
+        check = f"the check of {self.directory or '.'}/"
+        if self.has_started:
+            return f"{check} does not count, since it also fails without the result: {self.cause}"
+        return f"{check} could not start: {self.cause.rstrip('.')}. {self.remedy}".strip()
 
 
 class GateSettings(_Record, frozen=True, kw_only=True):

@@ -32,6 +32,7 @@ from codeconvoy.schemas.parts import (
     agent_choice,
     attachments,
     findings,
+    gate_records,
     messages,
     problems,
     project_setup,
@@ -153,8 +154,8 @@ class JobStatus(Shape, source=job_facts.JobStatus):
 
     RUNNING = "The job is at work."
     ENDING = "No more work starts. The job is finishing, for example by publishing its branch."
-    SUCCEEDED = "All work is done, and is on the branch."
-    PARTIAL = "Only a part of the work is done."
+    SUCCEEDED = "All work is done and on the branch, except goals that you gave up, and the checks pass."
+    PARTIAL = "A goal has failed or is incomplete, or a check could not start. The rest is done."
     FAILED = "The job has failed; its reason says why."
     CANCELLED = "A user has cancelled the job, or has stopped all of its goals."
     BUDGET_EXHAUSTED = "The budget was used up before the work was done."
@@ -203,6 +204,10 @@ class CheckWrites(Shape, source=project_setup.CheckWrites):
 
 class CheckCounts(Shape, source=project_setup.CheckCounts, names_only=True):
     """The numbers of tests in a check's report."""
+
+
+class UncountedCheck(Shape, source=gate_records.UncountedCheck, names_only=True):
+    """Another folder's check that could not start, or that fails without the result too."""
 
 
 class SkippedFile(Shape, names_only=True):

@@ -403,7 +403,7 @@ def test_a_stopped_task_keeps_its_edits_and_is_continued_in_its_job_or_after_it(
     fleet.wait_job(job_id, lambda job: job.open_units == 1, "only the other task is left")
     other = stop("b")
     ended = fleet.ended(job_id)
-    assert ended.status == "partial"
+    assert ended.status == "succeeded"
     assert ended.reason.endswith(" (slow)")
     assert ended.published is not None
     assert place.files(ended.published.branch) == FILES | {"a": b"step\nstep\n", "c": b"step\nstep\nGo a\n"}

@@ -3,10 +3,13 @@
 from collections.abc import Iterator, Mapping
 
 from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.job.state import TaskStatus
+from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.parts.gate_records import Basis, CheckFailed
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
+from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.workspace.state import Workspace
-from tests.simulation.checks import problems
+from tests.simulation.checks import JOBS, Folded, problems
 from tests.simulation.gated_fleet import OUTAGE, SeenRun, SimulatedGatedFleet, failing_tests
 from tests.simulation.line import Line
 from tests.simulation.plans import WORKSPACE
@@ -16,7 +19,37 @@ from tests.simulation.world import CODEC
 
 def gate_problems(fleet: SimulatedGatedFleet) -> list[str]:
     """Return all that is wrong with a gated fleet. The checks of any fleet include one answer a round."""
-    return [*problems(fleet), *(f"_gate: {problem}" for problem in dict.fromkeys(_replay(fleet)))]
+    return [
+        *problems(fleet),
+        *(f"_gate: {problem}" for problem in dict.fromkeys(_replay(fleet))),
+        *(f"_success: {problem}" for problem in _find_false_successes(fleet)),
+    ]
+
+
+def _find_false_successes(fleet: SimulatedGatedFleet) -> Iterator[str]:
+    """Whenever a job succeeds, a fresh clone of its commit passes, and no goal's last report is incomplete.
+
+    The files and the reports come from `proposals`, and not from the job's own state.
+    """
+    folded = Folded(fleet)
+    reports = {
+        (record.task_id, record.round): record.payload.result.report
+        for record in reversed(folded.proposals.values())  # the first proposal of a round counts
+        if isinstance(record.payload, Proposed) and isinstance(record.payload.result, Worked)
+    }
+    for job in folded.folds[JOBS].states.values():
+        if job.status is not JobStatus.SUCCEEDED:
+            continue
+        tree = folded.line.trees[int(job.published.job_commit.removeprefix("change "))]
+        if failed := failing_tests(folded.line.contents[entry.blob] for entry in tree.values()):
+            yield f"job {job.job_id} has succeeded, and a fresh clone fails {sorted(failed)}"
+        for task_id in (task_id for unit in job.units.values() for task_id in unit.authors):
+            state = job.tasks[task_id]
+            report = reports.get((task_id, state.task.round))
+            if state.status is TaskStatus.DONE and report and report.is_incomplete:
+                yield f"job {job.job_id} has succeeded, and task {task_id} is incomplete"
+            elif state.status is TaskStatus.FAILED and not state.is_dropped:
+                yield f"job {job.job_id} has succeeded, and task {task_id} has failed"
 
 
 def _replay(fleet: SimulatedGatedFleet) -> Iterator[str]:

@@ -18,6 +18,7 @@ from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job_spec import Pipeline, TaskSpec
 from codeconvoy.schemas.parts.gate_records import CheckOutcome
+from codeconvoy.schemas.parts.reports import AgentReport
 from codeconvoy.schemas.proposals import Edit, ProposalRecord, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.roles import CODING_AGENT
@@ -137,7 +138,7 @@ class SimulatedGatedFleet(SimulatedFleet):
     def _executor(self, process: SimProcess, handlers: Handlers) -> Executor:
         if process.kind in self.plan.editors:
             paths = (*self.plan.repository["r0"], *NEW_FILES, "sub", "NEW.txt")
-            return StubCoder(handlers.workspaces, self.random, paths)
+            return StubCoder(handlers.workspaces, self.random, paths, 0.2 if self.plan.seed % 3 == 0 else 0.0)
         executor = super()._executor(process, handlers)
         if process.kind != "runner":
             return executor
@@ -149,11 +150,12 @@ class SimulatedGatedFleet(SimulatedFleet):
 
 @dataclass(frozen=True, slots=True)
 class StubCoder:
-    """The `Executor` of an agent that adds a line to a shared file, or to one of its own."""
+    """The `Executor` of an agent that adds a line to a shared file or its own, and may report a gap."""
 
     workspaces: Workspaces
     random: Random
     paths: tuple[str, ...]
+    incomplete_share: float = 0.0
 
     async def close(self) -> None:
         """See `Executor`."""
@@ -178,7 +180,9 @@ class StubCoder:
             found_at=file.offset,
             content=content,
         )
-        return Proposed(snapshot=seen.number, edits=(edit,), reads=(read,), terms=task.terms, result=Worked())
+        is_incomplete = Random(f"{task.task_id} {task.round} {number}").random() < self.incomplete_share
+        result = Worked(report=AgentReport(is_incomplete=is_incomplete))
+        return Proposed(snapshot=seen.number, edits=(edit,), reads=(read,), terms=task.terms, result=result)
 
 
 @dataclass(frozen=True, slots=True)

@@ -155,6 +155,9 @@ PLANTED_IN_FLEET: Mapping[str, FleetBug] = {
         ["_warm"],
         world="warm",
     ),
+    "incomplete work succeeds": FleetBug(
+        {"codeconvoy.schemas.job.state.TaskState.is_incomplete": False}, ["_success"], world="gate"
+    ),
     "approval survives any merge": FleetBug(
         {f"{_RULES}.must_hold": lambda workspace, proposed: proposed.terms.hold and bool(proposed.edits)},
         ["_approved"],

@@ -42,6 +42,7 @@ FOUND_AT: Mapping[str, int] = {
     "green inside a batch": 0,
     "blame without checking the head": 2,
     "a warm pass counts as one from scratch": 1,
+    "incomplete work succeeds": 3,
     "approval survives any merge": 2,
     "quorum of one": 2,
     "outputs lost": 0,

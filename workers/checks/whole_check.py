@@ -3,12 +3,15 @@
 import asyncio
 from collections.abc import Coroutine, Mapping
 from dataclasses import replace
+from functools import partial
+from pathlib import PurePosixPath
 from typing import Any
 
-from codeconvoy.schemas.parts.gate_records import CheckOutcome, DirectoryCheck
+from codeconvoy.schemas.job_settings import SETTINGS_FILE
+from codeconvoy.schemas.parts.gate_records import CheckOutcome, DirectoryCheck, UncountedCheck
 from codeconvoy.schemas.parts.named_checks import check_commands
 from codeconvoy.workers.checks.blame import is_worse, judge_head
-from codeconvoy.workers.checks.diagnosis import diagnose_check
+from codeconvoy.workers.checks.diagnosis import diagnose_check, remedy_for_prepare
 from codeconvoy.workers.checks.regressions import regressions_of
 from codeconvoy.workers.checks.runs.causes import describe_failed
 from codeconvoy.workers.checks.runs.check_writes import join_writes
@@ -33,30 +36,43 @@ async def run_check(
         AgentError: `prepare` could not run now, and the task may be retried.
     """
     own = commands.setup.directory
-    others = [
-        other for other in commands.setup.other_checks if other.directory != own and _applies(other, tree)
-    ]
-    if not others:
+    runs = {}
+    for other in commands.setup.other_checks:
+        if not other.check or other.directory == own:
+            continue
+        if (folder := await _find_folder(other, tree)) is not None:
+            theirs = commands.with_setup(check=other.check, **other.setup)
+            runs[folder or _TOP] = partial(_run_compared, theirs, folder, tree, seconds, reuse, other.control)
+    if not runs:
         return await _run_in_directory(commands, tree, seconds, reuse)
-    runs = {own or _TOP: _run_in_directory(commands, tree, seconds, reuse)}
-    for other in others:
-        theirs = commands.with_setup(check=other.check, **other.setup)
-        runs[other.directory or _TOP] = _run_compared(theirs, tree, seconds, reuse, other.control)
-    return _combine_directories(await _side_by_side(runs))
+    runs = {own or _TOP: partial(_run_in_directory, commands, tree, seconds, reuse), **runs}
+    return _combine_directories(await _side_by_side({folder: run() for folder, run in runs.items()}))
 
 
-def _applies(other: DirectoryCheck, tree: SnapshotTree) -> bool:
-    exists = not other.directory or any(path.startswith(f"{other.directory}/") for path in tree.files)
-    return bool(other.check) and exists
+async def _find_folder(other: DirectoryCheck, tree: SnapshotTree) -> str | None:
+    """Return the folder of a check, which an agent may have renamed; None if its project was deleted."""
+    prefix = f"{other.directory}/"
+    if not other.directory or any(path.startswith(prefix) for path in tree.files):
+        return other.directory
+    if not other.control or other.control not in tree.repositories.source.repo:
+        return None
+    before = (await asyncio.to_thread(lambda: read_base(tree.repositories.at(other.control)))).files
+    names = [path.removeprefix(prefix) for path in before if path.startswith(prefix)]
+    added = sorted(PurePosixPath(path) for path in tree.files if path not in before)
+    folders = [path.parent for path in added if path.name == SETTINGS_FILE]
+    shared = {str(folder): sum(str(folder / name) in tree.files for name in names) for folder in folders}
+    # Any two projects share the name convoy.toml, so it takes most of the names.
+    best = max(shared, key=shared.__getitem__, default=_TOP)
+    return best if best != _TOP and 2 * shared[best] > len(names) else None
 
 
 async def _run_compared(
-    commands: SnapshotCommands, tree: SnapshotTree, seconds: float, reuse: Reuse, commit: str
+    commands: SnapshotCommands, folder: str, tree: SnapshotTree, seconds: float, reuse: Reuse, commit: str
 ) -> CommandOutcome:
     """Run a check. As for `convoy apply`, it is enough that it does no worse than on `commit`, if given."""
     clock = asyncio.get_running_loop().time
     ends = clock() + seconds
-    outcome = await _run_in_directory(commands, tree, seconds, reuse)
+    outcome = await _run_in_directory(commands.with_setup(directory=folder), tree, seconds, reuse)
     if outcome.has_passed or not commit or commit not in tree.repositories.source.repo:
         return outcome
     alone = await asyncio.to_thread(lambda: read_base(tree.repositories.at(commit)))
@@ -76,7 +92,23 @@ async def _run_compared(
         return outcome
     note = f"This check does not count, since it also fails on commit {commit[:12]}: {control.cause}"
     provenance = replace(outcome.provenance, is_fresh=commands.is_fresh)
-    return CommandOutcome(CheckOutcome.PASSED, note, isolation=outcome.isolation, provenance=provenance)
+    passed = CommandOutcome(CheckOutcome.PASSED, note, isolation=outcome.isolation, provenance=provenance)
+    return replace(passed, uncounted=(_describe_uncounted(commands, folder, outcome, control),))
+
+
+def _describe_uncounted(
+    commands: SnapshotCommands, folder: str, outcome: CommandOutcome, control: CommandOutcome
+) -> UncountedCheck:
+    """Tell a check that was red already from one that could not start, with the result or without it."""
+    command = " ".join(check_commands(commands.setup.check).values())
+    for run in (outcome, control):
+        if run.failed_prerequisite is not None:
+            remedy = run.remedy or remedy_for_prepare(commands.setup.prepare, run.output)
+            return UncountedCheck(directory=folder, cause=run.cause, has_started=False, remedy=remedy)
+        if run.may_lack_tool or _looks_unstarted(command, run):
+            found = diagnose_check(command, run.exit_code, run.output)
+            return UncountedCheck(directory=folder, cause=found.cause, has_started=False, remedy=found.remedy)
+    return UncountedCheck(directory=folder, cause=outcome.cause, has_started=True)
 
 
 async def passes_again(commands: SnapshotCommands, tree: SnapshotTree, seconds: float) -> bool:
@@ -139,6 +171,7 @@ def _combine_directories(ended: Mapping[str, CommandOutcome]) -> CommandOutcome:
         whole,
         junit=junit,
         cause="; ".join(causes),
+        uncounted=tuple(check for one in outcomes for check in one.uncounted),
         failed_commands=frozenset(name for one in outcomes for name in one.failed_commands),
         passed_commands=frozenset(name for one in outcomes for name in one.passed_commands),
         durations={name: seconds for one in outcomes for name, seconds in one.durations.items()},

@@ -22,7 +22,7 @@ from codeconvoy.schemas.parts.named_checks import ProjectCheck
 from codeconvoy.workers.checks.check_setup import check_prepare_inputs, check_reporting
 from codeconvoy.workers.project_settings.defaults import JobDefaults
 from codeconvoy.workers.project_settings.files import SettingsFiles, file_in
-from codeconvoy.workers.project_settings.goal_settings import choose_for_goals
+from codeconvoy.workers.project_settings.goal_settings import choose_for_goals, choose_for_named_agents
 from codeconvoy.workers.project_settings.protect_checks import protect_problems
 
 
@@ -120,19 +120,23 @@ def _given_names(spec: JobSpec) -> tuple[str, ...]:
 
 
 def _ignores_file(spec: JobSpec) -> bool:
-    return not spec.goals and set(_given_names(spec)).issuperset(CHECK_SETTINGS)
+    return not spec.awaits_settings and set(_given_names(spec)).issuperset(CHECK_SETTINGS)
 
 
 def _read_settings(files: SettingsFiles, spec: JobSpec) -> JobSettings:
     settings = JobSettings(directory=spec.directory)
     defaults = None if _ignores_file(spec) else files.defaults_for(spec.directory)
     if defaults is None and not spec.goals:
+        if spec.awaits_settings:  # its submission was not checked for this
+            _validate(spec)
         return settings
     names = set(_given_names(spec)).intersection((*PARTS, *CHECK_SETTINGS))
     chosen = (defaults or JobDefaults()).overridden(**{name: getattr(spec, name) for name in names})
     settings = replace(settings, checks=CheckSettings.of(chosen))
     if spec.goals:
         settings = replace(settings, goals=choose_for_goals(files, spec, chosen))
+    elif spec.awaits_settings:
+        settings = replace(settings, goals=choose_for_named_agents(spec, chosen))
     try:
         _validate(with_settings(spec, settings))
     except BadInput as error:

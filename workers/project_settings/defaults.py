@@ -14,6 +14,7 @@ import msgspec
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_decoding import as_spec, did_you_mean
+from codeconvoy.schemas.job_settings import SETTINGS_FILE
 from codeconvoy.schemas.job_spec import MAX_PARALLEL, MAX_ROUNDS
 from codeconvoy.schemas.options.table import FILE_KEYS, OPTIONS, option_of
 from codeconvoy.schemas.parts.named_checks import ProjectCheck, check_commands, validate_named_checks
@@ -23,7 +24,7 @@ from codeconvoy.schemas.text.file_limits import MAX_PROJECT_BYTES, check_size, p
 from codeconvoy.schemas.text.globs import compile_globs, from_top
 from codeconvoy.workers.sandbox.services.ready_made import service_problems
 
-FILE_NAME = "convoy.toml"
+FILE_NAME = SETTINGS_FILE
 _REMEDY = "Correct it, or replace it: convoy init --force"
 
 Comments = Mapping[str, Sequence[str]]

@@ -1,13 +1,13 @@
-"""Chooses the agents and the limits of a job that names only its `goals`.
+"""Chooses the agents and the limits of a new job for coding agents.
 
-Nobody may be watching a producer's job. So it lacks a check only if somebody has written that.
+Nobody may be watching a producer's job. So a job of `goals` lacks a check only if somebody has written that.
 """
 
 import tomllib
 from collections.abc import Mapping
 
 import pygit2
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_decoding import did_you_mean
@@ -39,6 +39,15 @@ def choose_for_goals(files: SettingsFiles, spec: JobSpec, chosen: JobDefaults) -
     path = file_in(files.nearest(spec.directory) or "")
     check_agents(chosen.agents, chosen.model, given.fleet_agents, f"the job or in {path}")
     return goal_settings(spec, chosen)
+
+
+def choose_for_named_agents(spec: JobSpec, chosen: JobDefaults) -> GoalSettings:
+    """Return the settings of a job that names its agents. The file's model and effort are for its `agent`."""
+    known = (spec.given or GivenSettings()).fleet_agents
+    agents = tuple(agent for agent in chosen.agents if agent in spec.authors and agent in known)
+    if agents:
+        check_agents(agents, chosen.model, known, FILE_NAME)
+    return replace(goal_settings(spec, chosen), agents=agents)
 
 
 def goal_settings(spec: JobSpec, chosen: JobDefaults) -> GoalSettings:

@@ -83,4 +83,5 @@ def _as_checked(outcome: CommandOutcome, snapshot: int) -> Checked:
         reason=outcome.cause,
         is_remembered=outcome.provenance.is_remembered,
         earlier_failure=outcome.earlier_failure,
+        uncounted=outcome.uncounted,
     )

@@ -5,7 +5,7 @@ import msgspec
 from codeconvoy.schemas.parts.problems import Problem
 from codeconvoy.schemas.parts.votes import MAX_BALLOT_CHARS
 from codeconvoy.schemas.proposals import ProposalPayload, Proposed, Unmerged, Void
-from codeconvoy.schemas.results import MAX_ANSWER_CHARS, Asked, Found, Planned, Result, Worked
+from codeconvoy.schemas.results import MAX_ANSWER_CHARS, Asked, Checked, Found, Planned, Result, Worked
 from codeconvoy.workers.redact import Redact
 
 MAX_CHARS = 10_000
@@ -62,6 +62,9 @@ def _redact_result(result: Result, redact: Redact) -> Result:
             summary=clean_text(result.summary, redact, 2 * MAX_ANSWER_CHARS),
             reply=clean_text(result.reply, redact, MAX_BALLOT_CHARS),
         )
+    if isinstance(result, Checked):
+        uncounted = tuple(_redact_words(check, redact) for check in result.uncounted)
+        result = msgspec.structs.replace(result, uncounted=uncounted)
     return _redact_words(result, redact)
 
 

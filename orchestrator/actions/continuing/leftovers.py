@@ -10,9 +10,10 @@ from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.branch.carrying import lacking_goals, own_units
 from codeconvoy.schemas.job.campaign.memory import with_memory
+from codeconvoy.schemas.job.life_cycle.outcome import UnitOutcome, outcome_of
 from codeconvoy.schemas.job.reviews.earlier_votes import with_veto
 from codeconvoy.schemas.job.scheduling.need_answers import carry_answers
-from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus, Unit
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job.steering.conversations import without_answer
 from codeconvoy.schemas.job.steering.follow_up import with_free_choice, with_open_question, with_tasks
@@ -96,13 +97,13 @@ class Leftovers:
             return all(self._is_done(self.job.tasks[task_id]) for task_id in unit.authors)
         # Such a job has ended because files changed faster than they could be reviewed and tested.
         is_stale = self.job.status is JobStatus.PARTIAL and self.job.closing.attempts > self.spec.max_rounds
-        return unit.stage is Stage.DONE and not is_stale
+        return outcome_of(self.job, unit) is UnitOutcome.DONE and not is_stale
 
     def _is_done(self, state: TaskState) -> bool:
         has_landed = state.status is TaskStatus.DONE or state.task.rescue_id in self.landed
         return (
             has_landed
-            and not (state.status is TaskStatus.DONE and state.unread)
+            and not (state.status is TaskStatus.DONE and (state.unread or state.is_incomplete))
             and not self.taken_back.get(state.task.task_id)
         )
 
@@ -138,7 +139,7 @@ class Leftovers:
             path for path in (task.path, *task.also) if path in state.changed and path not in taken_back
         )
         has_work = bool(changed) or task.role not in self.without_drafts
-        has_fault = has_work and not task.is_confirmation
+        has_fault = has_work and not (task.is_confirmation or state.is_incomplete)
         if taken_back:
             feedback = unit.reason
         elif has_fault:

@@ -21,7 +21,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import continuing_jobs, find_job, latest_retry, latest_task, task_in
 from codeconvoy.orchestrator.views.results.job_step import read_ended_result
-from codeconvoy.orchestrator.views.results.left_work import finishing_job
+from codeconvoy.orchestrator.views.results.left_work import finishing_job, has_work_left
 from codeconvoy.schemas.commands import RetryCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.branch.reverts import files_taken_back
@@ -67,7 +67,8 @@ async def retry(fleet: Fleet, job_id: str, usd: float | None = None) -> Continua
             on_board="Leave the budget as it is, or cancel the job first",
         )
     await forget_usage_limits(fleet.redis, fleet.redis_prefix)  # the user may have raised one
-    if not job.ended or job.status is JobStatus.SUCCEEDED:
+    # A job succeeds without the goals that the user has stopped, and a retry continues these.
+    if not job.ended or (job.status is JobStatus.SUCCEEDED and not has_work_left(job)):
         return Continuation(job, is_ending=not job.ended and job.ends_as is not None)
     successor = await plan_retry(fleet, job, usd)
     # A group may still count the target as unfinished, for example if one of its goals was dropped.
@@ -81,7 +82,7 @@ def _only_checks(spec: JobSpec) -> bool:
 
 
 async def retry_task(fleet: Fleet, wanted: str, usd: float | None = None) -> Continuation:
-    """Continue a stopped or failed task, and those that were skipped for it.
+    """Continue a stopped, failed or incomplete task, and those that were skipped for it.
 
     Args:
         wanted: the task's id, or its first characters. A reviewer or tester stands for its author.
@@ -115,7 +116,8 @@ async def _check_unfinished(fleet: Fleet, job: JobState, state: TaskState) -> No
     if state.status is TaskStatus.DONE and files_taken_back(job).get(state.task.task_id):
         reason = f"the edits of task {short} were taken back"
         raise BadInput("TASK", reason, f"Retry its job: convoy retry {job.job_id[:SHORT_ID]}")
-    if state.status is TaskStatus.DONE or any(change.task_id == state.task.rescue_id for change in changes):
+    is_done = state.status is TaskStatus.DONE and not state.is_incomplete
+    if is_done or any(change.task_id == state.task.rescue_id for change in changes):
         raise BadInput("TASK", f"task {short} is done", f'To ask for more: convoy tell {short} "…"')
 
 

@@ -131,7 +131,7 @@ async def _undo_goal(
     if any(member.status.is_open for member in (*changes.goal, *members)):
         reason = f"{short} is still in progress"
         raise BadInput("goal", reason, f"Stop it first: convoy cancel {short}")
-    unfinished = [member for member in members if member.status.is_unfinished and not paths]
+    unfinished = [member for member in members if member.has_work_left and not paths]
     if changes.own:
         job_ids = {member.task.job_id for member in changes.goal}
         owner = [member for member in changes.jobs if member.job_id in job_ids][-1]

@@ -217,7 +217,7 @@ async def submit_job(
 async def report_costs(fleet: Fleet, spec: JobSpec, on_note: OnNote, *, is_own_fleet: bool) -> None:
     """Name the model servers that a job pays, a default budget, and the ceilings below its budget."""
     ceilings = await FleetCeilings(fleet).ceilings(are_needed=False)
-    if not spec.goals:  # else its convoy.toml has not been read yet
+    if not spec.awaits_settings:
         spec = with_default_budget(spec, paid_roles(spec, fleet.roles), ceilings)
     for note in default_budget_notes(spec.budget):
         on_note(f"Note: {note}")

@@ -120,7 +120,7 @@ def goal_json(goal: GoalView) -> dict[str, Any]:
     return {
         "id": goal.goal_id,
         "title": goal.title,
-        "state": goal.result,
+        "state": goal.state_for_programs,
         "detail": goal.phrase,
         "report": goal.report,
         "blocker": goal.blocker,

@@ -81,6 +81,8 @@ class ResultState(StrEnum):
     """It has failed, was stopped, or is kept off the result branch."""
     WORKING = "working"
     """Its agent is at work or still to start, or its change is being checked."""
+    INCOMPLETE = "incomplete"
+    """Its agent has declared a part as missing. Its changes, if any, are in the result."""
     READY = "ready"
     """Its changes are in the result, and the user's branch lacks them."""
     APPLIED = "applied"
@@ -195,6 +197,16 @@ class GoalView:
             return False
         report = self.report
         return report is not None and report.is_incomplete
+
+    @property
+    def awaits_rest(self) -> bool:
+        """Whether the goal is incomplete, and the user has not accepted that by applying it."""
+        return self.is_incomplete and self.result is not ResultState.APPLIED
+
+    @property
+    def state_for_programs(self) -> ResultState:
+        """The state in JSON and events. `result` calls incomplete work ready, since it can be applied."""
+        return ResultState.INCOMPLETE if self.awaits_rest else self.result
 
     @property
     def label(self) -> str:
@@ -397,7 +409,7 @@ def progress(goals: Sequence[GoalView], *, for_programs: bool = False) -> str:
 
 def _after_drop(goal: GoalView) -> GoalView:
     is_given_up = any(task.state.is_dropped for task in (*goal.authors, *goal.helpers))
-    if is_given_up and goal.result is ResultState.STOPPED:
+    if is_given_up and goal.result in (ResultState.STOPPED, ResultState.DONE):
         return goal.standing_as(ResultState.DROPPED)
     return goal
 

@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.needs_person.conflicts import OpenConflict, awaits_resolution, conflict_of
 from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision, open_decisions
 from codeconvoy.orchestrator.views.results.branch_result import BranchResult
-from codeconvoy.orchestrator.views.results.left_work import has_work_left
+from codeconvoy.orchestrator.views.results.left_work import has_work_left, unfinished_units
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
@@ -37,9 +37,12 @@ class Attention:
 
     @property
     def is_stranded(self) -> bool:
-        """Whether the job has work left, though none of its goals has failed or asks."""
-        is_cancelled = self.job.status is JobStatus.CANCELLED
-        return self.can_retry and not (is_cancelled or self.failed or self.questions)
+        """Whether the job has work left that no failed, asking or incomplete goal shows."""
+        is_on_purpose = self.job.status in (JobStatus.CANCELLED, JobStatus.SUCCEEDED)
+        is_listed = bool(self.left) and all(
+            goal.view.is_incomplete and goal.awaits_apply for goal in self.left
+        )
+        return self.can_retry and not (is_on_purpose or is_listed or self.failed or self.questions)
 
     def describe_end(self, count: str = "") -> str:
         """Return why the job has ended, without the goals that were continued or dropped since."""
@@ -86,11 +89,12 @@ def status_now(job: JobState, result: BranchResult | None) -> str:
 
 def _list_left(job: JobState, result: BranchResult | None) -> list[InboxGoal]:
     own = (goal for goal in (result.history if result else ()) if goal.job.job_id == job.job_id)
-    return [goal for goal in own if goal.state in (ResultState.STOPPED, ResultState.NEEDS_YOU)]
+    stopped = (ResultState.STOPPED, ResultState.NEEDS_YOU)
+    return [goal for goal in own if goal.state in stopped or goal.view.awaits_rest]
 
 
 def _is_settled(job: JobState, result: BranchResult | None) -> bool:
     """Return whether a job has left goals unfinished, and the user has seen to each of them since."""
     if result is None or not job.ended or (job.spec and job.spec.until):
         return False
-    return any(unit.stage is not Stage.DONE for unit in job.units.values()) and not _list_left(job, result)
+    return bool(unfinished_units(job)) and not _list_left(job, result)

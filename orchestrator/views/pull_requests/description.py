@@ -17,8 +17,10 @@ from codeconvoy.orchestrator.views.results.undone import (
 )
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.cost import has_ledger, shown_cost
+from codeconvoy.schemas.job.life_cycle.outcome import UnitOutcome, list_gaps, outcome_of
 from codeconvoy.schemas.job.reviews.voting import ballots_of
-from codeconvoy.schemas.job.state import JobState, Stage, TaskState
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import CiSpec, JobSpec
@@ -62,15 +64,15 @@ class WorkspaceReport:
 
     @property
     def is_draft(self) -> bool:
-        """Whether the last job has not succeeded, or has only continued a part of unfinished work."""
+        """Whether the last job has not succeeded, or an earlier one has left work unfinished."""
         last = self.jobs[-1]
         if not _has_done_its_work(last) or self.published.withheld:
             return True
         if not last.ended and _checks(last) and not self.published.checked_commit:
             return True  # people have put something on the branch since the check
-        return last.purpose.is_follow_up and not all(
-            goal.state.is_done or goal.state is GoalState.UNDONE for goal in self._goals
-        )
+        if any(goal.is_incomplete for goal in self._goals):  # no other job makes up for the missing part
+            return True
+        return last.purpose.is_follow_up and not all(map(_is_settled, self._goals))
 
     def title(self) -> str:
         first = _spec_of(self.jobs[0])
@@ -300,15 +302,23 @@ def _is_complete(goal: GoalView) -> bool:
     return goal.state.is_done and not (goal.is_partly_undone or goal.is_incomplete)
 
 
+def _is_settled(goal: GoalView) -> bool:
+    last = goal.authors[-1]
+    is_given_up = outcome_of(last.job, last.job.units[last.state.unit]) is UnitOutcome.GIVEN_UP
+    return is_given_up or goal.state.is_done or goal.state is GoalState.UNDONE
+
+
 def _has_done_its_work(job: JobState) -> bool:
     has_begun = job.units or job.campaign.curve or job.purpose.is_update
     if job.ends_as not in (JobStatus.SUCCEEDED, JobStatus.FAILED) or not has_begun:
         return False
     results = [state.result for state in _in_order(job) if _is_final_check(state)]
     has_passed = all(isinstance(result, Checked) and result.passed for result in results[-1:])
+    if list_gaps(Step(job)):  # a job that could not publish is failed, and may lack these as well
+        return False
     if job.campaign.curve:  # the problems of its failed tasks have gone to others
         return has_passed and not job.campaign.left
-    return has_passed and all(unit.stage is Stage.DONE for unit in job.units.values())
+    return has_passed and not any(outcome_of(job, unit).is_owed for unit in job.units.values())
 
 
 def _is_final_check(state: TaskState) -> bool:

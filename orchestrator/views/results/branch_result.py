@@ -292,7 +292,11 @@ class BranchResult:
         is_campaign = job.spec is not None and bool(job.spec.until)
         if not is_campaign and not all(goal.view.state.is_done for goal in goals):
             return ""
-        if goals and not is_campaign and not any(goal.state.is_pending for goal in goals):
+        if (
+            goals
+            and not is_campaign
+            and not any(goal.state.is_pending or goal.view.awaits_rest for goal in goals)
+        ):
             return ""
         return f"Job {job.job_id[:SHORT_ID]} {job.status.replace('_', ' ')}: {first_line(reason_of(job, ''))}"
 
@@ -404,7 +408,7 @@ class BranchResult:
         is_left = goal.state in (ResultState.STOPPED, ResultState.NEEDS_YOU) or state.is_dropped
         needs = (self.find_goal(goal.job.tasks[need].task.goal_id) for need in state.needs if goal.job.ended)
         can_start = not state.is_blocked or all(need and need.view.state.is_done for need in needs)
-        if state.status.is_unfinished and is_left and can_start:
+        if goal.view.awaits_rest or (state.status.is_unfinished and is_left and can_start):
             return ["retry", *actions]
         return actions
 

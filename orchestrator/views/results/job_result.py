@@ -17,14 +17,20 @@ from codeconvoy.orchestrator.views.history.history import remover_of, writers_of
 from codeconvoy.orchestrator.views.lookup import current_job, latest_retry, related_jobs
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_step import read_ended_result
-from codeconvoy.orchestrator.views.results.left_work import facts_of_ended, finishing_job, has_work_left
+from codeconvoy.orchestrator.views.results.left_work import (
+    facts_of_ended,
+    finishing_job,
+    has_work_left,
+    unfinished_units,
+)
 from codeconvoy.orchestrator.views.results.summary import DiffSize
 from codeconvoy.orchestrator.views.tasks.drafts import DraftDiff
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.branch.carrying import describe_lacking
-from codeconvoy.schemas.job.state import JobState, Stage, TaskState
+from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.next_step import decide_step
 from codeconvoy.schemas.parts.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.schemas.text.excerpts import first_names
@@ -135,7 +141,8 @@ class JobChanges:
     def _describe_unfinished(self, job: JobState) -> str:
         facts = self.inbox.facts_left_by(job) if self.inbox else facts_of_ended(job)
         step = decide_step(facts, current_audience())
-        note = f"Job {job.job_id[:SHORT_ID]} has not finished its work ({job.status})"
+        cause = "a goal was stopped" if job.status is JobStatus.SUCCEEDED else job.status
+        note = f"Job {job.job_id[:SHORT_ID]} has not finished its work ({cause})"
         if step.goal:
             note += f". For “{step.goal}”"
         if step.before:
@@ -147,12 +154,7 @@ class JobChanges:
         retried = {job.spec.retry.job for job in self.jobs if job.spec}
         latest = latest_tasks(self.jobs)
         for job in self.jobs:
-            authors = (
-                task_id
-                for unit in job.units.values()
-                if unit.stage is not Stage.DONE
-                for task_id in unit.authors
-            )
+            authors = (task_id for unit in unfinished_units(job) for task_id in unit.authors)
             has_rest = job is self.latest or any(latest[task_id][0] is job for task_id in authors)
             unsettled = self.inbox.without_settled(job) if self.inbox else job
             is_left = has_rest and has_work_left(unsettled) and job.job_id not in retried

@@ -13,8 +13,10 @@ from codeconvoy.orchestrator.views.lookup import latest_retry
 from codeconvoy.orchestrator.views.titles import goal_title, short_goal
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.branch.carrying import has_all_goals, own_units
+from codeconvoy.schemas.job.life_cycle.outcome import UnitOutcome, list_gaps, outcome_of
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
-from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus, Unit
+from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.stopped_work import find_obstacles
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
@@ -28,13 +30,17 @@ DRAFT_SECONDS = 30.0
 """The time limit for stopped agents to store their drafts, and for reading them."""
 
 
+def unfinished_units(job: JobState) -> list[Unit]:
+    return [unit for unit in job.units.values() if outcome_of(job, unit) is not UnitOutcome.DONE]
+
+
 def has_work_left(job: JobState) -> bool:
     """Return whether a retry of an ended job would do something that the user has not given up."""
     if job.has_dropped_unstarted and has_all_goals(job):
         return False
     is_campaign = job.spec is not None and bool(job.spec.until)  # its failed tasks' problems went to others
-    unfinished = {unit.unit_id for unit in job.units.values() if unit.stage is not Stage.DONE}
-    if is_campaign or not unfinished:
+    unfinished = {unit.unit_id for unit in unfinished_units(job)}
+    if is_campaign or not unfinished or (job.spec and list_gaps(Step(job))):
         return job.status is not JobStatus.SUCCEEDED
     return bool(unfinished - {state.unit for state in job.tasks.values() if state.is_dropped})
 
@@ -42,18 +48,18 @@ def has_work_left(job: JobState) -> bool:
 def finishing_job(job: JobState, jobs: Sequence[JobState]) -> JobState | None:
     """Return the job that has succeeded with the last of an ended job's work; None if some may be left."""
     job = latest_retry(job, jobs)
-    if job.status is JobStatus.SUCCEEDED:
+    if job.status is JobStatus.SUCCEEDED and not has_work_left(job):
         return job
     if job.spec is None or job.spec.until or not has_all_goals(job):
         return None
     latest = latest_tasks(jobs)
     finishers = []
-    for unit in (unit for unit in job.units.values() if unit.stage is not Stage.DONE):
+    for unit in unfinished_units(job):
         for task_id in unit.authors or (unit.tester,):
             if task_id not in latest:
                 return None
             later, state = latest[task_id]
-            if later.units[state.unit].stage is Stage.DONE:
+            if outcome_of(later, later.units[state.unit]) is UnitOutcome.DONE:
                 finishers.append(latest_retry(later, jobs))
             elif not state.is_dropped:
                 return None

@@ -296,6 +296,9 @@ def list_check_points(view: JobView) -> Iterator[Point]:
         remedy = preflight.remedy if job.status in (JobStatus.FAILED, JobStatus.PARTIAL) else ""
         text = "\n".join(filter(None, (preflight.reason, remedy)))
         yield Point(PointKind.SETUP, text, public_text="the check did not pass before the work began")
+    for other in checked.uncounted if checked else ():
+        public_text = f"the check of {other.directory or '.'}/ has not passed"
+        yield Point(PointKind.SETUP, str(other), public_text=public_text)
     if gate is not None and gate.flaky:
         yield Point(PointKind.FLAKY, describe_flaky(gate))
     elif checked is not None and checked.earlier_failure:

@@ -49,6 +49,7 @@ class CheckVerdict(Enum):
 
     FAILED = "failed", "check fails", "Has not passed the check"
     UNKNOWN = "waiting", "check not run yet", "Not checked in this form yet"
+    PARTLY = "waiting", "another folder's check has not passed", "Has not passed the check of every folder"
     NO_CHECK = "waiting", "no check", "No check has tested this result"
     WARM = "waiting", "check passes with caches", "Not checked from scratch yet"
     PASSED = "passed", "check passes", "Passes the check"
@@ -315,6 +316,8 @@ def _judge_check(view: JobView, views: Sequence[JobView]) -> CheckVerdict | None
     if published.is_unchecked:
         return CheckVerdict.FAILED
     if (checked := last_check(view.job)) and checked.snapshot == published.change:
+        if checked.passed and checked.uncounted:
+            return CheckVerdict.PARTLY
         return CheckVerdict.PASSED if checked.passed else CheckVerdict.FAILED
     if gate is not None and gate.is_green_at(published.change):
         return CheckVerdict.WARM if gate.is_warm_at(published.change) else CheckVerdict.PASSED

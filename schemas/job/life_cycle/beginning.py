@@ -248,6 +248,7 @@ def _on_imported_again(step: Step, result: Imported) -> None:
         has_waiting_goals=result.has_waiting_goals,
         shared_check=result.shared_check,
         other_checks=result.other_checks,
+        unusable_checks=result.unusable_checks,
     )
     if result.choice is not None:
         imported = msgspec.structs.replace(

@@ -29,7 +29,7 @@ from codeconvoy.schemas.job.branch.publication import (
     start_publication,
 )
 from codeconvoy.schemas.job.campaign.end import campaign_outcome, expected_outcome, start_last_count
-from codeconvoy.schemas.job.life_cycle.outcome import incomplete_authors, status_of_work
+from codeconvoy.schemas.job.life_cycle.outcome import UnitOutcome, list_gaps, outcome_of, status_of_work
 from codeconvoy.schemas.job.reviews.stages import judge_again, judgements
 from codeconvoy.schemas.job.reviews.written_tests import kept_tests
 from codeconvoy.schemas.job.scheduling.membership import on_target_changed
@@ -130,18 +130,15 @@ def on_close_answered(step: Step, fact: CloseAnswered) -> None:
 
 
 def _decide_outcome(step: Step) -> None:
+    remarks = list_gaps(step)
     if step.spec.until:
-        step.ends(*expected_outcome(step))
-    elif step.spec.purpose.is_update:
-        _end_update(step)
-    else:
-        _end_by_units(step)
-
-
-def _end_by_units(step: Step) -> None:
-    units = own_units(step)
-    remarks = []
-    tests = kept_tests(unit for unit in units if not unit.is_test)
+        _, why_left = expected_outcome(step)
+        step.ends(status_of_work(step), "; ".join(filter(None, (why_left, *remarks))))
+        return
+    if step.spec.purpose.is_update:
+        _end_update(step, remarks)
+        return
+    tests = kept_tests(unit for unit in own_units(step) if not unit.is_test)
     if tests.missing:
         remarks.append(f"tests: {tests}"[:MAX_REASON_CHARS])
     summary = count_of_done(step) + describe_undone_units(step)
@@ -152,7 +149,7 @@ def _end_by_units(step: Step) -> None:
 def count_of_done(job: JobState | Step) -> str:
     """Return the count with which the reason begins if the units decide how a job ends."""
     units = own_units(job)
-    done = [unit for unit in units if unit.stage is not Stage.FAILED and not incomplete_authors(job, unit)]
+    done = [unit for unit in units if outcome_of(job, unit) in (UnitOutcome.DONE, UnitOutcome.OPEN)]
     what = "tasks" if any(unit.is_test or not unit.path for unit in units) else "files"
     return f"{len(done)} of {len(units)} {what} done"
 
@@ -168,13 +165,14 @@ def describe_undone_units(
 
 
 def _describe_incomplete(job: JobState | Step, title_of: Callable[[Unit], str]) -> str:
-    incomplete = [(unit, state) for unit in own_units(job) for state in incomplete_authors(job, unit)]
+    incomplete = [unit for unit in own_units(job) if outcome_of(job, unit) is UnitOutcome.INCOMPLETE]
     if not incomplete:
         return ""
-    unit, state = incomplete[0]
+    unit = incomplete[0]
     name = _name_of(job, unit) or title_of(unit)
     others = f" and {len(incomplete) - 1} more are" if incomplete[1:] else " is"
-    caveats = "; ".join(state.task.report.caveats if state.task.report else ())
+    reports = filter(None, (job.tasks[task_id].task.report for task_id in unit.authors))
+    caveats = "; ".join(caveat for report in reports if report.is_incomplete for caveat in report.caveats)
     return f"; {name}{others} incomplete: {caveats}".removesuffix(": ")[:MAX_REASON_CHARS]
 
 
@@ -193,18 +191,17 @@ def _describe_failed(job: JobState | Step, title_of: Callable[[Unit], str]) -> s
     return f"{skipped_note}; {failure}"
 
 
-def _end_update(step: Step) -> None:
+def _end_update(step: Step, remarks: list[str]) -> None:
     carried = count_carried(step)
     ref = step.spec.ref
-    remarks = []
     if (checked := last_check(step)) is not None and checked.is_ref_red:
         remarks.append(f"the result breaks nothing further, but {ref} fails by itself: {checked.reason}")
     if carried or describe_lacking(step):
         goals = "1 goal" if carried == 1 else f"{carried} goals"
-        step.ends(JobStatus.SUCCEEDED, "; ".join((f"{goals} carried onto {ref}", *remarks)))
+        step.ends(status_of_work(step), "; ".join((f"{goals} carried onto {ref}", *remarks)))
         step.change(closing=step.job.closing.updated(remarks=tuple(remarks)))
     else:
-        step.ends(JobStatus.SUCCEEDED, "; ".join((f"up to date with {ref}", *remarks)))
+        step.ends(status_of_work(step), "; ".join((f"up to date with {ref}", *remarks)))
 
 
 def count_carried(job: JobState | Step) -> int:

@@ -5,16 +5,23 @@ A job has succeeded if all requested work is done, and every check that applies 
 Suppose that a job has the goals A and B, and A is done. If the agent of B declares a part as missing, B's
 changes stay on the result, and the job is partial. If the user stops B instead, B is no longer requested, and
 neither are the goals that need it: the job succeeds.
+
+`status_of_work` decides before the publication, so that a pull request of unfinished work is a draft. A
+publication that fails, or a campaign's last count, can still lower the status: see `ending`.
 """
 
 from enum import StrEnum
 
-from codeconvoy.schemas.job.branch.carrying import own_units
-from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus, Unit
+from codeconvoy.schemas.ids import SHORT_ID
+from codeconvoy.schemas.job.branch.carrying import carried_tasks, is_carried, own_units
+from codeconvoy.schemas.job.branch.publication import last_check
+from codeconvoy.schemas.job.campaign.end import expected_outcome
+from codeconvoy.schemas.job.state import JobState, Stage, TaskStatus, Unit
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork
+from codeconvoy.schemas.text.titles import title_of
 
 
 class UnitOutcome(StrEnum):
@@ -30,36 +37,61 @@ class UnitOutcome(StrEnum):
     GIVEN_UP = "given_up"
     """A user has stopped or dropped it, or it was skipped only for goals that a user has given up."""
 
+    @property
+    def is_owed(self) -> bool:
+        """Whether the user still expects work of the unit."""
+        return self not in (UnitOutcome.DONE, UnitOutcome.GIVEN_UP)
+
 
 def outcome_of(job: JobState | Step, unit: Unit) -> UnitOutcome:
     """Return the outcome of one unit. Old logs know neither incomplete units nor given-up ones."""
     if not unit.stage.ended:
         return UnitOutcome.OPEN
-    if unit.stage is Stage.DONE:
-        return UnitOutcome.INCOMPLETE if incomplete_authors(job, unit) else UnitOutcome.DONE
-    if _judges_outcomes(job) and _is_given_up(job, unit):
-        return UnitOutcome.GIVEN_UP
-    return UnitOutcome.FAILED
+    if unit.stage is Stage.FAILED:
+        is_given_up = _judges_outcomes(job) and _is_given_up(job, unit)
+        return UnitOutcome.GIVEN_UP if is_given_up else UnitOutcome.FAILED
+    authors = (job.tasks[task_id] for task_id in unit.authors)
+    incomplete = [state for state in authors if state.is_incomplete]
+    # A carried goal keeps its report, but the job that has carried it was not asked to finish it.
+    if not incomplete or is_carried(job, unit) or not _judges_outcomes(job):
+        return UnitOutcome.DONE
+    return UnitOutcome.GIVEN_UP if all(state.is_dropped for state in incomplete) else UnitOutcome.INCOMPLETE
 
 
-def status_of_work(job: JobState | Step) -> JobStatus:
-    """Return the status that the job's own units have earned. A check or the publication can lower it."""
-    units = own_units(job)
-    outcomes = {outcome_of(job, unit) for unit in units}
+def status_of_work(step: Step) -> JobStatus:
+    """Return the status of a job whose units have ended, and whose last check has not failed."""
+    status = expected_outcome(step)[0] if step.spec.until else _status_of_units(step)
+    if status is JobStatus.SUCCEEDED and list_gaps(step):
+        return JobStatus.PARTIAL
+    return status
+
+
+def list_gaps(step: Step) -> list[str]:
+    """Describe what a job lacks besides the work of its own units, each with its remedy."""
+    if not _judges_outcomes(step):
+        return []
+    checked = last_check(step)
+    gaps = [str(check) for check in (checked.uncounted if checked else ()) if not check.has_started]
+    gaps += step.job.imported.unusable_checks if step.job.imported else ()
+    for state in carried_tasks(step):
+        before = state.task.carried.report if state.task.carried else None
+        if state.is_incomplete and not (before and before.is_incomplete):
+            remedy = f"Continue it: convoy retry {state.task.goal_id[:SHORT_ID]}"
+            gaps.append(f"“{title_of(state.task.goal)}” is incomplete since it was carried. {remedy}")
+    return gaps
+
+
+def _status_of_units(step: Step) -> JobStatus:
+    units = own_units(step)
+    outcomes = {outcome_of(step, unit) for unit in units}
     if outcomes == {UnitOutcome.GIVEN_UP}:
         return JobStatus.CANCELLED
-    if outcomes <= {UnitOutcome.DONE, UnitOutcome.GIVEN_UP}:
+    if not any(outcome.is_owed for outcome in outcomes):
         return JobStatus.SUCCEEDED
-    has_work = any(unit.stage is Stage.DONE or _left_changes(job, unit) for unit in units)
-    if has_work or any(state.question for state in job.tasks.values()):
+    has_work = any(unit.stage is Stage.DONE or _left_changes(step, unit) for unit in units)
+    if has_work or any(state.question for state in step.tasks.values()):
         return JobStatus.PARTIAL
-    return JobStatus.CANCELLED if is_all_work_stopped(job) else JobStatus.FAILED
-
-
-def incomplete_authors(job: JobState | Step, unit: Unit) -> list[TaskState]:
-    """Return the authors of a unit that have ended with a part of their goal missing."""
-    authors = (job.tasks[task_id] for task_id in unit.authors)
-    return [state for state in authors if state.is_incomplete and _judges_outcomes(job)]
+    return JobStatus.CANCELLED if is_all_work_stopped(step) else JobStatus.FAILED
 
 
 def is_all_work_stopped(job: JobState | Step) -> bool:

@@ -76,8 +76,9 @@ def _is_same(again: JobSpec, first: JobSpec) -> bool:
     again, first = _without_default_budget(again), _without_default_budget(first)
     if again.has_default_owner:
         again = msgspec.structs.replace(again, owner=first.owner, has_default_owner=first.has_default_owner)
-    if first.given is None:  # it may be from before that was recorded
-        again = msgspec.structs.replace(again, given=None)
+    # The first job may be from before its overrides were recorded, or before job files took convoy.toml.
+    if first.given is None or (again.awaits_settings and not first.given.is_complete):
+        again = msgspec.structs.replace(again, given=first.given)
     elif again.given is not None:  # the user's files and the fleet's roles may have changed since
         given = msgspec.structs.replace(first.given, names=again.given.names)
         again = msgspec.structs.replace(again, given=given)

@@ -24,7 +24,8 @@ def answers_for(job: JobState | Step, state: TaskState) -> tuple[TaskAnswer, ...
     for need in filter(None, map(job.tasks.get, state.needs)):
         if need.status is TaskStatus.DONE and isinstance(need.result, Worked):
             # Without a change, the summary is the agent's whole last message.
-            report = need.task.report if switches.shares_plans and need.changed else None
+            has_news = need.changed or (switches.judges_outcomes and need.is_incomplete)
+            report = need.task.report if switches.shares_plans and has_news else None
             if text := "\n\n".join(filter(None, (need.result.summary, str(report or "")))):
                 answers[need.name] = TaskAnswer(task=need.name, text=text)
     return tuple(answers.values())

@@ -40,6 +40,10 @@ from codeconvoy.schemas.tasks import EarlierProposal, EditWork
 
 NO_ANSWER = "Nobody has answered. Decide yourself, and name your assumption in the commit message."
 TRY_AGAIN = "Try again: what has blocked you may be gone."
+FINISH = (
+    "Finish the missing part\n\nYou have reported that a part of your goal is missing. Do that part now. "
+    'Begin your final message with the line of JSON again, with the outcome "done" if nothing is missing.'
+)
 WITHDRAWN = "it has left the queue for a message"
 
 
@@ -67,6 +71,9 @@ def with_result(state: TaskState, result: Worked | Asked) -> TaskState:
 
 
 def without_answer(state: TaskState) -> TaskState:
+    """Return a task whose agent goes on without words of the user, after a question or incomplete work."""
+    if state.is_incomplete and not state.unread:
+        return _append(state, MessageSent(task_id=state.task.task_id, text=FINISH, by=""))
     if state.question:
         text = TRY_AGAIN if state.question.is_blocker else NO_ANSWER
         return _append(state, MessageSent(task_id=state.task.task_id, text=text, by=""))

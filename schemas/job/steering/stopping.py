@@ -85,7 +85,7 @@ def on_dropped(step: Step, fact: TaskDropped) -> None:
     if fact.task_id == step.job.job_id:
         step.change(has_dropped_unstarted=True)
     state = step.tasks.get(fact.task_id)
-    if state is not None and state.status.is_unfinished and state.task.round == fact.round:
+    if state is not None and state.has_work_left and state.task.round == fact.round:
         step.put_task(replace(state, control=state.control.updated(dropped_round=fact.round)))
 
 

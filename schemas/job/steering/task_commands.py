@@ -13,7 +13,13 @@ from codeconvoy.schemas.job.reviews.voting import on_vote_cast
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job.steering.added_goals import add_goal, listed_goals
-from codeconvoy.schemas.job.steering.conversations import on_message, on_rule, with_message, without_answer
+from codeconvoy.schemas.job.steering.conversations import (
+    FINISH,
+    on_message,
+    on_rule,
+    with_message,
+    without_answer,
+)
 from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job.steering.resuming import resume_task
 from codeconvoy.schemas.job.steering.stopping import author_of, on_stop_requested
@@ -69,6 +75,8 @@ def _apply(step: Step, fact: CommandSubmitted) -> AnswerSubmission | StartFollow
         if state.commands[key] != fact.digest:
             raise BadInput("key", "it was used for another command", "Use a new key for each command")
         return AnswerSubmission(submission, None)
+    if isinstance(action, ResumeRequested) and state.is_incomplete and step.job.switches.judges_outcomes:
+        action = MessageSent(task_id=action.task_id, text=FINISH, by=action.by)
     if isinstance(action, MessageSent) and not takes_messages(step.job):
         if state.status.is_open:
             remedy = "Wait for its end, and continue it with `convoy retry`"

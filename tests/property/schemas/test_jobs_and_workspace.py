@@ -399,6 +399,6 @@ def test_a_stop_that_races_with_a_landing_leaves_job_and_workspace_in_agreement(
         assert list(fleet.faults()) == [], f"seed {seed}"
         for job in fleet.jobs.values():
             for state in (state for state in job.tasks.values() if state.commands):
-                assert not (state.is_stopped and job.status is JobStatus.SUCCEEDED), f"seed {seed}"
+                assert not (state.is_stopped and state.status is TaskStatus.DONE), f"seed {seed}"
                 outcomes[state.status] += 1
     assert min(outcomes[TaskStatus.DONE], outcomes[TaskStatus.CANCELLED]) > 20

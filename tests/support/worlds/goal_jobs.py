@@ -24,6 +24,7 @@ from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
+from codeconvoy.schemas.parts.reports import AgentReport
 from codeconvoy.schemas.proposals import IN_GIT, Edit, Proposed
 from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
@@ -35,8 +36,9 @@ from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, approving
 ROLE = "coder"
 REVIEWER = "reviewer"
 Files = dict[str, str]
-Script = Callable[[Task, str, Files], Mapping[str, str | None] | Asked]
-"""Takes a task, its present request and the newest files. Returns its edits by path, or a question."""
+Edits = Mapping[str, str | None]
+Script = Callable[[Task, str, Files], Edits | tuple[Edits, AgentReport] | Asked]
+"""Takes a task, its request and the newest files. Returns its edits, perhaps with a report, or a question."""
 
 
 @dataclass
@@ -61,6 +63,10 @@ class _Coder:
         written = self.script(task, title, files)
         if isinstance(written, Asked):
             return Proposed(snapshot=number, result=written, role=task.role)
+        worked = Worked(delivered=task.last_message)
+        if isinstance(written, tuple):
+            written, report = written
+            worked = Worked(delivered=task.last_message, report=report)
         edits = []
         for path, text in written.items():
             versions, base = await workspaces.versions(task.workspace, path), tree.files.get(path)
@@ -73,7 +79,7 @@ class _Coder:
             began=number,
             edits=tuple(edits),
             terms=task.terms,
-            result=Worked(delivered=task.last_message),
+            result=worked,
             role=task.role,
             summary=title,
             message=title,

@@ -6,7 +6,7 @@ from enum import StrEnum
 from typing import Self
 
 from codeconvoy.schemas.errors import ServiceFailed, Unavailable
-from codeconvoy.schemas.parts.gate_records import CheckOutcome
+from codeconvoy.schemas.parts.gate_records import CheckOutcome, UncountedCheck
 from codeconvoy.schemas.parts.project_setup import CheckWrites
 from codeconvoy.schemas.text.excerpts import last_lines
 from codeconvoy.workers.checks.runs.causes import digest_of, find_failed_tests
@@ -112,6 +112,8 @@ class CommandOutcome:
     """The file on this machine in which the whole output was saved for the user, if any."""
     writes: CheckWrites = field(default_factory=CheckWrites)
     """The files that a check has written. Every run records them, since its pass may replace a preflight."""
+    uncounted: tuple[UncountedCheck, ...] = ()
+    """The checks of other folders that count as passed, although they have not passed."""
 
     @classmethod
     def without(cls, prerequisite: Prerequisite, output: str, cause: str, remedy: str = "") -> Self:

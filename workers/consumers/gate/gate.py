@@ -318,6 +318,8 @@ class Gate:
         """Run a job's last check, unless its changes have passed the gate in the way that it asks for."""
         green = head.gate.green
         is_enough = work.has_changes and (head.gate.fresh == green or not work.is_fresh)
+        # The gate's record does not show whether the checks of other folders have counted. Only a run does.
+        is_enough = is_enough and not any(other.control for other in _settings(head).other_checks)
         if green is not None and green >= task.after and head.gate.is_green_at(green) and is_enough:
             if log is not None:
                 log.note(f"[not run again: snapshot {green} has passed the gate]")

@@ -154,7 +154,7 @@ def _settle(task: Task, work: ImportWork, choice: SettingsChoice) -> SettledImpo
 def _describe_changes(sent: JobSpec, choice: SettingsChoice) -> tuple[str, ...]:
     """Name the settings that differ from those which the user has just seen, as in a clone that is behind."""
     changed = [name for name in CHECK_SETTINGS if getattr(sent, name) != getattr(choice.spec, name)]
-    if not changed or sent.goals or sent.purpose.is_continuation:
+    if not changed or sent.awaits_settings or sent.purpose.is_continuation:
         return ()
     return (
         f"These settings come from commit {choice.commit[:12]}, and differ from yours: {', '.join(changed)}",

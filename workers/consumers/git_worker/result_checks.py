@@ -56,8 +56,9 @@ async def add_result_checks(
         choose_settings, files, spec, earlier.values(), is_update=work.is_update, is_settled=True
     )
     if choice.runs_folders:
-        warnings = (f"Warning: a check does not run: {error}" for error in choice.invalid.values())
-        result = replace(result, left_out=(*result.left_out, *warnings))
+        unusable = tuple(f"a check does not run: {error}" for error in choice.invalid.values())
+        warnings = (f"Warning: {problem}" for problem in unusable)
+        result = replace(result, left_out=(*result.left_out, *warnings), unusable_checks=unusable)
     lent = None
     if _borrows_check(view, work) and result.shared_check is None:
         lent = await _read_lent_check(access, view, files, neighbours)

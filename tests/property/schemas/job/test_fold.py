@@ -367,7 +367,8 @@ def _steer(job: JobSpec, seed: int, steps: int) -> SteeredJobWorld:
     for task in (task for task in state.tasks.values() if isinstance(task.task.work, EditWork)):
         assert not task.is_stopped or task.status is TaskStatus.CANCELLED
         assert task.status is TaskStatus.DONE or state.units[task.unit].stage is not Stage.DONE
-        if state.status is JobStatus.SUCCEEDED:
+        is_given_up = task.is_stopped_by_user or task.status is TaskStatus.SKIPPED
+        if state.status is JobStatus.SUCCEEDED and not is_given_up:
             assert task.status is TaskStatus.DONE
             # A default answer begins a round, so its agent has read it. Only the result reports that.
             is_result_lost = task.task.task_id in world.lost_results
@@ -385,7 +386,7 @@ def _steer(job: JobSpec, seed: int, steps: int) -> SteeredJobWorld:
 @pytest.mark.extended
 @settings(max_examples=150)
 @given(specs(), SEEDS, st.integers(0, 150))
-def test_a_steered_job_ends_and_never_succeeds_without_a_stopped_task(
+def test_a_steered_job_ends_and_its_success_lacks_only_what_a_user_gave_up(
     job: JobSpec, seed: int, steps: int
 ) -> None:
     world = _steer(job, seed, steps)

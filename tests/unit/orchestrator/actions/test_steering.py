@@ -105,7 +105,7 @@ def test_tasks_are_stopped_and_continued_in_their_job_and_after_it(play):
         assert (await retry_task(fleet, "one")).successor is None
         fleet.released.set()
         job = await fleet.end_of("job")
-        assert job.status is JobStatus.PARTIAL
+        assert job.status is JobStatus.SUCCEEDED
         assert set(texts_of(fleet.repo, "out")) == {
             "readme",
             "one",

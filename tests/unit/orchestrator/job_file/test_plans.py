@@ -71,7 +71,7 @@ def test_a_job_file_holds_exactly_the_job(goal):
     )
     job = JobSpec(repository="/r", goal=goal, tasks=tasks, budget=Budget(usd=1e-7), on_move=OnMove.IGNORE)
     text = job_file_text(job)
-    assert parse(text.encode()) == job
+    assert msgspec.structs.replace(parse(text.encode()), given=None) == job
     assert "max_rounds" not in text
     assert text.index("\ngoal:") < text.index("\ntasks:") < text.index("\nrepository:")
 

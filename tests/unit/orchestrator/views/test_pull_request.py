@@ -8,14 +8,15 @@ from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceRep
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job.work_kinds import lane_of
-from codeconvoy.schemas.job_facts import JobStatus, RoundAnswered
+from codeconvoy.schemas.job_facts import JobStatus, RoundAnswered, StopRequested
 from codeconvoy.schemas.job_spec import AcceptSpec, IssueLink, PullRequestSpec, TaskSpec
 from codeconvoy.schemas.parts.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.parts.reports import AgentReport
 from codeconvoy.schemas.results import Published, PullRequestLink, Reviewed, Worked
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, PublishWork, ReleaseWork, ReviewWork
 from codeconvoy.workers.forge.markdown import new_body
-from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
+from tests.support.samples.submitted import submitted
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, cast, spec
 
 PUBLISHED = Published(branch="b", commit="beef", base_commit="c0ffee", commits=1, change=1)
 
@@ -119,4 +120,29 @@ def test_an_incomplete_goal_closes_no_issue():
     world.writes(world.one(EditWork), "a.py")
     half = Worked(report=AgentReport(is_incomplete=True))
     world.answer(world.one(EditWork)[0], result=half, changed=["b.py"])
-    assert report_of(world).sections()["issues"] == "Closes #10"
+    report = report_of(world)
+    assert (report.sections()["issues"], report.is_draft) == ("Closes #10", True)
+
+
+def test_no_later_job_ends_the_draft_of_an_incomplete_goal():
+    first = begun("half")
+    half = Worked(report=AgentReport(is_incomplete=True))
+    first.answer(first.one(EditWork)[0], result=half, changed=["b.py"])
+    first.closes()
+    later = JobWorld()
+    later.state = replace(later.state, job_id="later")
+    later.say(submitted(replace(first.state.spec, tasks=(TaskSpec(role="agent", goal="other"),))))
+    later.imports()
+    later.writes(later.one(EditWork), "a.py")
+    alone = report_of(later)
+    assert not alone.is_draft
+    assert WorkspaceReport([first.state, later.state], PUBLISHED, alone.landed).is_draft
+
+
+def test_a_stopped_goal_makes_no_draft_and_closes_no_issue():
+    world = begun("whole", "stopped", closes=(IssueLink(issue=99),))
+    world.writes(world.one(EditWork), "a.py")
+    cast(world, StopRequested(task_id=world.one(EditWork)[0].task_id, by="ann"))
+    world.answer_voids()
+    report = report_of(world)
+    assert (report.sections()["issues"], report.is_draft) == ("", False)

@@ -128,7 +128,8 @@ def test_a_job_without_a_check_by_its_users_wish_runs_none(jobs):
 def test_a_folder_that_fails_by_itself_stops_no_job(jobs, settings):
     commit(jobs.repo, {"web/convoy.toml": settings})
     job = run(jobs, "server", "server/a new", fresh_check=True)
-    assert (job.status, len(jobs.rounds)) == (JobStatus.SUCCEEDED, 1), job.reason
+    status = JobStatus.SUCCEEDED if settings == b'check = "false"' else JobStatus.PARTIAL  # it can't start
+    assert (job.status, len(jobs.rounds)) == (status, 1), job.reason
 
 
 def test_a_folder_that_fails_by_itself_excuses_no_further_failure(jobs):

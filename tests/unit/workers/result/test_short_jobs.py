@@ -1,7 +1,9 @@
-"""A record or a job file with only `goals` takes its other settings from the repository's convoy.toml."""
+"""A record or a job file for coding agents takes the settings that it lacks from convoy.toml."""
 
 import json
+from contextlib import contextmanager
 from dataclasses import replace
+from unittest.mock import patch
 
 import msgspec
 import pytest
@@ -18,7 +20,7 @@ from codeconvoy.schemas.budget import Ceilings
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus
 from codeconvoy.schemas.job_settings import OVERRIDABLE, CheckSettings
-from codeconvoy.schemas.job_spec import Budget, GroupSpec, JobSpec
+from codeconvoy.schemas.job_spec import Budget, GivenSettings, GroupSpec, JobSpec
 from codeconvoy.schemas.options.table import CHECK_SETTINGS, FILE_KEYS, OPTIONS
 from codeconvoy.workers.git.remote.allowed import AllowedPlaces
 from codeconvoy.workers.llm.provider import Origin
@@ -30,7 +32,7 @@ from tests.support.fakes.host_sandbox import run_checks_on_host
 from tests.support.samples.git_repos import commit, repository
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.daily_jobs import texts_of
-from tests.support.worlds.goal_jobs import ROLE, goal_jobs
+from tests.support.worlds.goal_jobs import ROLE, goal_ids, goal_jobs
 
 pytestmark = pytest.mark.slow
 
@@ -169,10 +171,70 @@ def test_the_copy_of_an_agent_does_not_count(jobs, fields):
     assert (spec.budget.usd, spec.check) == (7, CHECK)
 
 
-def test_a_record_with_tasks_ignores_the_file(jobs):
-    pipeline = {"generate": [], "test": []}  # this fleet lacks the default roles
-    spec = produce(jobs, goals=[], tasks=[{"role": ROLE, "goal": "page bad"}], pipeline=pipeline).spec
-    assert (spec.check, spec.prepare, spec.budget.usd) == ("", "", 0)
+TASKS = {
+    "goals": [],
+    "tasks": [{"role": ROLE, "goal": "page bad"}],
+    "pipeline": {"generate": [], "test": []},  # this fleet lacks the default roles
+}
+
+
+def test_a_record_with_tasks_takes_the_file(jobs):
+    job = produce(jobs, **TASKS)
+    assert (job.spec.check, job.spec.prepare, job.spec.budget.usd, job.spec.max_rounds) == (
+        CHECK,
+        "true",
+        7,
+        5,
+    )
+    assert texts_of(jobs.repo, job.published.branch)["page"] == "mended"
+    commit(jobs.repo, {"convoy.toml": toml(max_rounds=9)})
+    assert produce(jobs, **TASKS).job_id == job.job_id
+    assert jobs.tell(goal_ids(job)["page bad"], "other new").spec.max_rounds == 5
+
+
+def test_the_fields_of_a_record_with_tasks_win_even_if_they_are_empty(jobs):
+    spec = produce(jobs, **TASKS, check="", budget=0, max_rounds=3).spec
+    assert (spec.check, spec.prepare, spec.budget.usd, spec.max_rounds) == ("", "true", 0, 3)
+
+
+def test_a_record_with_tasks_needs_no_file_but_valid_fields(jobs):
+    commit(jobs.repo, {"convoy.toml": None})
+    job = produce(jobs, **TASKS)
+    assert (job.status, job.spec.awaits_settings) == (JobStatus.SUCCEEDED, False)
+    with pytest.raises(BadInput, match=r"^check_report"):
+        produce(jobs, "other", **TASKS, check="true", check_report="/junit.xml")
+
+
+@pytest.mark.parametrize(
+    ("work", "models"),
+    [
+        ("goal: Add paging\nplanner: codex", {"codex": "gpt-5"}),
+        ("goal: Add paging\nplanner: claude-code", {}),
+        ("tasks: [{role: codex, goal: Add paging}]\nmodels: {codex: own}", {"codex": "own"}),
+        ("goal: Mend\nuntil: lint\npipeline: {generate: [codex]}", {"codex": "gpt-5"}),
+    ],
+)
+def test_each_job_file_for_coding_agents_takes_the_file(tmp_path, work, models):
+    repo = repository(tmp_path / "shop", {"convoy.toml": toml()})
+    (repo / "convoy.toml").write_bytes(toml(agent="codex", model="gpt-5", max_time="5h"))
+    (tmp_path / "job.yaml").write_text(f"repository: shop\nprepare: ''\n{work}")
+    job = read_job(tmp_path / "job.yaml", {"max_rounds": 3}, tmp_path / "cache", print)
+    spec = preview(job, load_roles(), tmp_path / "cache").spec
+    assert (spec.check, spec.prepare, spec.max_rounds, spec.deadline_seconds) == (CHECK, "", 3, 18_000)
+    assert (spec.models, spec.budget.usd) == (models, 7)
+
+
+def test_a_bulk_edit_ignores_the_file(tmp_path):
+    repository(tmp_path / "shop", {"a.py": b"", "convoy.toml": toml()})
+    (tmp_path / "job.yaml").write_text("repository: shop\ngoal: Tidy\nfiles: ['*.py']")
+    job = read_job(tmp_path / "job.yaml", {}, tmp_path / "cache", print)
+    spec = preview(job, load_roles(), tmp_path / "cache").submitted
+    assert (spec.check, spec.given) == ("", GivenSettings(names=CHECK_SETTINGS))
+
+
+def test_a_record_asks_for_a_plan_only_with_planner(jobs):
+    with pytest.raises(BadInput, match=r"^plans_goals.*`planner`"):
+        produce(jobs, plans_goals=True)
 
 
 def test_a_retry_of_a_refused_job_reads_the_corrected_file(jobs):
@@ -224,12 +286,26 @@ def test_the_fleet_restores_the_job_of_a_command_which_needs_no_check_or_budget(
     assert jobs.finish(sent(jobs, spec)).spec == previewed(jobs, spec)
 
 
+@contextmanager
+def as_earlier_release():
+    """Have the fleet accept jobs with `tasks` without reading convoy.toml."""
+    with patch("codeconvoy.orchestrator.job_file.goals._resolve_named_agents", lambda spec, roles: spec):
+        yield
+
+
+def test_the_key_of_a_job_file_that_has_ignored_the_file_still_names_its_job(jobs):
+    with as_earlier_release():
+        first = produce(jobs, **TASKS, given={"names": CHECK_SETTINGS})
+    assert produce(jobs, **TASKS).job_id == first.job_id
+
+
 def test_a_key_from_before_the_short_form_still_names_its_job(jobs):
     def send(spec):
         return jobs.wait(submit(jobs.fleet, sent(jobs, spec), key="nightly"))
 
     spec = command(jobs, agent=[ROLE], budget=3)
-    job_id = send(msgspec.structs.replace(previewed(jobs, spec), agent=(), given=None, workspace=""))
+    with as_earlier_release():
+        job_id = send(msgspec.structs.replace(previewed(jobs, spec), agent=(), given=None, workspace=""))
     assert send(spec) == send(command(jobs, budget=3)) == job_id
     for other in (command(jobs, "page other", budget=3), command(jobs, budget=4)):
         with pytest.raises(BadInput, match="another content"):

@@ -2,9 +2,11 @@
 
 import pytest
 
+from codeconvoy.schemas.group.record import member_of
 from codeconvoy.schemas.job.life_cycle.outcome import outcome_of
+from codeconvoy.schemas.job.steering.conversations import FINISH
 from codeconvoy.schemas.job_facts import JobStatus, TaskDropped
-from codeconvoy.schemas.job_spec import Budget
+from codeconvoy.schemas.job_spec import Budget, GroupSpec
 from codeconvoy.schemas.parts.reports import AgentReport
 from codeconvoy.schemas.results import Worked
 from tests.support.samples.submitted import old_log
@@ -91,3 +93,41 @@ def test_an_old_job_ends_as_it_did(is_stopped, status):
     stop(job, "b") if is_stopped else job.land("b")
     job.ends(status)
     assert "incomplete" not in job.state.reason
+
+
+def test_a_goal_learns_what_its_need_has_left_undone():
+    job = SteeredJob(goal("a"), goal("b", "a"))
+    job.answer(job["a"].task, result=Worked(report=UNFINISHED))
+    assert "Refunds are missing" in job["b"].task.answers[0].text
+
+
+def test_the_command_retry_continues_an_incomplete_goal_in_its_job():
+    job = SteeredJob(goal("a"), goal("b"))
+    job.land("a", report=UNFINISHED)
+    assert job.resume("a") is None
+    assert [message.text for message in job["a"].unread] == [FINISH]
+    job.land("a", report=AgentReport())
+    job.land("b")
+    job.ends(JobStatus.SUCCEEDED)
+
+
+def test_an_old_job_refuses_to_retry_an_incomplete_goal():
+    job = SteeredJob(goal("a"), goal("b"), submit=old_log(without="judges_outcomes"))
+    job.land("a", report=UNFINISHED)
+    assert "is done" in job.resume("a").reason
+
+
+def test_a_dropped_incomplete_goal_is_no_failure():
+    job = SteeredJob(goal("a"), goal("b"))
+    job.land("a", report=UNFINISHED)
+    job.say(TaskDropped(task_id=job["a"].task.task_id, round=1, by="ann"))
+    job.land("b")
+    job.ends(JobStatus.SUCCEEDED, "1 of 2 tasks done")
+
+
+def test_a_group_waits_for_the_incomplete_goal_of_a_target_and_not_for_a_stopped_one():
+    job = SteeredJob(goal("a"), goal("b"), group=GroupSpec(name="fees"))
+    job.land("a", report=UNFINISHED)
+    stop(job, "b")
+    job.ends(JobStatus.PARTIAL)
+    assert member_of(job.state).unfinished_goals == (job["a"].task.goal_id,)

@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import PurePosixPath
 from typing import Any
 
+from codeconvoy.schemas.job_settings import SETTINGS_FILE
 from codeconvoy.schemas.parts.gate_records import CheckOutcome, DirectoryCheck, UncountedCheck
 from codeconvoy.schemas.parts.named_checks import check_commands
 from codeconvoy.workers.checks.blame import is_worse, judge_head
@@ -21,7 +22,6 @@ from codeconvoy.workers.checks.runs.outcome import CommandOutcome, end_of
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.runs.reported_tests import overrule
 from codeconvoy.workers.checks.snapshot_commands import CheckPart, SharedPrepare, SnapshotCommands
-from codeconvoy.workers.project_settings.defaults import FILE_NAME
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree, read_base
 
 _TOP = "."
@@ -59,7 +59,7 @@ async def _find_folder(other: DirectoryCheck, tree: SnapshotTree) -> str | None:
     before = (await asyncio.to_thread(lambda: read_base(tree.repositories.at(other.control)))).files
     names = [path.removeprefix(prefix) for path in before if path.startswith(prefix)]
     added = sorted(PurePosixPath(path) for path in tree.files if path not in before)
-    folders = [path.parent for path in added if path.name == FILE_NAME]
+    folders = [path.parent for path in added if path.name == SETTINGS_FILE]
     shared = {str(folder): sum(str(folder / name) in tree.files for name in names) for folder in folders}
     # Any two projects share the name convoy.toml, so it takes most of the names.
     best = max(shared, key=shared.__getitem__, default=_TOP)

@@ -81,6 +81,8 @@ class ResultState(StrEnum):
     """It has failed, was stopped, or is kept off the result branch."""
     WORKING = "working"
     """Its agent is at work or still to start, or its change is being checked."""
+    INCOMPLETE = "incomplete"
+    """Its agent has declared a part as missing. Its changes, if any, are in the result."""
     READY = "ready"
     """Its changes are in the result, and the user's branch lacks them."""
     APPLIED = "applied"
@@ -202,8 +204,9 @@ class GoalView:
         return self.is_incomplete and self.result is not ResultState.APPLIED
 
     @property
-    def state_for_programs(self) -> str:
-        return INCOMPLETE if self.awaits_rest else self.result
+    def state_for_programs(self) -> ResultState:
+        """The state in JSON and events. `result` calls incomplete work ready, since it can be applied."""
+        return ResultState.INCOMPLETE if self.awaits_rest else self.result
 
     @property
     def label(self) -> str:

@@ -30,6 +30,7 @@ from codeconvoy.schemas.job.branch.carrying import describe_lacking
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.next_step import decide_step
 from codeconvoy.schemas.parts.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.schemas.text.excerpts import first_names
@@ -140,7 +141,8 @@ class JobChanges:
     def _describe_unfinished(self, job: JobState) -> str:
         facts = self.inbox.facts_left_by(job) if self.inbox else facts_of_ended(job)
         step = decide_step(facts, current_audience())
-        note = f"Job {job.job_id[:SHORT_ID]} has not finished its work ({job.status})"
+        cause = "a goal was stopped" if job.status is JobStatus.SUCCEEDED else job.status
+        note = f"Job {job.job_id[:SHORT_ID]} has not finished its work ({cause})"
         if step.goal:
             note += f". For “{step.goal}”"
         if step.before:

@@ -48,7 +48,7 @@ def has_work_left(job: JobState) -> bool:
 def finishing_job(job: JobState, jobs: Sequence[JobState]) -> JobState | None:
     """Return the job that has succeeded with the last of an ended job's work; None if some may be left."""
     job = latest_retry(job, jobs)
-    if job.status is JobStatus.SUCCEEDED:
+    if job.status is JobStatus.SUCCEEDED and not has_work_left(job):
         return job
     if job.spec is None or job.spec.until or not has_all_goals(job):
         return None

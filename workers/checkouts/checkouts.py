@@ -185,7 +185,7 @@ def file_change(edit: Edit, tree: SnapshotTree) -> FileChange:
 
 def has_landed(draft: ProposalRecord, changes: Sequence[Change]) -> bool:
     # A conflict is resolved in the same round, or by a person in a later one.
-    return any(change.task_id == draft.task_id and change.round >= draft.round for change in changes)
+    return any(change.has_work_of(draft.task_id, draft.round) for change in changes)
 
 
 def _share_repository(one: WorkspaceView | None, other: WorkspaceView | None) -> bool:

@@ -175,6 +175,7 @@ def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change |
         reviewed_by=reviewed_by,
         reverts=reverts,
         reverted_tasks=reverted_tasks,
+        parts=proposed.parts,
     )
 
 

@@ -27,6 +27,7 @@ from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.orchestrator.views.results.branch_result import has_own_pull
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import JobChanges
+from codeconvoy.orchestrator.views.results.landed_sets import refuse_part
 from codeconvoy.orchestrator.views.results.remote_results import fetch_quietly
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.results.summary import list_unread_meetings
@@ -180,6 +181,10 @@ async def prepare_goal(
         command = f"convoy retry {short}" if _can_retry(inbox, goal) else f'convoy tell {short} "…"'
         raise BadInput("job", f"“{goal.title}” was dropped", f"To get it after all: {command}")
     if not is_pending:
+        refuse_part(
+            (task for job in goal.jobs for task in job.tasks.values() if task.task.goal_id == goal.goal_id),
+            "apply",
+        )
         reason = f"“{goal.title}” has no finished work to apply: {goal.detail}"
         raise BadInput("job", reason, "`convoy status` names the next step")
     return await _prepare_alone(fleet, inbox, goal, directory, squash)

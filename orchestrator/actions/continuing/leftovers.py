@@ -121,6 +121,7 @@ class Leftovers:
                 id=state.name,
                 needs=TaskView(self.job, state).needs,
                 priority=own_priority,
+                together=task.terms.together,
                 attachments=tuple(file for file in task.attachments if file not in self.spec.attachments),
             )
             earlier = RetriedTask(index=0, is_done=is_finished)
@@ -138,7 +139,8 @@ class Leftovers:
             path for path in (task.path, *task.also) if path in state.changed and path not in taken_back
         )
         has_work = bool(changed) or task.role not in self.without_drafts
-        has_fault = has_work and not task.is_confirmation
+        # The feedback to a set is about its joint change, and a retry begins with each member's own work.
+        has_fault = has_work and not (task.is_confirmation or task.terms.together)
         if taken_back:
             feedback = unit.reason
         elif has_fault:

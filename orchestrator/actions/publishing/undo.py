@@ -26,6 +26,7 @@ from codeconvoy.orchestrator.views.jobs.job_view import read_job_views
 from codeconvoy.orchestrator.views.lookup import current_job, latest_task
 from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import read_goal_changes, read_job_changes
+from codeconvoy.orchestrator.views.results.landed_sets import list_parts, refuse_part
 from codeconvoy.orchestrator.views.results.left_work import has_unstarted_goals, is_fruitless_follow_up
 from codeconvoy.orchestrator.views.results.undone import DROPPED
 from codeconvoy.orchestrator.views.titles import goal_title, quoted_titles
@@ -146,11 +147,15 @@ async def _undo_goal(
         if not paths and await _has_other_applied_work(fleet, owner, state.task.goal_id, tasks):
             stays = "what you had applied before its follow-up stays: use `git revert` for that"
             undone = replace(undone, summary=f"{undone.summary}; {stays}")
+        if not paths and (parts := list_parts(changes.jobs, state.task.goal_id)):
+            titles = quoted_titles([goal_title(part.task) for part in parts])
+            undone = replace(undone, summary=f"{undone.summary}; that includes the rest of its set: {titles}")
     elif unfinished:
         title = quoted_titles([goal_title(state.task)])
         summary = f"Dropped goal {title}. To continue it after all: convoy retry {short}"
         undone = Undone(last_job.change, summary, PublishOutcome(), last_job, is_reverted=False)
     else:
+        refuse_part(changes.goal, "undo")
         raise BadInput("goal", f"{short} has changed nothing", "`convoy apply` brings nothing of it anyway")
     await _drop(fleet, last_job, unfinished)
     return undone

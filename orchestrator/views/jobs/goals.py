@@ -10,7 +10,7 @@ from enum import StrEnum
 from functools import reduce
 from typing import NamedTuple
 
-from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.undone import PARTLY_UNDONE, UNDONE
 from codeconvoy.orchestrator.views.tasks.agent_phrases import describe_answer, describe_step
@@ -250,6 +250,13 @@ class GoalView:
         return ""
 
     @property
+    def landed_in(self) -> str:
+        """The id of the goal whose change has all of this goal's work; empty if there is none."""
+        if self.authors and self.state is GoalState.DONE:
+            return self.authors[0].state.joint.landed_in
+        return ""
+
+    @property
     def task_id(self) -> str:
         """The goal's task in this job; empty if there is none yet."""
         if self.authors:
@@ -379,7 +386,8 @@ def progress(goals: Sequence[GoalView], *, for_programs: bool = False) -> str:
 
     Next to `ready`, people take `done` for a later state, so only programs get that name there.
     """
-    counts = Counter(goal.result for goal in goals)
+    results = {goal.goal_id: goal.result for goal in goals if goal.goal_id}
+    counts = Counter(results.get(goal.landed_in, goal.result) for goal in goals)
     dropped = counts.pop(ResultState.DROPPED, 0)
     if not counts:
         if dropped:
@@ -503,8 +511,11 @@ def _waiting_standing(task: TaskView, wait: Wait) -> _Standing:
             return _Standing(
                 GoalState.LANDING, short_form(task.state.wait.gate_delay) or "waits for the check"
             )
+        case WaitCause.SET:
+            return _Standing(GoalState.LANDING, wait.reason)
         case WaitCause.MERGE:
-            return _Standing(GoalState.LANDING, "being merged" if task.state.merge else "accepted")
+            is_accepted = not (task.state.merge or task.state.joint.work)
+            return _Standing(GoalState.LANDING, "accepted" if is_accepted else "being merged")
         case WaitCause.REVIEW:
             return _Standing(GoalState.LANDING, "in review")
         case WaitCause.OUTAGE | WaitCause.MODEL:
@@ -537,6 +548,8 @@ def _final_standing(unit: Unit, authors: Sequence[TaskView]) -> _Standing:
     if not (changed := {path for task in authors for path in task.state.changed}):
         answer = next((describe_answer(task.answer) for task in authors if task.answer), "")
         phrase = f"answered: {answer}" if answer else "nothing to change"
+        if carrier := authors[0].state.joint.landed_in if authors else "":
+            phrase = f"landed as a part of {carrier[:SHORT_ID]}"
         return _Standing(GoalState.DONE, phrase)
     files = counted(len(changed), "file")
     if any(_follows_earlier_job(author) for author in authors):

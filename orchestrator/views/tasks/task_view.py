@@ -90,7 +90,8 @@ class TaskView:
     @property
     def waiting(self) -> str:
         """The reason of a wait that neither the task's status nor its trouble explains."""
-        if self.wait is not None and self.wait.cause in (WaitCause.NEEDS, WaitCause.GATE, WaitCause.CLAIM):
+        for_others = (WaitCause.NEEDS, WaitCause.GATE, WaitCause.CLAIM, WaitCause.SET)
+        if self.wait is not None and self.wait.cause in for_others:
             return self.wait.reason
         if self.activity:
             return self.activity.waiting

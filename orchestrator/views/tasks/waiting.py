@@ -21,6 +21,7 @@ from codeconvoy.schemas.job.life_cycle.preflight import is_preflight
 from codeconvoy.schemas.job.reviews.voting import awaits_vote
 from codeconvoy.schemas.job.scheduling.needs import unmet_needs
 from codeconvoy.schemas.job.scheduling.parallel import waits_for_money
+from codeconvoy.schemas.job.scheduling.together import find_carrier, open_members
 from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job.state_parts.delay_causes import cause_of
@@ -73,6 +74,8 @@ class WaitCause(Enum):
     RESOLUTION = auto()
     CLAIM = auto()
     """Another task, which redoes its work on the same files first."""
+    SET = auto()
+    """The other tasks of its set, with which it is checked."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,6 +159,8 @@ def wait_of(job: JobState, state: TaskState, observed: Observations = NOTHING_OB
         return Wait(WaitCause.NEEDS, f"waits for {', '.join(need.name for need in unmet_needs(job, state))}")
     if state.waits_for_turn:
         return Wait(WaitCause.CLAIM, _describe_claim(state, observed.claims))
+    if state.waits_for_set:
+        return Wait(WaitCause.SET, _describe_set(job, state.task.terms.together), Phase.GATE)
     if waits_for_money(job, state):
         return Wait(WaitCause.MONEY, "waits for money: the rest of the budget is reserved for running goals")
     if awaits_vote(state):
@@ -163,6 +168,16 @@ def wait_of(job: JobState, state: TaskState, observed: Observations = NOTHING_OB
     if state.status is TaskStatus.DISPATCHED:
         return _wait_of_dispatched(state, observed, job.pool)
     return _WAITS[state.status]
+
+
+def _describe_set(job: JobState, name: str) -> str:
+    """Return a phrase such as `waits to be checked with parser, lexer`."""
+    if find_carrier(job, name):
+        return f"being checked with the rest of {name}"
+    if job.sets[name].failure is not None:
+        return f"the check of {name} has failed; waits to be told what to mend"
+    working = [one.name or label_of(one) for one in open_members(job, name) if not one.waits_for_set]
+    return plain(f"waits to be checked with {first_names(working, 3)}")
 
 
 def _describe_claim(state: TaskState, claims: tuple[Claim, ...]) -> str:

@@ -253,6 +253,8 @@ class ReviewedProposal(Subject):
         task_ids = [
             ids.task_id(task.job_id, type(work).__name__, role, task.task_id, task.round) for role in roles
         ]
+        # The joint change of a set serves the goals of all its members.
+        goals = [self.step.tasks[member].task.amended_goal for member in self._author.joint.task_ids]
         for task_id, role in zip(task_ids, roles, strict=True):
             self.step.send(
                 task_id,
@@ -260,7 +262,7 @@ class ReviewedProposal(Subject):
                 "",
                 work,
                 unit=unit,
-                goal=task.amended_goal,
+                goal="\n\n".join(goals) or task.amended_goal,
                 author=task.task_id,
                 attachments=task.all_attachments,
             )

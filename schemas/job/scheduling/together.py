@@ -228,7 +228,7 @@ def _wait(step: Step, member: TaskState) -> None:
     part = member.joint.part
     assert part is not None, "only a member with a part waits"
     step.suspend(
-        member,
+        _with_work(member, feedback=()),  # its agent has dealt with that
         TaskEvent.HELD,
         joint=SetMember(part=part),
         former=EarlierProposal(proposal=part),

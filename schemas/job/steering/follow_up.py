@@ -46,9 +46,10 @@ def follow_up(
             needs=tuple(names[need] for need in state.needs if need in names),
             priority=task.priority,
             attachments=task.attachments,
+            together=task.terms.together,
         )
         tasks.append(job.spec.assign(own, task.choice))
-        has_fault = state.status is not TaskStatus.DONE and not task.is_confirmation
+        has_fault = state.status is not TaskStatus.DONE and not (task.is_confirmation or own.together)
         feedback = "".join(work.feedback[-1:])[:MAX_REASON_CHARS] if has_fault else ""
         retried = RetriedTask(
             index=index,

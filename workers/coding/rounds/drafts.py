@@ -28,10 +28,15 @@ from codeconvoy.workers.coding.rounds.finished_turns import (
     is_of_round,
     was_left_without_verdict,
 )
-from codeconvoy.workers.coding.rounds.stacked_drafts import read_draft_base, unstack_draft, with_payload
+from codeconvoy.workers.coding.rounds.stacked_drafts import (
+    read_draft_base,
+    stack_checkouts,
+    unstack_draft,
+    with_payload,
+)
 from codeconvoy.workers.coding.wording.messages import rebased_message, unfinished_merge_message
 from codeconvoy.workers.coding.wording.review_messages import tests_added_message
-from codeconvoy.workers.consumers.gate.queued_base import QueuedBase, find_queued_base
+from codeconvoy.workers.consumers.gate.queued_base import QueuedBase, find_joint_base, find_queued_base
 from codeconvoy.workers.consumers.git_worker.moving.change import merge_change
 from codeconvoy.workers.merge.moved_code.trees import may_follow_moves
 from codeconvoy.workers.merge.object_store import object_store
@@ -69,6 +74,8 @@ async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) 
     is_finished = draft is not None and bool(draft.edited_by or awaits_judgement(draft, task))
     if tools.program.starts_over and not (script or is_finished):
         return None
+    if task.terms.together and task.stacked_on:  # `choose_base` moves it onto the joint change
+        return draft
     if draft is not None and not is_of_round(draft, task):
         draft = await unstack_draft(tools.checkouts, tools.records, draft)
     carried = task.carried
@@ -88,8 +95,14 @@ async def choose_base(
     tools: Tools, task: Task, stored: StoredResult | None
 ) -> tuple[QueuedBase | None, StoredResult | None]:
     """Return the queued proposals on which a round builds, if any, and its draft as that round sees it."""
-    if stored and isinstance(draft := stored.proposal.payload, Proposed) and draft.stacked_on:
-        # Another worker has begun this round.
+    draft = stored.proposal.payload if stored else None
+    below = tuple(one.proposal for one in draft.stacked_on) if isinstance(draft, Proposed) else ()
+    if task.terms.together and task.stacked_on not in ((), below):
+        joint = await find_joint_base(tools.workspaces, tools.records, task.workspace, task.stacked_on[0])
+        checkouts = stack_checkouts(tools.checkouts, joint) if joint else tools.checkouts
+        return joint, stored and await unstack_draft(checkouts, tools.records, stored)
+    if stored and isinstance(draft, Proposed) and below:
+        # Another worker has begun this round, or an earlier round had the same joint change.
         base = await read_draft_base(tools.checkouts, tools.records, task.workspace, draft)
         return base, with_payload(stored, renumber(draft, [change.number for change in base.landed]))
     if not task.stacked_on:

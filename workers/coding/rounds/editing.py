@@ -235,7 +235,7 @@ class EditRound:
             await take_findings(self._state, waits=True)
         red_head = await self._updates.red_head_message(message)
         base = self.tools.queued_base
-        unchecked = [change_title(change) for change in base.landed] if base else []
+        unchecked = [change_title(change) for change in base.landed if not change.parts] if base else []
         message = paragraphs(message, stacked_message(unchecked), red_head)
         must_read_red = draft and red_head and await may_need_repair(self.tools, draft, self.task)
         has_met = self._proposer.confirms_merges and any(met.needs_agent for met in self._state.met)

@@ -46,7 +46,9 @@ async def was_left_without_verdict(tools: Tools, task: Task, draft: ProposalReco
         return False
     if draft.task_id == task.task_id:
         has_lost_base = bool(draft.payload.stacked_on) and task.was_overtaken and draft.round < task.round
-        is_undecided = has_lost_base or await _was_resumed_undecided(tools, task)
+        is_undecided = (has_lost_base and not task.terms.together) or await _was_resumed_undecided(
+            tools, task
+        )
     else:
         job = await tools.jobs.job(draft.job_id)
         state = job.tasks.get(draft.task_id) if job else None

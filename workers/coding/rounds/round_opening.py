@@ -142,9 +142,12 @@ class RoundOpening:
         task = self._task
         if not (task.terms.is_gated and task.terms.has_failed_check):
             return ""
+        checked = (task.task_id, task.round - 1)
+        if task.terms.together and (base := self._tools.queued_base):  # the output is stored for the carrier
+            checked = (base.landed[0].task_id, base.landed[0].round)
         try:
             async with asyncio.timeout(_OUTPUT_SECONDS):
-                stored = await read_log(self._tools.records, task.task_id, task.round - 1, is_gate=True)
+                stored = await read_log(self._tools.records, *checked, is_gate=True)
         except Unavailable, TimeoutError:  # the feedback has the errors, so the agent can go on
             return ""
         return await attach_output(self._run.sandbox, stored.output) if stored else ""

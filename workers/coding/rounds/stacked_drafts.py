@@ -1,21 +1,32 @@
 """Makes checkouts on top of queued proposals, and takes drafts off them again: see `gate.queued_base`."""
 
 import asyncio
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import override
 
 import msgspec
 
-from codeconvoy.schemas.proposals import Proposed, StoredResult
+from codeconvoy.schemas.proposals import ProposalRecord, Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.workspace.stacked_reworks import renumber
 from codeconvoy.workers.checkouts.checkouts import Checkouts, file_change, has_landed
 from codeconvoy.workers.coding.rounds.others_work import change_title
 from codeconvoy.workers.coding.wording.first_message import paragraphs
 from codeconvoy.workers.coding.wording.messages import rebased_message, unstacked_message
-from codeconvoy.workers.consumers.gate.queued_base import QueuedBase, find_landed, read_queued_base
-from codeconvoy.workers.runtime.projection.protocol import Records
-from codeconvoy.workers.snapshots.draft_rebase import edits_between, rebase_draft, with_known_files
+from codeconvoy.workers.consumers.gate.queued_base import (
+    QueuedBase,
+    find_landed,
+    read_proposed,
+    read_queued_base,
+)
+from codeconvoy.workers.runtime.projection.protocol import Change, Records
+from codeconvoy.workers.snapshots.draft_rebase import (
+    edits_between,
+    merge_edits,
+    rebase_draft,
+    with_known_files,
+)
 from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange, with_edits
 
@@ -58,6 +69,29 @@ def with_payload(stored: StoredResult, draft: Proposed) -> StoredResult:
     return msgspec.structs.replace(stored, proposal=msgspec.structs.replace(stored.proposal, payload=draft))
 
 
+async def _read_missing_parts(
+    records: Records, draft: ProposalRecord, base: QueuedBase, changes: Sequence[Change]
+) -> list[Proposed]:
+    """Return a task's own parts that are in the joint change below its draft, but in none of `changes`."""
+    own = (part for joint in base.landed for part in joint.parts if part.task_id == draft.task_id)
+    parts = [await read_proposed(records, draft.workspace, part.proposal) for part in own]
+    return [proposed for record, proposed in parts if not has_landed(record, changes)]
+
+
+async def _replay(
+    checkouts: Checkouts, records: Records, workspace: str, parts: Sequence[Proposed], onto: SnapshotTree
+) -> list[FileChange]:
+    """Merge parts into a snapshot one after the other, and return the edits. Conflicts get markers."""
+    tree = onto
+    for part in parts:
+        base = await read_draft_base(checkouts, records, workspace, part)
+        old = await _StackedSnapshots(checkouts, base).read(workspace, base.state.changes)
+        edits = [file_change(edit, old) for edit in part.edits]
+        _, merged = await asyncio.to_thread(merge_edits, edits, old, tree)
+        tree = await asyncio.to_thread(with_edits, tree, merged)
+    return await asyncio.to_thread(edits_between, onto, tree)
+
+
 async def unstack_draft(checkouts: Checkouts, records: Records, stored: StoredResult) -> StoredResult:
     """Return a draft as edits of a real snapshot. Proposals that have not landed leave it, as in a drop."""
     workspace = stored.proposal.workspace
@@ -74,15 +108,21 @@ async def unstack_draft(checkouts: Checkouts, records: Records, stored: StoredRe
         seen = max(landed.values(), default=draft.snapshot)
         return with_payload(stored, msgspec.structs.replace(plain, snapshot=seen))
     base = await read_draft_base(checkouts, records, workspace, draft)
-    gone = [
+    unlanded = (
         change for below, change in zip(draft.stacked_on, base.landed, strict=True) if below not in landed
-    ]
+    )
+    gone = [
+        change for change in unlanded if not change.parts
+    ]  # a set's parts return in its next joint change
     if isinstance(result := plain.result, Worked) and gone:
         overlaps = tuple(overlap for overlap in result.overlaps if overlap.change <= plain.snapshot)
         plain = msgspec.structs.replace(plain, result=msgspec.structs.replace(result, overlaps=overlaps))
     old = await _StackedSnapshots(checkouts, base).read(workspace, top)
     new = await checkouts.snapshots.read(workspace, draft.snapshot + len(changes))
     edits = [file_change(edit, old) for edit in draft.edits]
+    if missing := await _read_missing_parts(records, stored.proposal, base, changes):
+        edits = await _replay(checkouts, records, workspace, [*missing, draft], new)
+        old = new
     rebased = await asyncio.to_thread(rebase_draft, with_payload(stored, plain), edits, old, new, workspace)
     moved = rebased.draft
     if gone:  # the agent may still write their lines from memory

@@ -100,7 +100,7 @@ class TurnJudge:
         if objection is None and self._hooks is not None:
             reconciled, objection = await self._apply_hooks(self._hooks, reconciled)
         attached = ""
-        if objection is None:
+        if objection is None and not self._task.terms.together:  # a part need not pass without its siblings
             objection, attached = await self._run_check(tree, reconciled.collected)
         if objection is None:
             self._state.objection = ""

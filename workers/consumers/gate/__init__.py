@@ -4,5 +4,5 @@ Begin with `gate`, which has the loop. `backlog` chooses proposals, and `stackin
 `checker` runs the check on a prefix of that stack. From the `evidence` of these runs, `search` decides what
 to run next, what lands and who is blamed. Further rules are in `warm` (landing after a run with caches),
 `regressions` (test reports), `inspection` (weakened tests) and `quotas` (campaigns). `rejections` words the
-answer to an author.
+answer to an author. `joining` merges the parts of a set into one proposal, before that is queued.
 """

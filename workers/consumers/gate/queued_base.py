@@ -13,7 +13,7 @@ import msgspec
 
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.schemas.proposals import Proposed, QueuedRound
+from codeconvoy.schemas.proposals import ProposalRecord, Proposed, QueuedRound
 from codeconvoy.schemas.workspace.landing import Changed, Verdict
 from codeconvoy.schemas.workspace.state import Workspace
 from codeconvoy.workers.consumers.gate.stack import Stack
@@ -68,14 +68,40 @@ async def find_queued_base(
         return None
     queued = [entry.proposal for entry in view.gate.queue if entry.proposal in offsets]
     base = await read_queued_base(workspaces, records, workspace, view.changes, queued)
+    return base if await _fits_head(base) else None
+
+
+async def find_joint_base(
+    workspaces: WorkspaceFiles, records: Records, workspace: str, offset: int
+) -> QueuedBase | None:
+    """Return the head with a set's joint change, or else the snapshot that it fits. None if it is empty."""
+    await workspaces.catch_up(workspace)
+    _, joint = await read_proposed(records, workspace, offset)
+    newest = (await workspaces.entries(workspace, ())).number
+    base = await read_queued_base(workspaces, records, workspace, newest, [offset])
+    if not await _fits_head(base):
+        base = await read_queued_base(workspaces, records, workspace, joint.last_seen, [offset])
+    return base if base.landed else None
+
+
+async def _fits_head(base: QueuedBase) -> bool:
+    workspace = base.head.name
     files = [file for change in base.landed for file in change.files]
     seen = await replace(base, landed=()).entries(workspace, sorted({file.path for file in files}))
     entries = {path: file.entry for path, file in seen.files.items()}
     for path, before, after in files:
         if entries[path] not in (before, after):
-            return None
+            return False
         entries[path] = after
-    return base if files else None
+    return bool(files)
+
+
+async def read_proposed(records: Records, workspace: str, offset: int) -> tuple[ProposalRecord, Proposed]:
+    """Return the record at an offset with its proposal, or raise `Unavailable`."""
+    record = await records.proposal(workspace, offset)
+    if record is None or not isinstance(record.payload, Proposed):
+        raise Unavailable("log", f"the proposal at offset {offset} is gone", "Cancel the job")
+    return record, record.payload
 
 
 async def read_queued_base(
@@ -92,10 +118,8 @@ async def read_queued_base(
     changes: list[Change] = []
     blobs: dict[str, bytes] = {}
     for offset in offsets:
-        record = await records.proposal(workspace, offset)
-        if record is None or not isinstance(record.payload, Proposed):
-            raise Unavailable("log", f"the proposal at offset {offset} is gone", "Cancel the job")
-        files = tuple(Changed(edit.path, edit.base, edit.result) for edit in record.payload.edits)
+        record, proposed = await read_proposed(records, workspace, offset)
+        files = tuple(Changed(edit.path, edit.base, edit.result) for edit in proposed.edits)
         answer = Answer(kind=AnswerKind.LANDED, change=head + len(changes) + 1)
         if change := change_of(record, Verdict(answer, files), offset):
             changes.append(change)

@@ -87,7 +87,7 @@ class Stack(WorkspaceFiles):
         )
 
     async def with_commit(self, record: ProposalRecord, blobs: Mapping[str, bytes]) -> Stack | None:
-        """Push a person's commit, which is not queued."""
+        """Push a proposal that is not queued, such as a person's commit."""
         proposed = record.payload
         assert isinstance(proposed, Proposed), "a commit is proposed as edits"
         entry = QueueEntry(

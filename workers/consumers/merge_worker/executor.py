@@ -73,7 +73,10 @@ class MergeTasks(Executor):
         record = await self._records.proposal(task.workspace, work.proposal)
         if record is None or not isinstance(record.payload, Proposed):
             raise AgentError("the proposal is not on the log any more")
-        proposed = record.payload
+        return await self.merge(task, work, record.payload)
+
+    async def merge(self, task: Task, work: MergeWork, proposed: Proposed) -> Proposed:
+        """Return a proposal as edits of the newest snapshot, or raise `AgentError` if it does not merge."""
         if work.merge.strategy is Strategy.LAST_WRITER_WINS:
             return msgspec.structs.replace(proposed, merge=work.merge)
         sides = await read_sides(self._files, task.workspace, proposed, task.after)

@@ -15,6 +15,7 @@ from codeconvoy.schemas.tasks import (
     FindWork,
     FollowWork,
     GateWork,
+    JoinWork,
     RetestWork,
     RunWork,
     Task,
@@ -24,6 +25,7 @@ from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.preflight.preflight import after_earlier_pass
 from codeconvoy.workers.checks.runs.cores import OWNER
 from codeconvoy.workers.consumers.gate.gate import Gate
+from codeconvoy.workers.consumers.gate.joining import join_parts
 from codeconvoy.workers.consumers.git_worker.early_commits import EarlyCommits
 from codeconvoy.workers.consumers.runner.retests import Retests
 from codeconvoy.workers.consumers.runner.sandbox_tasks import SandboxTasks
@@ -50,6 +52,8 @@ class RunnerTasks(Executor):
             case GateWork():
                 await self.gate.serve(task.workspace, work.proposal)
                 return None
+            case JoinWork():
+                return await join_parts(self.gate.files, self.gate.records, task, work)
             case FollowWork() if self.commits is not None:
                 await self.gate.serve_before_commit(task.workspace)
                 await self.commits.take_in(task, work.commit, partial(self.gate.land_commit, task))

@@ -21,6 +21,7 @@ from codeconvoy.schemas.proposals import (
     UNKNOWN_START,
     BaseListed,
     ProposalRecord,
+    QueuedRound,
     StoredResult,
     TreeListing,
 )
@@ -94,6 +95,13 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     reverted_tasks: tuple[str, ...] = ()
     """The tasks whose changes it takes back; empty: all of that job."""
     meetings: tuple[Meeting, ...] = ()
+    parts: tuple[QueuedRound, ...] = ()
+    """See `Proposed.parts`."""
+
+    def has_work_of(self, task_id: str, round_: int) -> bool:
+        """Return whether the change has a task's edits of this round, or of a later one."""
+        rounds = ((self.task_id, self.round), *((part.task_id, part.round) for part in self.parts))
+        return any(author == task_id and number >= round_ for author, number in rounds)
 
 
 @dataclass(frozen=True, slots=True)

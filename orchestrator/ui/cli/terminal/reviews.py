@@ -16,6 +16,8 @@ def review_progress(old: TaskState | None, new: TaskState) -> str:
     is_new_round = old is None or old.task.round != new.task.round
     if old is not None and old.status is new.status and not is_new_round:
         return ""
+    if new.waits_for_set:
+        return "held until its set is checked"
     if new.status is TaskStatus.HELD:
         return "held until it is accepted"
     was_held = old is not None and old.status is TaskStatus.HELD
@@ -24,7 +26,7 @@ def review_progress(old: TaskState | None, new: TaskState) -> str:
             return "accepted"
         return ""
     if new.status.is_open:
-        if was_held:
+        if was_held and new.joint.work is None:
             return f"round {new.task.round}: {new.reason}"
         return ""
     if new.author:

@@ -298,12 +298,12 @@ def _on_last_check(step: Step, result: Checked) -> None:
         case Checked(is_ref_red=True):
             on_red_ref(step, result)
         case Checked(passed=False, exit_code=exit_code, reason=cause) if cause:
-            end_by_failed_check(step, f"the check failed with exit status {exit_code}: {cause}")
+            end_by_failed_check(step, result, f"the check failed with exit status {exit_code}: {cause}")
         case Checked(passed=False, exit_code=exit_code, detail=detail):
             # Jobs without a preflight include those on old logs, whose reasons must stay as they were.
             excerpt = last_lines(detail, 500) if step.job.switches.has_preflight else detail[-500:]
             output = f": {excerpt}" if detail.strip() else ", without output"
-            end_by_failed_check(step, f"the check failed with exit status {exit_code}{output}")
+            end_by_failed_check(step, result, f"the check failed with exit status {exit_code}{output}")
         case _:
             pass
 

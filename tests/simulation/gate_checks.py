@@ -46,7 +46,13 @@ def _find_false_successes(fleet: SimulatedGatedFleet) -> Iterator[str]:
         for task_id in (task_id for unit in job.units.values() for task_id in unit.authors):
             state = job.tasks[task_id]
             report = reports.get((task_id, state.task.round))
-            if state.status is TaskStatus.DONE and report and report.is_incomplete:
+            has_planner_taken_over = bool(job.planning.turn_count) and not state.is_incomplete
+            if (
+                state.status is TaskStatus.DONE
+                and report
+                and report.is_incomplete
+                and not has_planner_taken_over
+            ):
                 yield f"job {job.job_id} has succeeded, and task {task_id} is incomplete"
             elif state.status is TaskStatus.FAILED and not state.is_dropped:
                 yield f"job {job.job_id} has succeeded, and task {task_id} has failed"

@@ -16,6 +16,7 @@ from tests.simulation.fleet import SimulatedFleet
 from tests.simulation.gate_checks import gate_problems
 from tests.simulation.gated_fleet import SimulatedGatedFleet, gated_plan_of
 from tests.simulation.loop import SimulationLoop, Stuck
+from tests.simulation.planned_fleet import PlannedFleet, plan_problems, planned_plan_of
 from tests.simulation.plans import plan_of, with_reviews
 from tests.simulation.process import Killed, SimProcess
 from tests.simulation.trial_fleet import SimulatedTrialFleet, trial_plan_of, trial_problems
@@ -25,7 +26,7 @@ from tests.simulation.world import Engines, SimulatedWorld
 MAX_STEPS = 300_000
 END_SECONDS = 1_000.0
 """Virtual time in which everything has to be done, and to come to rest."""
-LENGTHS = {"crowd": 5, "hundred": 10}
+LENGTHS = {"plan": 3, "crowd": 5, "hundred": 10}
 """The factors on both limits for the worlds in which goals land one by one, or agents hang for minutes."""
 SEED_VARIABLE = "CONVOY_SIM_SEED"
 WORLD_VARIABLE = "CONVOY_SIM_WORLD"
@@ -134,6 +135,11 @@ def _trial(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> C
     return fleet, partial(trial_problems, fleet)
 
 
+def _planned(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
+    fleet = PlannedFleet(planned_plan_of(seed, stormy=stormy), loop, engines)
+    return fleet, partial(plan_problems, fleet)
+
+
 def _reviews(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
     if seed % 2:
         gated = SimulatedGatedFleet(with_reviews(gated_plan_of(seed, stormy=stormy)), loop, engines)
@@ -172,6 +178,7 @@ WORLDS: Mapping[str, Callable[[int, SimulationLoop, Engines, bool], Checked]] = 
     "gate": _gate,
     "trial": _trial,
     "warm": _warm,
+    "plan": _planned,
     "reviews": _reviews,
     "crowd": partial(_crowd, 0),
     "hundred": partial(_crowd, 100),

@@ -8,6 +8,7 @@ everything is done exactly once, and all that is left is what one undisturbed fo
     fleet     one to three jobs over shared files: every process of a fleet but agents and git
     gate      the same fleet with goals and a check: agents err, people push, the check is flaky
     trial     the gate's fleet, whose agents work beside a preflight that may be slow, fail or end the job
+    plan      the gate's fleet, whose planner revises while steps fail, money runs out and users interfere
     reviews   the first or the gate's, with testers, reviewers and arbiters of whole changes
     crowd     up to twelve goals on one place, or a `hundred`: agents crash or hang, users drop and cancel
     kill …    the smallest world of engines, struck once: at its first point, its second, and so on
@@ -36,6 +37,7 @@ FLEET_SEEDS = 150
 GATE_SEEDS = 60
 TRIAL_SEEDS = 40
 WARM_SEEDS = 60
+PLAN_SEEDS = 60
 REVIEW_SEEDS = 50
 CROWD_SEEDS = 40
 ROOT = Path(__file__).parents[2]
@@ -81,6 +83,13 @@ def test_warm_landings_meet_each_end_of_a_job() -> None:
     verdicts = [simulate("warm", seed) for seed in range(12)]
     assert [verdict.report() for verdict in verdicts if verdict.problems] == []
     assert {end for verdict in verdicts for end in verdict.ends} >= {str(s) for s in JobStatus if s.ended}
+
+
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", rotated(seeds(PLAN_SEEDS), 1))
+def test_plans(seed: int) -> None:
+    verdict = simulate("plan", seed)
+    assert not verdict.problems, verdict.report()
 
 
 @pytest.mark.seeded

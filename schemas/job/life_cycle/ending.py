@@ -48,6 +48,7 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import CancelRequested, CloseAnswered, JobFinished, JobStatus, TargetChanged
 from codeconvoy.schemas.parts.group_records import TargetRequest
 from codeconvoy.schemas.proposals import Close
+from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.text.excerpts import MAX_REASON_CHARS
 
 
@@ -85,10 +86,10 @@ def on_cancel_requested(step: Step, request: CancelRequested) -> None:
     give_up(step, JobStatus.CANCELLED, full_reason)
 
 
-def end_by_failed_check(step: Step, reason: str) -> None:
-    """Fail a job after its last check. The work of a plan that has not come far enough is partial instead."""
+def end_by_failed_check(step: Step, failed: Checked, reason: str) -> None:
+    """Fail a job after its last check. A plan that has only begun to repair a red project is partial."""
     verdict = step.job.planning.verdict
-    if verdict is not None and verdict.missing and step.tally.changes:
+    if verdict is not None and verdict.missing and step.tally.changes and not failed.needs_pass:
         step.ends(JobStatus.PARTIAL, "; ".join((reason, *list_gaps(step))))
     else:
         step.ends(JobStatus.FAILED, reason)

@@ -156,12 +156,13 @@ def _send_messages(step: Step, messages: Mapping[str, str]) -> list[str]:
     """Deliver the planner's messages, and return the ids of the steps that have got one."""
     addressed = [one for one in steps_of(step) if one.id in messages]
     failed_sets = [failed for failed in list_failed_sets(step) if failed.name in step.job.planning.seen_sets]
-    advised = [one for one in addressed if any(one.task_id in failed.task_ids for failed in failed_sets)]
+    members = {task_id for failed in failed_sets for task_id in failed.task_ids}
+    advised = [one for one in addressed if one.task_id in members and one.task.waits_for_set]
     told = [one for one in addressed if one not in advised and _tell(step, one, messages[one.id])]
     for failed in failed_sets:
         if advice := {one.task_id: messages[one.id] for one in advised if one.task_id in failed.task_ids}:
             return_set(step, failed.name, advice)
-        elif any(member.task.task_id not in failed.task_ids for member in open_members(step, failed.name)):
+        elif any(not member.waits_for_set for member in open_members(step, failed.name)):
             join_again(step, failed.name)
     return [one.id for one in (*advised, *told)]
 

@@ -155,6 +155,7 @@ def send_planners_message(step: Step, state: TaskState, text: str) -> None:
     state = replace(state, task=replace(state.task, work=work))
     if state.status is TaskStatus.FAILED:
         resume_task(step, state)
+        _mark_delivered(step, [state.task.task_id])  # if the step fails again, its planner decides
     else:
         _address(step, state)
 

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from codeconvoy.schemas.job_spec import CiSpec, PullRequestSpec, TaskSpec
-from codeconvoy.schemas.parts.project_setup import CheckWrites
+from codeconvoy.schemas.parts.project_setup import CheckCounts, CheckWrites
 from codeconvoy.schemas.parts.reports import AgentReport
 from codeconvoy.schemas.parts.votes import Ballot
 from codeconvoy.schemas.results import Checked
@@ -181,7 +181,14 @@ def test_tester(message):
 
 def test_planner(message):
     task, briefing = briefed(goals=["Let customers redeem vouchers"])
-    message("first/planner", plan_message(task, ("claude-code", "codex"), briefing, "~/convoy-plan.json"))
+    red = Checked(
+        passed=False, executed=True, exit_code=1, is_red=True, counts=CheckCounts(passed=3, failed=9)
+    )
+    path = "~/convoy-plan.json"
+    message("first/planner", plan_message(task, ("claude-code", "codex"), briefing, path, 5, red))
+    alone = plan_message(task, ("codex",), briefing, path, 1, None)
+    assert "Only one agent can work" in alone
+    assert "not known yet whether the check passes" in alone
 
 
 def shown(work, **parts):

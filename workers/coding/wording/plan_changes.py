@@ -36,8 +36,8 @@ which is the quickest way to have its part mended or completed.
 of them then starts without it, unless you rewrite its `needs`.
 - "contract": replaces the contract for later turns of the agents.
 {verdict}
-{width} can work at once, so give independent failures to different agents. {unchanged} The user reads your \
-final message: give your reason in one or two sentences."""
+{unchanged} The user reads your final message: give your reason in one or two sentences.{width}"""
+_WIDTH = " {} agents can work at once, so give independent failures to different agents."
 _VERDICTS = """\
 - "met": true, if the goal is met although a step has failed or is incomplete.
 - "missing": "text", if you give up: what is missing, and why.
@@ -66,7 +66,7 @@ def progress_message(progress: PlanProgress, path: str, width: int) -> str:
     answer_format = _FORMAT.format(
         path=path,
         verdict=_VERDICTS if progress.is_final else "",
-        width=f"{width} agents" if width > 1 else "One agent",
+        width=_WIDTH.format(width) if width > 1 else "",
         unchanged=f"If {'the goal is met' if is_settled else 'you have nothing to add'}, write no file.",
     )
     return paragraphs(

@@ -46,8 +46,8 @@ def test_a_bad_submission_is_refused(fields, field):
 @pytest.mark.parametrize(
     ("tasks", "message"),
     [
-        ([], "0 tasks"),
-        ([{"goal": "g"}] * 201, "201 tasks"),
+        ([], "0 steps"),
+        ([{"goal": "g"}] * 201, "201 steps"),
         ([{"goal": "g" * 250_000}], "Shorten"),
         ([{"goal": " "}], "empty"),
         ([{"goal": "a\0"}], "zero byte"),

@@ -23,7 +23,7 @@ from tests.support.agents.agent_roles import (
     real_roles,
     sed,
 )
-from tests.support.models.agent_model import Held, call_shell, editor, results
+from tests.support.models.agent_model import Held, call_shell, editor, perform, prompts_in, results
 from tests.support.models.llm_server import Asked, ModelServer
 from tests.support.models.llm_shapes import Said, ToolCall
 from tests.support.processes.agent_jobs import CALC, FILES, KEY, Place, activity, state_of
@@ -200,6 +200,27 @@ def test_a_planner_corrects_its_plan_in_its_session_and_survives_a_kill(place: P
     path = place.directory / "plan.yaml"
     fleet.convoy("plan", "--job", job_id, "--file", str(path)).good()
     assert [task.needs for task in load(path).tasks] == [("a",), ()]
+
+
+@pytest.mark.parametrize("role", REAL_ROLES)
+def test_a_planner_adds_a_missing_step_in_its_conversation_and_on_the_result(place, role):
+    def writing(*tasks):
+        return f"RUN echo '{json.dumps({'tasks': tasks})}' > ~/convoy-plan.json"
+
+    first = writing(sed("echo one > a", id="a"), sed("echo two > b", id="b"))
+    second = writing(sed("cat a b > c", id="c")).replace("RUN ", "RUN test -f a -a -f b && ")
+
+    def model(asked):  # a conversation that began anew would write the first plan again
+        is_further = "No step of your plan is left" in prompts_in(asked)
+        return perform(asked, f"{first}\n{second}\nSAY c was missing" if is_further else first)
+
+    place.server.model = model
+    fields = {"planner": role, "pipeline": {"generate": ["sed"]}, "check": "test -f calc.py"}
+    job = place.fleet.ended(place.fleet.submit(place.job(goal="Write a, b and c", **fields)))
+    assert job.status == "succeeded", job.reason
+    assert place.files(job.published.branch)["c"] == b"one\ntwo\n"
+    assert [(one.added, one.reason) for one in job.planning.revisions] == [(("c",), "c was missing")]
+    assert job.planning.turn_count == 2
 
 
 @pytest.mark.parametrize("is_thinking", [False, True])

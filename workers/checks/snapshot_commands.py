@@ -159,6 +159,26 @@ class SnapshotCommands:
             return False
         return False
 
+    async def find_needed_upload(self, tree: SnapshotTree) -> str:
+        """Return the refusal at which `prepare` would fail with any edit, such as that of a POST; or "".
+
+        The proxy can't read the requests of a run that has the web, so `prepare` runs again without it.
+        """
+        setup = self.setup
+        runs_with_edits = setup.fresh_check or not setup.prepare_inputs
+        # Without a job, as in `convoy init`, nobody knows yet whether agents will have the web.
+        if not (self.job_id and setup.prepare and runs_with_edits) or self.trust.has_internet:
+            return ""
+        install = (setup.prepare, tree, setup.directory, setup.prepare_inputs)
+        if not await asyncio.to_thread(self.preparations.may_need_web, *install):
+            return ""
+        self.log.note("[prepare runs again, and may only download, as with an agent's edit]")
+        try:
+            await replace(self, is_fresh=True, trust=Trust(is_command_new=True))._prepare(tree)
+        except PrepareFailed as failed:
+            return failed.refused_upload
+        return ""
+
     async def has_installed(self, tree: SnapshotTree) -> bool:
         setup = self.setup
         has_result = self.preparations.has_result

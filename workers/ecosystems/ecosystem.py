@@ -136,6 +136,8 @@ class PackageRegistry:
     hosts: tuple[str, ...]
     archives: Mapping[str, str] = field(default_factory=dict)
     """For each other host on which it keeps packages, a pattern for their paths."""
+    is_relay: bool = False
+    """It passes a request on to any host that the URL names, so a file of an agent must not open it."""
 
 
 class VersionManager(NamedTuple):
@@ -209,6 +211,8 @@ class Ecosystem:
     """The variables that keep the tools from asking a registry for their own updates."""
     proxy_variables: tuple[str, ...] = ()
     """The variables that name a proxy for the tools that ignore `https_proxy` and `http_proxy`."""
+    proxy_switches: tuple[str, ...] = ()
+    """The variables that must be `1` for the tools to use a proxy at all."""
     json_error_headers: tuple[bytes, ...] = ()
     """The request headers that identify a tool which shows an error only if it is JSON."""
     container_variables: tuple[str, ...] = ()

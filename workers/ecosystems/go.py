@@ -21,13 +21,16 @@ from codeconvoy.workers.ecosystems.project import (
     Reporting,
     joined_arguments,
 )
+from codeconvoy.workers.ecosystems.setting_rules import SettingRules, plain_name
 from codeconvoy.workers.ecosystems.tool_settings import ASSIGNMENT, ToolSettings, read_existing
 
 _FILES = r"go\.(?:mod|work)|.*\.go"
-_GO_SOURCES = ("GOPROXY", "GOSUMDB")
-_GO_OPTIONS = (
-    *("GOFLAGS", "GOTOOLCHAIN", "GOEXPERIMENT", "GOPRIVATE", "GONOPROXY", "GONOSUMDB", "GOINSECURE"),
-    *("GO111MODULE", "CGO_ENABLED", "CGO_CFLAGS", "CGO_LDFLAGS"),
+_RULES = SettingRules(
+    prefix="",
+    sources="goproxy|gosumdb",
+    texts=r"go(?:flags|toolchain|experiment|private|noproxy|nosumdb|insecure|vcs|111module|fips140|debug)"
+    r"|cgo-(?:enabled|\w+flags(?:-(?:dis)?allow)?)",
+    left_out=r"go(?:auth|bin|cache|cacheprog|modcache|path|root|tmpdir|os|arch|amd64|arm64)|cc|cxx|ar|pkg-config",
 )
 _CACHE = ".cache/go-build"
 _NEVER_BUILT = re.compile(r"(?m)^//(?:go:| \+)build (?:tools?|ignore|mage)\b")
@@ -88,9 +91,15 @@ def _report_go(packages: str) -> Reporting:
 def _read_go(settings: ToolSettings) -> None:
     path = settings.locate("GOENV", settings.locate("XDG_CONFIG_HOME", ".config") / "go/env")
     values = dict(ASSIGNMENT.findall("".join(read_existing(path))))
-    values |= {name: value for name, value in settings.environment.items() if value}
+    # No prefix marks Go's variables: GOAL is none of them.
+    known = re.compile(f"{_RULES.sources}|{_RULES.texts}")
+    values |= {
+        name: value
+        for name, value in settings.environment.items()
+        if value and known.fullmatch(plain_name(name))
+    }
     first = len(settings.mirrors)
-    settings.variables |= settings.select(values, _GO_SOURCES, _GO_OPTIONS)
+    settings.variables |= settings.carry(values, _RULES)
     # A proxy of Go passes a module's name on to whichever host that name begins with.
     settings.mirrors[first:] = [replace(mirror, files=_FILES) for mirror in settings.mirrors[first:]]
 
@@ -114,8 +123,8 @@ GO = Ecosystem(
         BuildTool("Go", iter, survives_kill=True, home_folder=_CACHE, expiry_file=f"{_CACHE}/testexpire.txt"),
     ),
     toolchain_builds=(_STANDARD_LIBRARY,),
-    registries=(PackageRegistry(_FILES, ("proxy.golang.org", "sum.golang.org")),),
-    container_variables=("GO(?:(?:NO)?(?:PROXY|SUMDB)|PRIVATE|INSECURE|FLAGS)",),
+    registries=(PackageRegistry(_FILES, ("proxy.golang.org", "sum.golang.org"), is_relay=True),),
+    container_variables=("GO(?:(?:NO)?(?:PROXY|SUMDB)|PRIVATE|INSECURE|FLAGS|VCS)",),
     settings_readers={"go/env": _read_go},
     user_settings=(".config/go/env",),
     settings_variables=("GOENV",),

@@ -11,7 +11,7 @@ from codeconvoy.workers.ecosystems.ecosystem import (
     SettingsFile,
 )
 from codeconvoy.workers.ecosystems.node_projects import detect_node, find_watchers, script_of
-from codeconvoy.workers.ecosystems.node_settings import PNPM_LOGINS, PNPM_SETTINGS, read_npm, read_pnpm
+from codeconvoy.workers.ecosystems.node_settings import USER_SETTINGS, read_npm, read_pnpm, read_yarn
 
 _PACKAGE = "package.json"
 _NODE = ("package.json", ".npmrc", "patches/")
@@ -70,17 +70,20 @@ NODE = Ecosystem(
         ),
     ),
     queries=("/-/npm/v1/security/advisories/bulk", "/-/npm/v1/security/audits/quick"),
-    settings_readers={".npmrc": read_npm, "pnpm/config.yaml": read_pnpm},
-    user_settings=(".npmrc", "/etc/npmrc", PNPM_LOGINS, PNPM_SETTINGS),
+    settings_readers={".npmrc": read_npm, "pnpm/config.yaml": read_pnpm, ".yarnrc": read_yarn},
+    user_settings=USER_SETTINGS,
     settings_variables=("NPM_CONFIG_USERCONFIG", "npm_config_userconfig"),
     certificate_variables=("NODE_EXTRA_CA_CERTS",),
     offline_variables={"npm_config_offline": "true"},
     cache_variables={"npm_config_prefer_offline": "true"},
     quiet_variables={"npm_config_update_notifier": "false"},
     proxy_variables=("YARN_HTTPS_PROXY", "YARN_HTTP_PROXY"),  # Yarn 2 and later
+    proxy_switches=("NODE_USE_ENV_PROXY",),  # Node's own `fetch`, with which Corepack downloads
     json_error_headers=(b"npm-command",),
-    container_variables=(r"(?:COREPACK|YARN_NPM)_\w+", "(?i:npm_config_.+|pnpm_config_(?:registry|_auth))"),
-    host_variables=("(?i:npm_config_(?:prefix|cache))",),
+    container_variables=(r"(?:COREPACK|YARN)_\w+", "(?i:p?npm_config_.+)"),
+    host_variables=(
+        r"(?i:npm_config_(?:prefix|cache)|(?:pnpm_config|yarn|corepack)\w*_(?:dir|folder|home))",
+    ),
     variables=("NODE_ENV",),
     home_variables={"npm_config_prefix": ".local"},
     # The scripts in pnpm's home lead to its global packages, pnpm among them, and those into its store.

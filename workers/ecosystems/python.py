@@ -20,6 +20,7 @@ from codeconvoy.workers.ecosystems.ecosystem import (
 )
 from codeconvoy.workers.ecosystems.mirrors import basic_login
 from codeconvoy.workers.ecosystems.python_projects import first_choice, second_choice
+from codeconvoy.workers.ecosystems.setting_rules import SettingRules
 from codeconvoy.workers.ecosystems.tool_settings import (
     ASSIGNMENT,
     ToolSettings,
@@ -32,14 +33,22 @@ _PYPROJECT = "pyproject.toml"
 _PYTHON = ("pyproject.toml", "setup.py", "setup.cfg", ".python-version")
 _PIP = (*_PYTHON, "*requirements*.txt", "*constraints*.txt", "requirements/")
 _NAME = r"(?:\w[\w.-]*|'\w[\w .-]*')"
-_PYTHON_SOURCES = ("index-url", "extra-index-url", "find-links")
-_PIP_OPTIONS = (
-    *("trusted-host", "no-index", "timeout", "default-timeout", "retries", "pre", "prefer-binary"),
-    *("only-binary", "no-binary", "break-system-packages", "disable-pip-version-check"),
+_PIP_RULES = SettingRules(
+    prefix="PIP_",
+    sources=r"(?:extra-)?index-url|find-links|(?:build-)?constraint|requirement",
+    texts=r"trusted-host|(?:only|no)-binary|only-final|all-releases|uploaded-prior-to|use-(?:feature|deprecated)",
+    left_out=r"config-file|user|target|root|prefix|src|log|log-file|python|keyring-provider|index|build-tracker",
 )
-_UV_OPTIONS = (
-    *("index-strategy", "no-index", "allow-insecure-host", "insecure-host", "exclude-newer", "prerelease"),
-    *("resolution", "python", "python-preference", "python-downloads", "http-timeout", "frozen", "locked"),
+_UV_RULES = SettingRules(
+    prefix="UV_",
+    sources=r"(?:pip-)?(?:(?:extra-)?index-url|find-links)|(?:default-)?index|(?:build-)?constraint|override"
+    r"|exclude|.*-install-mirror|python-downloads-json-url|astral-mirror-url|(?:audit-)?malware-check-url",
+    texts=r"(?:pip-|index-)?(?:.*-(?:package|dependencies)|(?:only|no)-binary|exclude-newer|(?:allow-)?insecure-host"
+    r"|index-(?:strategy|name)|prerelease|python(?:-platform)?|torch-backend)|required-version"
+    r"|preview-features|no-group|audit-ignore.*",
+    left_out=r"(?:pip-)?(?:link-mode|keyring-provider|target|prefix)|(?:config|env)-file|project(?:-environment)?"
+    r"|publish-.*|(?:index-)?publish-url|check-url|cache-keys|internal-.*|run-.*|index-authenticate"
+    r"|native-tls|system-certs|extra-build-variables|index-cache-control-.*",
 )
 CONDA_RECORDS = "conda-meta"
 """Holds an environment's stored variables, and the logins of channels in its history and packages' URLs."""
@@ -62,80 +71,94 @@ def _read_pip(settings: ToolSettings) -> None:
     activated = settings.environment.get("VIRTUAL_ENV") or settings.environment.get("CONDA_PREFIX")
     environment_config = f"{activated}/pip.conf" if activated else ""
     for text in read_existing(
-        *("/etc/xdg/pip/pip.conf", "/etc/pip.conf", settings.home / ".pip/pip.conf"),
+        *(f"{folder}/pip/pip.conf" for folder in _system_folders(settings)),
+        *("/etc/pip.conf", settings.home / ".pip/pip.conf"),
         settings.locate("XDG_CONFIG_HOME", ".config") / "pip/pip.conf",
         environment_config,
         settings.locate("PIP_CONFIG_FILE", ""),
     ):
         parser.read_string(text)
-    sections = filter(parser.has_section, ("global", "install"))
-    values = {
-        key.replace("_", "-"): " ".join(value.split())
-        for name in sections
-        for key, value in parser.items(name)
+    sections = {
+        name: {key.replace("_", "-"): " ".join(value.split()) for key, value in parser.items(name)}
+        for name in parser.sections()
     }
-    values |= settings.variables_with("PIP_")
+    values = sections.pop("global", {}) | sections.pop("install", {}) | settings.variables_with("PIP_")
     settings.add_certificates(values.get("cert", ""))
     settings.proxy = settings.proxy or values.get("proxy", "")
-    if kept := settings.select(values, _PYTHON_SOURCES, _PIP_OPTIONS):
-        settings.files[_PIP_FILE] = f"[global]\n{assignments(kept)}"
+    # The last section is the one that counts for `_inherit_from_pip`.
+    kept = {name: settings.carry(own, _PIP_RULES) for name, own in (sections | {"global": values}).items()}
+    if text := "".join(f"[{name}]\n{assignments(own)}" for name, own in kept.items() if own):
+        settings.files[_PIP_FILE] = text
+    settings.carry_variables(_PIP_RULES)
+
+
+def _system_folders(settings: ToolSettings) -> list[str]:
+    return (settings.environment.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(":")
 
 
 def _read_uv(settings: ToolSettings) -> None:
+    own = settings.locate("UV_CONFIG_FILE", settings.locate("XDG_CONFIG_HOME", ".config") / "uv/uv.toml")
+    system = read_existing(
+        *(f"{folder}/uv/uv.toml" for folder in _system_folders(settings)), "/etc/uv/uv.toml"
+    )
+    values = _merge(*(parse_document(next(texts, ""), "toml") for texts in (read_existing(own), system)))
+    names = {index.get("url"): index.get("name", "") for index in values.get("index", ())}
 
-    def login(index: str) -> str:
-        prefix = f"UV_INDEX_{variable_name(index)}_"
+    def find_login(source: str) -> str:
+        """Return the login for the URL of a named index, or for `NAME=URL` in a variable."""
+        prefix = f"UV_INDEX_{variable_name(names.get(source) or source.partition('=')[0])}_"
         user, password = (settings.environment.get(prefix + part, "") for part in ("USERNAME", "PASSWORD"))
         if user or password:
             return basic_login(user, password)
         return ""
 
-    own = settings.locate("UV_CONFIG_FILE", settings.locate("XDG_CONFIG_HOME", ".config") / "uv/uv.toml")
-    kept: dict[str, Any] = {}
-    for text in read_existing(own, "/etc/uv/uv.toml"):
-        values = parse_document(text, "toml")
-        kept = settings.select(values, _PYTHON_SOURCES, _UV_OPTIONS) | kept
-        if "pip" in values:
-            kept.setdefault("pip", settings.select(values["pip"], _PYTHON_SOURCES, _UV_OPTIONS))
-        for index in values.get("index", ()):
-            options = ("name", "default", "explicit", "format")
-            kept.setdefault("index", []).append(
-                settings.select(index, ["url"], options, login(index.get("name", "")))
-            )
-    configured = {*kept, *kept.get("pip", ()), *settings.variables_with("UV_")}
-    if configured.isdisjoint(_UV_INDEXES):
-        _inherit_from_pip(kept, settings.files.get(_PIP_FILE, ""))
+    settings.proxy = settings.proxy or values.get("https-proxy", "")
+    kept = settings.carry(values, _UV_RULES, find_login)
+    settings.carry_variables(_UV_RULES, find_login)
+    _inherit_from_pip(kept, settings)
     if kept:
         settings.files[".config/uv/uv.toml"] = tomli_w.dumps(kept)
-    for key, value in settings.variables_with("UV_").items():
-        if key in (*_PYTHON_SOURCES, "index", "default-index", "python-install-mirror"):
-            indexes = (settings.add_sources(url, login(url.partition("=")[0])) for url in value.split())
-            settings.variables[f"UV_{variable_name(key)}"] = " ".join(indexes)
-        elif key in _UV_OPTIONS:
-            settings.variables[f"UV_{variable_name(key)}"] = value
 
 
-def _inherit_from_pip(uv: dict[str, Any], pip_file: str) -> None:
-    """Give `uv pip` the sources of pip. uv ignores pip's settings, and would ask PyPI for private packages.
+def _merge(own: Any, system: Any) -> Any:
+    """Merge two settings as uv does: lists are joined, and of two other values the user's own counts."""
+    if isinstance(own, dict) and isinstance(system, dict):
+        return system | {key: _merge(value, system.get(key)) for key, value in own.items()}
+    return own + system if isinstance(own, list) and isinstance(system, list) else own
 
-    `uv sync` does not read this table, so no lock file changes.
+
+def _inherit_from_pip(uv: dict[str, Any], settings: ToolSettings) -> None:
+    """Give `uv pip` the settings of pip that uv has none of. `convoy init` writes `uv pip` in place of pip.
+
+    uv ignores pip's settings, and would ask PyPI for private packages. `uv sync` does not read this table, so
+    no lock file changes.
     """
-    pip = dict(ASSIGNMENT.findall(pip_file))
-    links = pip.get("find-links", "").split()
+    pip = dict(ASSIGNMENT.findall(settings.files.get(_PIP_FILE, "")))
+    configured = {*uv, *uv.get("pip", ()), *settings.variables_with("UV_")}
     is_on = configparser.RawConfigParser.BOOLEAN_STATES
-    sources = {
-        "index-url": pip.get("index-url"),
-        "extra-index-url": pip.get("extra-index-url", "").split(),
-        # pip skips a missing folder, whereas uv fails.
-        "find-links": [link for link in links if "://" in link or (isabs(link) and exists(link))],
-        "no-index": is_on.get(pip.get("no-index", "").lower()),
-        "prerelease": "allow" if is_on.get(pip.get("pre", "").lower()) else None,
+    inherited: dict[str, Any] = {
+        "exclude-newer": pip.get("uploaded-prior-to"),
+        **{key: is_on.get(pip.get(key, "").lower()) for key in ("require-hashes", "no-deps")},
         **{key: pip.get(key, "").replace(",", " ").split() for key in ("only-binary", "no-binary")},
     }
-    if hosts := pip.get("trusted-host", "").split():
-        uv.setdefault("allow-insecure-host", hosts)
-    if inherited := {key: value for key, value in sources.items() if value}:
-        uv["pip"] = inherited | uv.get("pip", {})
+    if configured.isdisjoint(_UV_INDEXES):
+        links = pip.get("find-links", "").split()
+        inherited |= {
+            "index-url": pip.get("index-url"),
+            "extra-index-url": pip.get("extra-index-url", "").split(),
+            # pip skips a missing folder, whereas uv fails.
+            "find-links": [link for link in links if "://" in link or (isabs(link) and exists(link))],
+            "no-index": is_on.get(pip.get("no-index", "").lower()),
+            "prerelease": "allow" if is_on.get(pip.get("pre", "").lower()) else None,
+        }
+        if hosts := pip.get("trusted-host", "").split():
+            uv.setdefault("allow-insecure-host", hosts)
+    if pip.get("only-final"):  # uv has no such list of packages
+        inherited["prerelease"] = "disallow"
+    if added := {key: value for key, value in inherited.items() if value and key not in configured}:
+        uv["pip"] = added | uv.get("pip", {})
+    for key in {"constraint", "build-constraint"} & pip.keys():  # uv.toml has no key for these files
+        settings.variables.setdefault(f"UV_{variable_name(key)}", pip[key])
 
 
 def _linter(name: str, own_file: str, *keys: str) -> tuple[SettingsFile, ...]:

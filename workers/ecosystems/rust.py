@@ -25,9 +25,17 @@ from codeconvoy.workers.ecosystems.project import (
     is_listed,
     strings,
 )
+from codeconvoy.workers.ecosystems.setting_rules import SettingRules
 from codeconvoy.workers.ecosystems.tool_settings import ToolSettings, read_existing, variable_name
 
-_CARGO_SOURCES = ("registry", "index", "local-registry", "directory")
+_RULES = SettingRules(
+    prefix="CARGO_",
+    sources=r"registries-.*-index|source-.*-(?:registry|directory|git)",
+    texts=r"(?:alias|net|profile|target)(?:-.*)?|build-(?:rust(?:doc)?flags|target)|registry-default"
+    r"|source-.*-(?:replace-with|branch|tag|rev)",
+    left_out=r"(?:env|http|term|doc|install|cargo-new|pkg|log)(?:-.*)?|.*credential-(?:providers?|alias)"
+    r"|build-rust(?:c|doc)(?:-.*)?|manifest-path|makeflags",
+)
 _TESTS = "cargo (?:test|nextest)"
 _LINTS = "cargo(?! test| nextest)"
 
@@ -73,23 +81,21 @@ def _read_cargo(settings: ToolSettings) -> None:
     )
     settings.add_certificates(values.get("http", {}).get("cainfo", ""))
     settings.proxy = settings.proxy or values.get("http", {}).get("proxy", "")
-    kept = settings.select(values, (), ("alias", "net", "profile", "target"))
-    if build := settings.select(values.get("build", {}), (), ("jobs", "rustflags", "target")):
-        kept["build"] = build
-    for name, source in values.get("source", {}).items():
-        kept.setdefault("source", {})[name] = settings.select(source, _CARGO_SOURCES, ["replace-with"])
-    registries = values.get("registries", {})
+    registries = values.setdefault("registries", {})
     for key, url in settings.variables_with("CARGO_REGISTRIES_").items():
         if key.endswith("-index"):
             registries.setdefault(key.removesuffix("-index"), {})["index"] = url
+    tokens = {}
     for name, registry in registries.items():
         stored = (registry | logins.get("registries", {}).get(name, {})).get("token", "")
-        token = settings.environment.get(f"CARGO_REGISTRIES_{variable_name(name)}_TOKEN", stored)
-        entry = settings.select(registry, _CARGO_SOURCES, ["protocol"], token)
-        kept.setdefault("registries", {})[name] = entry
-        if token:  # without any token, Cargo sends no request to a registry that requires one
-            entry |= {"token": "added-by-the-worker", "credential-provider": "cargo:token"}
-    if kept:
+        if token := settings.environment.get(f"CARGO_REGISTRIES_{variable_name(name)}_TOKEN", stored):
+            tokens[name] = token
+    by_index = {registries[name].get("index"): token for name, token in tokens.items()}
+    kept = settings.carry(values, _RULES, lambda url: by_index.get(url, ""))
+    settings.carry_variables(_RULES, lambda url: by_index.get(url, ""))
+    for name in tokens:  # without any token, Cargo sends no request to a registry that requires one
+        kept["registries"][name] |= {"token": "added-by-the-worker", "credential-provider": "cargo:token"}
+    if any(kept.values()):
         settings.files[".cargo/config.toml"] = tomli_w.dumps(kept)
 
 
@@ -138,7 +144,7 @@ RUST = Ecosystem(
     user_settings=(".cargo/config.toml", ".cargo/credentials.toml"),
     certificate_variables=("CARGO_HTTP_CAINFO",),
     offline_variables={"CARGO_NET_OFFLINE": "true"},
-    container_variables=(r"CARGO_REGISTRIES_\w+",),
+    container_variables=(r"CARGO_(?:REGISTRY|REGISTRIES|RESOLVER|NET)_\w+",),
     variables=("RUSTFLAGS", "RUSTUP_TOOLCHAIN"),
     home_programs=(".cargo/bin",),
     version_managers=(

@@ -15,6 +15,7 @@ from codeconvoy.workers.forge.gitlab import GitLabForge
 from codeconvoy.workers.forge.hosts import ForgeHost, ForgeKind, HostName, find_host
 from codeconvoy.workers.forge.protocol import Forge, RepositoryName
 from codeconvoy.workers.git.remote.remotes import without_login
+from codeconvoy.workers.tls_context import client_context
 
 _TIMEOUT = httpx2.Timeout(60.0, connect=10.0)
 _FORGES: Mapping[ForgeKind, Callable[[ForgeApi, RepositoryName], Forge]] = {
@@ -22,7 +23,7 @@ _FORGES: Mapping[ForgeKind, Callable[[ForgeApi, RepositoryName], Forge]] = {
     ForgeKind.GITEA: GiteaForge,
     ForgeKind.GITLAB: GitLabForge,
 }
-_ssl_context = functools.cache(httpx2.create_ssl_context)
+_ssl_context = functools.cache(client_context)
 """Loading the certificates blocks the event loop, and a group opens a client for each of its targets."""
 
 

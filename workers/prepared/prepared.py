@@ -88,6 +88,8 @@ class Manifest(msgspec.Struct, frozen=True):
     """The addresses that the command has used while it had the web, in this run or an earlier one."""
     refusals: tuple[str, ...] = ()
     """The refused requests in spite of which the command has passed, each with its remedy."""
+    was_confined: bool = False
+    """The command has passed although it could only download."""
 
     @property
     def is_of_commit(self) -> bool:

@@ -19,6 +19,7 @@ lazy from cryptography import x509
 lazy from cryptography.hazmat.primitives.serialization import PrivateFormat, pkcs12
 
 from codeconvoy.workers.sandbox.toolchains.web_access import WebAccess
+from codeconvoy.workers.tls_context import client_context
 
 JAVA_PASSWORD = "changeit"
 """The password of Java's trust store. Java requires one, although the store holds nothing secret."""
@@ -56,7 +57,7 @@ class Certificates:
     @cached_property
     def as_client(self) -> ssl.SSLContext:
         """The TLS context of the worker's own connections to mirrors."""
-        return ssl.create_default_context(cadata=b"\n".join(self._trusted).decode())
+        return client_context(b"\n".join(self._trusted).decode())
 
     def bundle(self) -> bytes:
         return b"".join(certificate + b"\n" for certificate in (*self._trusted, *self._own))

@@ -8,7 +8,7 @@ import contextlib
 import os
 import re
 from collections import deque
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
@@ -32,10 +32,15 @@ _LANGUAGE_FILES = {
     for registry in REGISTRIES
     for host in (*registry.hosts, *registry.archives)
 }
+RELAY_FILES = frozenset(registry.files for registry in REGISTRIES if registry.is_relay)
+"""The patterns of the files that open a registry only if the user has committed them."""
 _NOT_OF_PROJECT = re.compile(r"\.git|\.?venv|node_modules|site-packages|vendor|target")
 """Matches the folders of installed packages, which often bring files in other languages along."""
+UPLOAD_REMEDY = "Send it from your own shell, or allow the web with --internet"
 _ALLOW = "Add it to CONVOY_SANDBOX_MIRRORS, or allow the web with --internet"
 _ALLOW_PRIVATE = "If it is a mirror, add it to CONVOY_SANDBOX_MIRRORS. Else run it as one of the `services`"
+
+type ListFiles = Callable[[], Iterable[str]]
 
 
 class FailedRequest(NamedTuple):
@@ -93,8 +98,9 @@ class DownloadRules:
             return FailedRequest(
                 f"'{origin}' was refused, since downloads are off", "Set CONVOY_AGENT_DOWNLOADS=true"
             )
-        if self._missing_language(origin):
-            return FailedRequest(f"'{origin}' was refused: the project has no file in its language", _ALLOW)
+        if files := self._missing_language(origin):
+            place = "the user's commit" if files in RELAY_FILES else "the project"
+            return FailedRequest(f"'{origin}' was refused: {place} has no file in its language", _ALLOW)
         return None
 
     def judge_request(self, method: str, origin: WebOrigin, target: str) -> FailedRequest | None:
@@ -108,9 +114,7 @@ class DownloadRules:
                 return _no_registry(origin)
         if method in ("GET", "HEAD") or (method == "POST" and _is_query(target)):
             return None
-        return FailedRequest(
-            f"{method} to '{origin}' was refused: agents may only download", "Publish from your own shell"
-        )
+        return FailedRequest(f"{method} to '{origin}' was refused: agents may only download", UPLOAD_REMEDY)
 
     def allow_redirect(self, origin: WebOrigin, target: str, location: str) -> None:
         """Allow the one file to which a server has sent a request on. Many registries keep files on a CDN."""
@@ -126,6 +130,14 @@ def has_project_file(checkout: Path, names: str) -> bool:
             return True
         folders[:] = [name for name in folders if not _NOT_OF_PROJECT.fullmatch(name)]
     return False
+
+
+def has_committed_file(paths: Iterable[str], names: str) -> bool:
+    """Return what `has_project_file` would for a checkout with these paths."""
+    return any(
+        re.fullmatch(names, name) and not any(map(_NOT_OF_PROJECT.fullmatch, folders))
+        for *folders, name in (path.split("/") for path in paths)
+    )
 
 
 def _is_query(target: str) -> bool:

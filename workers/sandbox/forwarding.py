@@ -16,7 +16,14 @@ from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin
 from codeconvoy.workers.own_connections import is_own_connection
 from codeconvoy.workers.sandbox.certificates import JAVA_PASSWORD, Certificates, certificates_for
-from codeconvoy.workers.sandbox.downloads import DownloadRules, FailedRequest, has_project_file
+from codeconvoy.workers.sandbox.downloads import (
+    RELAY_FILES,
+    DownloadRules,
+    FailedRequest,
+    ListFiles,
+    has_committed_file,
+    has_project_file,
+)
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 from codeconvoy.workers.sandbox.streams import Streams, join
 from codeconvoy.workers.sandbox.toolchains.toolchains import CERTIFICATE_VARIABLES
@@ -30,6 +37,7 @@ _SOCKET_PORT = 61001
 _PROXY_PORT = 61002
 """The port of the proxy, also above the range of ephemeral ports."""
 _PROXY_VARIABLES = gather(lambda ecosystem: ecosystem.proxy_variables)
+_PROXY_SWITCHES = gather(lambda ecosystem: ecosystem.proxy_switches)
 _QUIET = dict(gather(lambda ecosystem: ecosystem.quiet_variables.items()))
 _FROM_CACHES = dict(
     gather(lambda ecosystem: (ecosystem.cache_variables or ecosystem.offline_variables).items())
@@ -82,16 +90,20 @@ class Forwarding:
         """
         return await self._start_proxy(refused, None)
 
-    async def to_registries(self, servers: Collection[str] = ()) -> dict[str, str]:
+    async def to_registries(
+        self, servers: Collection[str] = (), users_files: ListFiles = tuple
+    ) -> dict[str, str]:
         """Let an agent download as with `to_downloads`, unless the policy forbids that altogether."""
         if not self._sandbox.is_isolated:  # programs have the worker's network
             return {}
         if self._sandbox.policy.agent_downloads:
-            return await self.to_downloads(servers)
-        return await self.to_downloads(()) | _FROM_CACHES
+            return await self.to_downloads(servers, users_files)
+        return await self.to_downloads((), users_files) | _FROM_CACHES
 
-    async def to_downloads(self, servers: Collection[str]) -> dict[str, str]:
+    async def to_downloads(self, servers: Collection[str], users_files: ListFiles) -> dict[str, str]:
         """Let programs download from these addresses, and from registries and mirrors unless that is off.
+
+        `users_files` lists the paths in the user's own commit, which alone can open Go's proxy.
 
         Returns:
             The variables by which programs find the way.
@@ -100,6 +112,8 @@ class Forwarding:
         policy = sandbox.policy
 
         async def has_file(names: str) -> bool:
+            if names in RELAY_FILES:
+                return await asyncio.to_thread(lambda: has_committed_file(users_files(), names))
             return await sandbox.in_thread(has_project_file, sandbox.checkout, names)
 
         rules = DownloadRules(policy.toolchains.web, has_file, servers, is_enabled=policy.agent_downloads)
@@ -125,7 +139,7 @@ class Forwarding:
         url = f"http://{_HERE}:{port}"
         variables = {"https_proxy": url, "http_proxy": url, "no_proxy": f"{_HERE},localhost,0.0.0.0"}
         variables |= {name.upper(): value for name, value in variables.items()}
-        variables |= dict.fromkeys(_PROXY_VARIABLES, url)
+        variables |= dict.fromkeys(_PROXY_VARIABLES, url) | dict.fromkeys(_PROXY_SWITCHES, "1")
         if bundle := certificates.bundle():
             path = sandbox.add_to_library("certificates.pem", bundle)
             variables |= dict.fromkeys(CERTIFICATE_VARIABLES, path)

@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.hosting.local.pinned_jars import SHOWS_DOWNLOADS, J
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.ecosystems.jvm import parse_maven_files, server_login
 from codeconvoy.workers.ecosystems.tool_settings import ToolSettings
+from codeconvoy.workers.tls_context import client_context
 
 ATTEMPTS = 3
 _TIMEOUT = httpx2.Timeout(30.0, connect=10.0)
@@ -86,7 +87,9 @@ def fetch_all(jars: Sequence[Jar], directory: Path) -> None:
     columns = (BarColumn(), DownloadColumn(), TimeRemainingColumn())
     with (
         Progress(*columns, console=console, transient=True, disable=not console.is_terminal) as bar,
-        httpx2.Client(headers=repositories.headers, timeout=_TIMEOUT, follow_redirects=True) as client,
+        httpx2.Client(
+            headers=repositories.headers, timeout=_TIMEOUT, follow_redirects=True, verify=client_context()
+        ) as client,
         FileLock(directory / ".lock"),  # another command may be fetching the same jars
     ):
         task = bar.add_task("", total=total)

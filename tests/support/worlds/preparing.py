@@ -87,7 +87,7 @@ class Project:
                     ways = Forwarding(sandbox, vendors)
                     stack.push_async_callback(ways.close)
                     project = ProjectSandbox(sandbox, FOR_CHECKOUTS, read_only=checkout.tree.shared)
-                    outcome = await project.run(script, await ways.to_registries())
+                    outcome = await project.run(script, await ways.to_registries((), lambda: tree.files))
                 assert outcome.has_passed, (outcome.output, ways.failures)
                 made, left_out = await collect_unfinished(checkout)
                 return ScriptRun(outcome.output, made, [*map(str, ways.failures)], left_out)

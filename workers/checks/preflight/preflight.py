@@ -34,6 +34,9 @@ _WATCH_MODE = "the check never ends, because its tests run in watch mode"
 _PROMPT_LINES = 3
 """The number of last lines in which a test runner reports that it waits for edits."""
 _OUTAGE_REMEDY = "If the network or a package index is down, try again later"
+_UPLOAD_REMEDY = (
+    "Commit what that request fetches and take it out of prepare, or allow the web with --internet"
+)
 _REPORT_REMEDY = "Make the check write JUnit XML there, or correct or remove check_report"
 
 
@@ -65,6 +68,9 @@ async def run_preflight(
         return refusal
     outcome = await run_check(commands, tree, seconds, reuse)
     on_outcome(outcome)
+    if outcome.failed_prerequisite is None and (upload := await commands.find_needed_upload(tree)):
+        reason = f"prepare would fail with any edit: {upload}"
+        return Checked(passed=False, executed=False, exit_code=-1, reason=reason, remedy=_UPLOAD_REMEDY)
     checked = await explain_preflight(outcome, commands, tree, seconds)
     checked = await with_durations(checked, outcome, commands, tree)
     checked = msgspec.structs.replace(checked, writes=outcome.writes)

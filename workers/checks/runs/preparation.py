@@ -22,6 +22,7 @@ from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox, sandb
 from codeconvoy.workers.checks.runs.toolchain_builds import ToolchainBuilds
 from codeconvoy.workers.checks.runs.trust import USERS_COMMAND, Trust
 from codeconvoy.workers.ecosystems.failures import MIRROR_REMEDY
+from codeconvoy.workers.ecosystems.mirrors import WebOrigin
 from codeconvoy.workers.prepared.build_caches import WarmStart
 from codeconvoy.workers.prepared.cache import PreparedCache
 from codeconvoy.workers.prepared.fresh_clone import FreshClone
@@ -31,6 +32,7 @@ from codeconvoy.workers.prepared.prepared import INPUTS, Manifest, Prepared, mea
 from codeconvoy.workers.prepared.writes import WriteFinder
 from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.downloads import UPLOAD_REMEDY
 from codeconvoy.workers.sandbox.forwarding import Forwarding
 from codeconvoy.workers.sandbox.launcher.places import CHECKOUT, HOME
 from codeconvoy.workers.sandbox.limits import FOR_PREPARE, PREPARED_MEGABYTES
@@ -62,6 +64,8 @@ class PrepareFailed(AgentError):
         self.contacts = WebContacts()
         self.refusals: tuple[str, ...] = ()
         """See `Manifest.refusals`."""
+        self.refused_upload = ""
+        """Names a request that was refused only for its method."""
         self.remedy = remedy
         """Empty unless the worker knows the remedy without reading the output."""
         super().__init__(self.describe(repr(command)))
@@ -314,6 +318,22 @@ class Preparations:
         key = self.key(command, tree, directory)
         return self._cache.find(key, lambda result: result.inputs == wanted) is not None
 
+    def may_need_web(self, command: str, tree: SnapshotTree, directory: str, inputs: Sequence[str]) -> bool:
+        """Return whether a command uses other servers than mirrors, and has never passed without the web.
+
+        This blocks.
+        """
+        wanted = digest(select_inputs(command, inputs, directory, tree))
+        key = self.key(command, tree, directory)
+        is_mirror = self.policy.toolchains.web.is_mirror
+
+        def uses_others(result: Manifest) -> bool:
+            return not all(is_mirror(WebOrigin.of(f"https://{server}")) for server in result.servers)
+
+        if self._cache.find(key, lambda result: result.inputs == wanted and result.was_confined):
+            return False
+        return self._cache.find(key, uses_others) is not None
+
     def latest_seconds(self, command: str, tree: SnapshotTree, directory: str) -> float:
         """Return the seconds of a command's latest run; 0 if there is none. This blocks."""
         latest = self._cache.find(self.key(command, tree, directory), lambda result: result.build is None)
@@ -386,7 +406,8 @@ class Preparations:
             if run.has_web or not project.sandbox.is_isolated:
                 variables = await forwarding.to_internet(self.policy.refused)
             else:
-                variables = await forwarding.to_downloads(run.servers)
+                users_files = partial(run.trust.list_users_files, run.tree)
+                variables = await forwarding.to_downloads(run.servers, users_files)
             outcome = await project.run(run.command, {**run.variables, **variables}, directory=run.directory)
         finally:
             await forwarding.close()
@@ -412,6 +433,8 @@ class Preparations:
         failed = PrepareFailed(run.command, outcome.exit_code, output, may_be_outage, remedy)
         failed.contacts = contacts
         failed.refusals = refusals
+        uploads = (cause for cause, remedy in forwarding.failures if remedy == UPLOAD_REMEDY)
+        failed.refused_upload = next(uploads, "")
         raise failed
 
     def _store(
@@ -451,6 +474,7 @@ class Preparations:
             clone=fresh_clone,
             servers=tuple(sorted(passed.servers)),
             refusals=passed.refusals,
+            was_confined=not run.has_web,
         )
         return self._cache.add(run.key, manifest, write)
 
@@ -471,9 +495,7 @@ def _on_base(run: _Run) -> _Run | None:
 
 def _on_users_commit(run: _Run) -> _Run:
     """Return the same run without any work of agents."""
-    repositories = run.tree.repositories
-    commit = run.trust.find_users_commit(run.tree)
-    tree = read_base(repositories if commit == repositories.source.commit else repositories.at(commit))
+    tree = run.trust.read_users_tree(run.tree)
     inputs = select_inputs(run.command, run.declared, run.directory, tree)
     return _Run(run.command, tree, run.directory, run.key, inputs, run.log, is_fresh=False)
 

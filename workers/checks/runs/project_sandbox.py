@@ -8,12 +8,14 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
+from codeconvoy.schemas.errors import NoSandbox
 from codeconvoy.schemas.parts.gate_records import CheckOutcome
 from codeconvoy.schemas.parts.services import Services
 from codeconvoy.workers.checks.runs.causes import find_cause
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Isolation, end_of
 from codeconvoy.workers.prepared.prepared import Prepared
 from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.downloads import has_committed_file
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import Sandbox, Stdio, open_sandbox
@@ -138,8 +140,11 @@ async def sandbox_for(
     Leaving the block kills all of its processes and removes its files.
 
     Raises:
-        Unavailable: there is no sandbox here.
+        Unavailable: there is no sandbox here, or an installer of the tree's languages would lack a setting.
     """
+    for problem, languages in policy.toolchains.lost_settings:
+        if any(has_committed_file(tree.files, names) for names in languages):
+            raise NoSandbox(*problem)
     for result in filter(None, results):
         limits = result.add_room(limits)
     async with await open_sandbox(limits, policy.for_project(tree.clone)) as sandbox:

@@ -4,10 +4,11 @@ An install runs scripts of the project, so with the web an agent's edit could se
 user's own command on the user's own commit has the web, and all runs of a job with `--internet`.
 """
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from codeconvoy.workers.git.incoming import contains
-lazy from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+lazy from codeconvoy.workers.snapshots.snapshots import SnapshotTree, read_base
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -24,6 +25,15 @@ class Trust:
         is_users_commit = self.users_commit in ("", tree.repositories.source.commit)
         has_edits = bool(tree.edited or tree.committed.changes) or not is_users_commit
         return self.has_internet or not (has_edits or self.is_command_new)
+
+    def read_users_tree(self, tree: SnapshotTree) -> SnapshotTree:
+        """Return a tree without any work of agents. This blocks."""
+        repositories = tree.repositories
+        commit = self.find_users_commit(tree)
+        return read_base(repositories if commit == repositories.source.commit else repositories.at(commit))
+
+    def list_users_files(self, tree: SnapshotTree) -> Iterable[str]:
+        return self.read_users_tree(tree).files
 
     def find_users_commit(self, tree: SnapshotTree) -> str:
         """Return the newest commit of the user's that a tree builds on. This blocks."""

@@ -204,8 +204,9 @@ class AgentRuns:
             copies = await self._lend_personal_files(stack, sandbox, checkout)
             memory = await self._open_memory(copies, sandbox, checkout) if copies else None
             socket, calls = await self._open_proxy(stack, program)
+            users_files = partial(self.commands.trust.list_users_files, tree)
             network = await connect_agent(
-                stack, program, sandbox, socket, tools.user, self.warnings, copies, servers
+                stack, program, sandbox, socket, tools.user, self.warnings, copies, servers, users_files
             )
             stack.callback(lambda: self.refused_requests.extend(map(str, network.forwarding.failures)))
             variables = dict(network.web_variables)

@@ -13,6 +13,7 @@ from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.presets.presets import Start
 from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.downloads import ListFiles
 from codeconvoy.workers.sandbox.forwarding import Forwarding
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS, Limits
 from codeconvoy.workers.sandbox.sandbox import Sandbox
@@ -60,10 +61,11 @@ async def connect_agent(
     warnings: list[str],
     copies: PersonalCopies | None = None,
     servers: Sequence[str] = (),
+    users_files: ListFiles = tuple,
 ) -> AgentNetwork:
     """Install an agent's settings, and forward its connections until `stack` closes. Adds to `warnings`.
 
-    `servers` are those from which the project's install downloads.
+    `servers` are those from which the project's install downloads. `users_files` lists the user's commit.
     """
     subscription = program.subscription
     forwarding = Forwarding(sandbox, subscription.servers if subscription else ())
@@ -74,7 +76,7 @@ async def connect_agent(
     if program.has_internet:
         variables = await forwarding.to_internet(sandbox.policy.refused)
     else:
-        variables = await forwarding.to_registries(servers)
+        variables = await forwarding.to_registries(servers, users_files)
     stack.callback(lambda: warnings.extend(map(str, forwarding.failures)))
     login = subscription.variables if subscription else {}
     return AgentNetwork(forwarding, url, variables, {**personal, **login})

@@ -7,9 +7,9 @@ from functools import cache
 from threading import Lock
 
 import msgspec
-lazy import httpx2
 
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.tls_context import client_context
 
 logger = logging.getLogger(__name__)
 
@@ -53,7 +53,7 @@ def ssl_context(tls: Tls = DEFAULT_TLS) -> ssl.SSLContext:
 
 @cache
 def _load_context(tls: Tls) -> ssl.SSLContext:
-    context = httpx2.create_ssl_context()
+    context = client_context()
     for path in tls.authorities:
         try:
             context.load_verify_locations(path)

@@ -16,7 +16,7 @@ from xml.etree.ElementTree import ParseError
 
 from codeconvoy.schemas.errors import SetupProblem
 from codeconvoy.schemas.events import Mode
-from codeconvoy.workers.ecosystems.catalog import gather
+from codeconvoy.workers.ecosystems.catalog import ECOSYSTEMS, gather
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin, basic_login
 from codeconvoy.workers.ecosystems.tool_settings import ToolSettings, read_existing
 from codeconvoy.workers.sandbox.toolchains import python_packages
@@ -79,6 +79,8 @@ class Toolchains:
     chromium: str = ""
     """The command for the machine's Chromium, if it has one."""
     playwright_browsers: tuple[Path, ...] = ()
+    lost_settings: tuple[tuple[SetupProblem, tuple[str, ...]], ...] = ()
+    """The `problems` that may cost an installer a guard, each with patterns for the files of its language."""
 
     def environment(self, home: str) -> dict[str, str]:
         """Return the variables, PATH included, for a sandbox whose programs have this home."""
@@ -144,11 +146,13 @@ def find_toolchains(
         mirrors: URLs of further package repositories.
         files: ignored files to share, each as `/PATH` or `NAME=/PATH`.
     """
-    settings = ToolSettings(environment, further_mirrors=mirrors)
+    settings = ToolSettings(environment, further_mirrors=mirrors, shared_variables=variables)
     settings.add_sources(" ".join(mirrors))
     shared_files, unshared = read_shared_files(files)
-    problems = [*_read_settings(settings), *unshared]
-    settings.variables |= read_shared_variables(variables, environment)
+    lost = _read_settings(settings)
+    problems = [*lost, *unshared]
+    wanted = (entry for entry in variables if entry not in settings.declined)
+    settings.variables |= read_shared_variables(wanted, environment)
     entries = settings.variables.pop("PATH", environment.get("PATH", "")).split(":")
     search_path = tuple(dict.fromkeys(os.path.normpath(entry) for entry in entries if entry))
     prefixes = [f"{environment[name]}/bin" for name in _PREFIX_VARIABLES if environment.get(name)]
@@ -199,26 +203,32 @@ def find_toolchains(
         shared_files=shared_files,
         chromium=find_chromium(search_path),
         playwright_browsers=browsers,
+        lost_settings=tuple(lost.items()),
     )
 
 
-def _read_settings(settings: ToolSettings) -> Iterator[SetupProblem]:
-    """Read the settings of all tools, and yield a problem for each whose settings are malformed."""
+def _read_settings(settings: ToolSettings) -> dict[SetupProblem, tuple[str, ...]]:
+    """Read the settings of all tools, and return `Toolchains.lost_settings`."""
     environment = settings.environment
     passed = (*_PLAIN_VARIABLES, *_PREFIX_VARIABLES)
     settings.variables |= {name: environment[name] for name in passed if environment.get(name)}
     for name in CERTIFICATE_VARIABLES:
         settings.add_certificates(environment.get(name, ""))
-    for file, read in (
-        *gather(lambda ecosystem: ecosystem.settings_readers.items()),
-        (".netrc", _read_netrc),
-    ):
+    readers = [
+        (file, read, tuple(registry.files for registry in ecosystem.registries))
+        for ecosystem in ECOSYSTEMS
+        for file, read in ecosystem.settings_readers.items()
+    ]
+    lost: dict[SetupProblem, tuple[str, ...]] = {}
+    for file, read, languages in (*readers, (".netrc", _read_netrc, ())):
         try:
             read(settings)
         except ValueError, TypeError, AttributeError, configparser.Error, ParseError, netrc.NetrcParseError:
             # A parser's own message may quote a line with a password.
-            cause = f"'{file}' or a variable of its tool is malformed, so sandboxes don't use it"
-            yield SetupProblem(cause, "Correct it")
+            cause = f"'{file}' or a variable of its tool is malformed, so sandboxes can't use it"
+            settings.lost.append(SetupProblem(cause, "Correct it"))
+        lost = dict.fromkeys(settings.lost, languages) | lost
+    return lost
 
 
 def _read_netrc(settings: ToolSettings) -> None:

@@ -18,6 +18,7 @@ from codeconvoy.schemas.parts.gate_records import GateSettings, HeadChecked
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.preflight.preflight import run_preflight
 from codeconvoy.workers.checks.runs.preparation import Preparations, PrepareFailed
 from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
@@ -198,12 +199,43 @@ def test_the_gate_installs_with_the_web_only_for_a_job_that_has_it(tmp_path, web
     assert bool(methods(web)) is internet
 
 
-def test_an_agent_opens_gos_proxy_only_by_adding_that_language(tmp_path):
+@pytest.mark.parametrize(("committed", "is_open"), [("go.mod", True), ("node_modules/flatted.go", False)])
+def test_only_the_users_commit_opens_gos_proxy(tmp_path, committed, is_open):
     with serve_registry() as proxy:
-        project = Project(tmp_path, {"package.json": b"{}"})
+        project = Project(tmp_path, {committed: b""})
         project.use(GOPROXY=proxy.url)
-        installed = "mkdir node_modules && touch node_modules/flatted.go"
-        run = project.as_agent(f"{installed} && ! {request(proxy)} && touch go.mod && {request(proxy)}")
-    [failure] = run.failures
-    assert "the project has no file in its language" in failure
-    assert methods(proxy) == ["GET"]
+        run = project.as_agent(f"touch new.go; {request(proxy)} || true")
+        edited = project.tree().with_file("new.go", b"")
+        asyncio.run(project.preparations.get(f"test ! -e new.go || {request(proxy)} || true", edited))
+    assert ("the user's commit has no file in its language" in str(run.failures)) is not is_open
+    assert len(methods(proxy)) == (2 if is_open else 0)
+
+
+def preflight(installs, **fields):
+    setup = CheckSetup(prepare=INSTALL, check="true")
+    commands = SnapshotCommands(installs.project.preparations, setup, job_id="job", **fields)
+    return asyncio.run(run_preflight(commands, installs.project.tree()))
+
+
+def test_a_job_stops_at_once_if_its_install_needs_a_post(tmp_path, web):
+    installs = Installs(tmp_path, request(web, "POST"))
+    checked = preflight(installs)
+    assert not checked.executed
+    assert f"prepare would fail with any edit: POST to '{web.url}'" in checked.reason
+    assert "--internet" in checked.remedy
+    assert preflight(installs, trust=INTERNET).passed
+    assert methods(web) == ["POST"]
+
+
+def test_an_install_that_can_do_without_its_post_is_tried_only_once(tmp_path, web):
+    installs = Installs(tmp_path, f"{request(web)}; {request(web, 'POST')} || true")
+    assert preflight(installs).passed
+    assert preflight(installs).passed
+    assert methods(web) == ["GET", "POST", "GET"]
+
+
+def test_an_install_from_mirrors_is_not_tried_again(tmp_path, web):
+    installs = Installs(tmp_path, request(web))
+    installs.project.use(settings={"mirrors": [web.url]})
+    assert preflight(installs).passed
+    assert methods(web) == ["GET"]

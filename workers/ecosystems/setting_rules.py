@@ -9,11 +9,12 @@ import re
 from dataclasses import dataclass
 from enum import Enum, auto
 
-_OF_SANDBOX = (
-    r".*-(?:dir|directory|folder|home)|home|(?:no-)?cache|(?:https?-|no-?)?proxy(?:-env)?|cert|client-cert"
+_OF_SANDBOX = re.compile(
+    r"home|(?:no-)?cache(?:-dir)?|(?:https?-|no-?)?proxy(?:-env)?|cert|client-cert"
     r"|(?:no-)?color|quiet|verbose|user-agent"
 )
-"""Matches the settings that a sandbox has its own of in every tool: places, the way out, and the terminal."""
+"""Matches the settings that a sandbox has its own of in every tool: the cache, the way out, the terminal."""
+_FOLDER = re.compile(r".*-(?:dir|directory|folder|home)")
 _LOGIN = re.compile(
     r"(?:auth|token|pass(?:word|wd|phrase)?|pwd|secret|(?:api)?key|credential|login|user-?name|email|otp)"
     r"(?:-|$)"
@@ -59,7 +60,10 @@ class SettingRules:
             return Passage.LEFT_OUT
         if re.fullmatch(self.sources, name) and isinstance(value, str | list):
             return Passage.SOURCE
-        if re.fullmatch(_OF_SANDBOX, name):
+        if _OF_SANDBOX.fullmatch(name):
+            return Passage.LEFT_OUT
+        is_plain = _PLAIN.fullmatch(str(value))
+        if _FOLDER.fullmatch(name) and not is_plain:  # `allow-directory=none` names no folder
             return Passage.LEFT_OUT
         if is_text:
             return Passage.COPIED
@@ -68,7 +72,7 @@ class SettingRules:
         # A switch holds no login, and may belong to a package such as `next-auth`.
         if _LOGIN.search(name) and str(value).lower() not in ("true", "false"):
             return Passage.LEFT_OUT
-        return Passage.COPIED if _PLAIN.fullmatch(str(value)) else Passage.UNKNOWN
+        return Passage.COPIED if is_plain else Passage.UNKNOWN
 
 
 def plain_name(*keys: str) -> str:

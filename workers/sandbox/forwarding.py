@@ -137,7 +137,7 @@ class Forwarding:
         """Return the variables that lead programs to the proxy and to the trusted certificates."""
         sandbox = self._sandbox
         url = f"http://{_HERE}:{port}"
-        variables = {"https_proxy": url, "http_proxy": url, "no_proxy": f"{_HERE},localhost,0.0.0.0"}
+        variables = {"https_proxy": url, "http_proxy": url, "no_proxy": f"{_HERE},localhost,0.0.0.0,::1"}
         variables |= {name.upper(): value for name, value in variables.items()}
         variables |= dict.fromkeys(_PROXY_VARIABLES, url) | dict.fromkeys(_PROXY_SWITCHES, "1")
         if bundle := certificates.bundle():

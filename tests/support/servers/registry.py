@@ -146,7 +146,8 @@ class _Handler(BaseHTTPRequestHandler):
         self.send_response(status)
         if status == 302:
             self.send_header("Location", server.redirects[self.path])
-        self.send_header("Content-Type", "text/html" if page.startswith(b"<") else "application/json")
+        kind = "application/vnd.pypi.simple.v1+json" if b'"api-version"' in page else "application/json"
+        self.send_header("Content-Type", "text/html" if page.startswith(b"<") else kind)
         self.send_header("ETag", f'"{hashlib.md5(page).hexdigest()}"')  # Bundler's checksum
         self.send_header("Content-Length", str(len(page)))
         self.end_headers()

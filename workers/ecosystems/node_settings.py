@@ -101,8 +101,8 @@ def _as_yarn_value(value: str) -> str:
 def _flatten_yarn_logins(config: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield the logins of a .yarnrc.yml as lines of an .npmrc."""
     tables = (config, *config.get("npmScopes", {}).values())
-    by_url = {table.get("npmRegistryServer", ""): table for table in tables} | config.get("npmRegistries", {})
-    for url, table in by_url.items():
+    by_server = [(table.get("npmRegistryServer", ""), table) for table in tables]
+    for url, table in (*by_server, *config.get("npmRegistries", {}).items()):
         place = url.partition("//")[2].rstrip("/")
         if token := table.get("npmAuthToken"):
             yield f"//{place}/:_authToken", token

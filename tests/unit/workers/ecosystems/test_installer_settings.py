@@ -157,3 +157,10 @@ def test_uv_gets_the_guards_of_the_system_and_of_pip_beside_its_own(find, tmp_pa
         "pip": {"strict": True, "verify-hashes": True, "exclude-newer": "P7D"},
     }
     assert found.variables["UV_CONSTRAINT"] == "pins.txt"
+
+
+@pytest.mark.parametrize("files", [{".yarnrc": 'https-proxy "URL"'}, {".yarnrc.yml": "httpsProxy: URL"}])
+def test_the_worker_uses_yarns_proxy_and_the_sandbox_does_not(find, files):
+    found = find({name: text.replace("URL", "http://p.test:3128") for name, text in files.items()})
+    assert found.web.proxies["https"] == "http://p.test:3128"
+    assert "p.test" not in seen(found)

@@ -135,7 +135,7 @@ def test_the_steps_of_a_plan_exchange_notes_without_a_further_turn(place: Place)
     assert files["later"] == files["beside"]
     assert files["later"].endswith(b"not from the user: ids are strings\n")
     assert job.tally.turns == {"first": 3}
-    assert state_of(job, "> later")[1].task.report.further_work == ("Add the route",)
+    assert job.tasks[state_of(job, "> later")[0]].task.report.further_work == ("Add the route",)
 
 
 def test_the_files_that_the_check_writes_do_not_land(place: Place) -> None:

@@ -64,8 +64,10 @@ class JobWithMessages(JobWorld):
         self.answer(self.task(goal), result=Asked(question="Which?", delivered=self.task(goal).last_message))
 
     def running(self) -> dict[str, list[str]]:
-        """Return the messages of each dispatched round, by goal."""
-        return {task.goal: [one.text for one in task.messages] for task in self.waiting()}
+        """Return the own messages of each dispatched round, by goal."""
+        return {
+            task.goal: [one.text for one in task.messages if not one.is_relayed] for task in self.waiting()
+        }
 
 
 @pytest.mark.parametrize(("delivered", "running"), [(2, {"c": []}), (1, {"a": ["one", "two"]})])

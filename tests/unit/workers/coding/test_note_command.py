@@ -9,6 +9,8 @@ import pytest
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.parts.step_notes import MAX_NOTE_BYTES, MAX_NOTES_IN_ROUND, StepNote
 from codeconvoy.workers.coding.turns.note_command import NoteCommand
+from codeconvoy.workers.presets.presets import presets
+from tests.support.agents import agent_rounds
 
 FIRST, SECOND = (StepNote(goal_id="g", step="copy", text=text, is_by_agent=True) for text in ("one", "two"))
 
@@ -73,3 +75,14 @@ def test_the_notes_of_others_are_printed_and_each_is_in_one_message(agent):
     assert (agent.notes.take(), agent.notes.take()) == (str(SECOND), "")
     assert agent.run().stdout == f"{FIRST}\n{SECOND}\n"
     assert agent.notes.take(is_new_conversation=True) == f"{FIRST}\n{SECOND}"
+
+
+@pytest.mark.parametrize(("preset", "aside"), [("claude-code", str(SECOND)), ("codex", "")])
+def test_a_note_is_in_the_first_message_and_interrupts_no_program(agent, tmp_path, preset, aside):
+    run = agent_rounds.Agent(tmp_path).begin(print).run
+    run.program.preset = presets()[preset]
+    run.notes = agent.notes
+    assert str(FIRST) in run._prompt("Do it", "Do it", can_resume=False)[1]
+    agent.of_others = [SECOND]
+    asyncio.run(run._refresh_inbox())
+    assert (run._take_asides(), run.inbox.unread) == (aside, [])

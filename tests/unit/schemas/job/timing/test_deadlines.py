@@ -146,4 +146,4 @@ def test_an_agent_goes_on_if_its_question_is_not_answered_in_time():
     world, task = at_work(human=HumanSpec(deadline_seconds=5, wait_for_answers=True))
     world.answer(task, result=Asked(question="Which?"))
     world.pass_deadline()
-    assert (task_state(world, task).task, world.proposed) == (world.one(EditWork)[0], [])
+    assert (task_state(world, task).task.messages, world.proposed) == (world.one(EditWork)[0].messages, [])

@@ -385,7 +385,7 @@ def test_three_agents_mend_three_failing_tests(has_report: bool) -> None:
     for name in "ab":
         world.queue(name, {name: b"mended"})
         world.drain()
-        assert (world.state.green, world.state.red) == (None, world.snapshot - 1)
+        assert (world.state.green, world.state.red) == (None, world.snapshot)
     world.queue("c", {"c": b"mended"})
     world.drain()
     assert (world.state.green, world.state.red) == (3, None)

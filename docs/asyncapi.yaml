@@ -551,6 +551,12 @@ components:
           additionalProperties:
             type: string
           default: {}
+        further_work:
+          description: Work that the plan's goal needs and that no step covers, as found by the agent of a step.
+          type: array
+          items:
+            type: string
+          default: []
       required: []
       additionalProperties: false
     AnswerCommand:
@@ -1435,6 +1441,8 @@ components:
             resumes_target: false
             pulled_settings: []
             planner: null
+            notes:
+              entries: []
         directory:
           description: 'The folder of the repository in which coding agents, `prepare` and the check start; empty:
             the top.'
@@ -1673,6 +1681,10 @@ components:
           items:
             type: string
           default: []
+        contract:
+          description: The text that every step of `goal` gets, such as the interfaces between the steps.
+          type: string
+          default: ''
       required:
       - repository
       additionalProperties: false
@@ -2198,6 +2210,11 @@ components:
           - $ref: '#/components/schemas/RetriedTask'
           - type: 'null'
           default: null
+        notes:
+          description: What the steps of the earlier jobs have shared.
+          $ref: '#/components/schemas/StepNotes'
+          default:
+            entries: []
       required: []
       additionalProperties: false
     RetryCommand:
@@ -2382,6 +2399,48 @@ components:
           default: ''
       required: []
       additionalProperties: false
+    StepNote:
+      title: StepNote
+      description: A user's message to one step, or a note of that step's agent, as the other steps get it.
+      type: object
+      properties:
+        goal_id:
+          description: The step's `Task.goal_id`.
+          type: string
+        step:
+          description: The step's name in the plan.
+          type: string
+        text:
+          type: string
+        question:
+          description: The agent's question, if a user has answered one.
+          type: string
+          default: ''
+        by:
+          description: The user who has sent the message.
+          type: string
+          default: ''
+        is_by_agent:
+          type: boolean
+          default: false
+      required:
+      - goal_id
+      - step
+      - text
+      additionalProperties: false
+    StepNotes:
+      title: StepNotes
+      description: All that the steps of one job have shared.
+      type: object
+      properties:
+        entries:
+          description: The oldest first.
+          type: array
+          items:
+            $ref: '#/components/schemas/StepNote'
+          default: []
+      required: []
+      additionalProperties: false
     Strategy:
       title: Strategy
       description: Ways to resolve a conflict, in the words of a job file.
@@ -2550,6 +2609,10 @@ components:
           items:
             type: string
           default: []
+        together:
+          description: Names a set of tasks that only work together. The gate lands all of them, or none.
+          type: string
+          default: ''
       required:
       - role
       additionalProperties: false
@@ -2722,6 +2785,10 @@ components:
           default: []
         interrupts:
           description: A running agent is stopped for the message, also in the middle of a command or a reply.
+          type: boolean
+          default: false
+        is_relayed:
+          description: The message went to another step of the plan, which its text names. It counts as a rule.
           type: boolean
           default: false
       required:

@@ -39,10 +39,8 @@ class PlanBriefing:
         """Return the task whose change a task judges, or else the task itself."""
         if state.author:
             return self._job.tasks[state.author]
-        authors = self._job.units[state.unit].authors
-        if authors and not isinstance(state.task.work, EditWork):
-            return self._job.tasks[authors[0]]
-        return state
+        authors = () if isinstance(state.task.work, EditWork) else self._job.units[state.unit].authors
+        return self._job.tasks[authors[0]] if authors else state
 
     def _brief_author(self, state: TaskState) -> Iterator[str]:
         name = name_step(state.name, state.task.goal)

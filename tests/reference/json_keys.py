@@ -716,7 +716,7 @@ class Message(Shape, source=messages.UserMessage):
     text = "The message."
     by = "The sender."
     is_follow_up = "Whether the task was already done when the message arrived."
-    is_rule = "Whether the message went to all agents of the job."
+    is_rule = "Whether the message went to all agents of the job, or is relayed."
 
 
 class ModelCall(Shape, source=prompt_store.KeptCall):

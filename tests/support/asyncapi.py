@@ -23,6 +23,7 @@ from codeconvoy.schemas.parts import (
     project_setup,
     reports,
     services,
+    step_notes,
     ticket_records,
 )
 from codeconvoy.schemas.submissions import SubmissionAnswer
@@ -168,6 +169,7 @@ def _schemas() -> dict[str, Any]:
         job_updates,
         job_facts,
         reports,
+        step_notes,
         ticket_records,
     )
     for name, schema in found.items():

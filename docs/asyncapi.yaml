@@ -551,6 +551,12 @@ components:
           additionalProperties:
             type: string
           default: {}
+        further_work:
+          description: Work that the plan's goal needs and that no step covers, as found by the agent of a step.
+          type: array
+          items:
+            type: string
+          default: []
       required: []
       additionalProperties: false
     AnswerCommand:
@@ -1439,6 +1445,8 @@ components:
             resumes_target: false
             pulled_settings: []
             planner: null
+            notes:
+              entries: []
         directory:
           description: 'The folder of the repository in which coding agents, `prepare` and the check start; empty:
             the top.'
@@ -2206,6 +2214,11 @@ components:
           - $ref: '#/components/schemas/RetriedTask'
           - type: 'null'
           default: null
+        notes:
+          description: What the steps of the earlier jobs have shared.
+          $ref: '#/components/schemas/StepNotes'
+          default:
+            entries: []
       required: []
       additionalProperties: false
     RetryCommand:
@@ -2388,6 +2401,48 @@ components:
           description: Set in a linked worktree, which shares the kept settings of the main one.
           type: string
           default: ''
+      required: []
+      additionalProperties: false
+    StepNote:
+      title: StepNote
+      description: A user's message to one step, or a note of that step's agent, as the other steps get it.
+      type: object
+      properties:
+        goal_id:
+          description: The step's `Task.goal_id`.
+          type: string
+        step:
+          description: The step's name in the plan.
+          type: string
+        text:
+          type: string
+        question:
+          description: The agent's question, if a user has answered one.
+          type: string
+          default: ''
+        by:
+          description: The user who has sent the message.
+          type: string
+          default: ''
+        is_by_agent:
+          type: boolean
+          default: false
+      required:
+      - goal_id
+      - step
+      - text
+      additionalProperties: false
+    StepNotes:
+      title: StepNotes
+      description: All that the steps of one job have shared.
+      type: object
+      properties:
+        entries:
+          description: The oldest first.
+          type: array
+          items:
+            $ref: '#/components/schemas/StepNote'
+          default: []
       required: []
       additionalProperties: false
     Strategy:
@@ -2734,6 +2789,10 @@ components:
           default: []
         interrupts:
           description: A running agent is stopped for the message, also in the middle of a command or a reply.
+          type: boolean
+          default: false
+        is_relayed:
+          description: The message went to another step of the plan, which its text names. It counts as a rule.
           type: boolean
           default: false
       required:

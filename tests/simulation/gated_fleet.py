@@ -2,7 +2,7 @@
 
 The check may be flaky, and an outage may fail all of its runs for a while. Each line of a file is a test.
 `broken N` fails, and so do `left N` and `right N` if a tree has both, and `migration N` if it is there twice.
-`stale N` fails only from scratch.
+`stale N` fails only from scratch, and `wants N` fails without `has N`.
 """
 
 import asyncio
@@ -72,6 +72,9 @@ def failing_tests(contents: Iterable[bytes]) -> frozenset[str]:
     lines = Counter(line for content in contents for line in content.decode().splitlines())
     clashing = {line for line in lines if line.startswith("left") and line.replace("left", "right") in lines}
     clashing |= {line for line, count in lines.items() if line.startswith("migration") and count > 1}
+    clashing |= {
+        line for line in lines if line.startswith("wants") and line.replace("wants", "has") not in lines
+    }
     return frozenset(clashing | {line for line in lines if line.startswith(("broken", STALE))})
 
 

@@ -18,6 +18,7 @@ from tests.simulation.gated_fleet import SimulatedGatedFleet, gated_plan_of
 from tests.simulation.loop import SimulationLoop, Stuck
 from tests.simulation.plans import plan_of, with_reviews
 from tests.simulation.process import Killed, SimProcess
+from tests.simulation.set_fleet import SetFleet, set_plan_of, set_problems
 from tests.simulation.trial_fleet import SimulatedTrialFleet, trial_plan_of, trial_problems
 from tests.simulation.warm_fleet import WarmFleet, warm_plan_of, warm_problems
 from tests.simulation.world import Engines, SimulatedWorld
@@ -142,6 +143,11 @@ def _reviews(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) ->
     return fleet, partial(fleet_problems, fleet)
 
 
+def _sets(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
+    fleet = SetFleet(set_plan_of(seed, stormy=stormy), loop, engines)
+    return fleet, partial(set_problems, fleet)
+
+
 def _crowd(goals: int, seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
     fleet = CrowdedFleet(crowded_plan_of(seed, goals), loop, engines)
     return fleet, partial(crowd_problems, fleet)
@@ -173,6 +179,7 @@ WORLDS: Mapping[str, Callable[[int, SimulationLoop, Engines, bool], Checked]] = 
     "trial": _trial,
     "warm": _warm,
     "reviews": _reviews,
+    "sets": _sets,
     "crowd": partial(_crowd, 0),
     "hundred": partial(_crowd, 100),
     "engines": _engines,

@@ -9,6 +9,7 @@ everything is done exactly once, and all that is left is what one undisturbed fo
     gate      the same fleet with goals and a check: agents err, people push, the check is flaky
     trial     the gate's fleet, whose agents work beside a preflight that may be slow, fail or end the job
     reviews   the first or the gate's, with testers, reviewers and arbiters of whole changes
+    sets      the gate's fleet, with goals that only pass together, and land as one change or not at all
     crowd     up to twelve goals on one place, or a `hundred`: agents crash or hang, users drop and cancel
     kill …    the smallest world of engines, struck once: at its first point, its second, and so on
 
@@ -37,6 +38,7 @@ GATE_SEEDS = 60
 TRIAL_SEEDS = 40
 WARM_SEEDS = 60
 REVIEW_SEEDS = 50
+SET_SEEDS = 40
 CROWD_SEEDS = 40
 ROOT = Path(__file__).parents[2]
 
@@ -87,6 +89,13 @@ def test_warm_landings_meet_each_end_of_a_job() -> None:
 @pytest.mark.parametrize("seed", rotated(seeds(REVIEW_SEEDS), 1))
 def test_reviews(seed: int) -> None:
     verdict = simulate("reviews", seed)
+    assert not verdict.problems, verdict.report()
+
+
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", rotated(seeds(SET_SEEDS), 1))
+def test_sets(seed: int) -> None:
+    verdict = simulate("sets", seed)
     assert not verdict.problems, verdict.report()
 
 

@@ -37,6 +37,8 @@ class RoundProposer:
         reply = self._run.answer
         if not reply and not collected.edits:
             reply = self._run.summary
+        if self._task.terms.together and state.work.feedback and not collected.edits:
+            reply = ""  # that it had nothing to mend is no answer to the user's goal
         to_reviewers = ""
         if self._state.work.feedback:
             to_reviewers = self._run.summary or self._run.answer

@@ -41,15 +41,13 @@ def test_a_set_is_mended_with_all_parts_and_lands_as_one_commit(place: Place) ->
     )
     job_id = fleet.submit(spec)
     summary = fleet.convoy("watch", job_id).good().out
-    print(summary)
+    assert "3 of 3 ready" in summary
     branch = f"convoy/{spec['workspace']}"
     assert place.files(branch) == {**dict.fromkeys("abc", b"async\n"), "list": b"A\n\n\n\nB\n"}
     assert git(place.directory / "repo", "rev-list", "--count", f"HEAD..{branch}").strip() == "1"
-    print(git(place.directory / "repo", "log", "-1", branch))
     job = fleet.ended(job_id)
     assert job.tally.turns == {"first": 3, "check": 3}
     carrier, sibling, _ = (author.task.task_id for author in authors(job))
     assert f"For the whole set: convoy undo {carrier[:8]}" in fleet.convoy("undo", sibling).err
-    print(fleet.convoy("apply", sibling, "-C", spec["repository"]))
     assert "includes the rest of its set" in fleet.convoy("undo", carrier).good().out
     assert fleet.audit().clean

@@ -28,6 +28,7 @@ from codeconvoy.workers.coding.wording.first_message import (
 from codeconvoy.workers.coding.wording.meetings import IF_INDEPENDENT, ask_to_fit
 from codeconvoy.workers.coding.wording.pull_request_form import SMALL_EDITS, revision_request
 from codeconvoy.workers.coding.wording.script_message import script_message
+from codeconvoy.workers.consumers.gate.queued_base import read_proposed
 from codeconvoy.workers.git.writing.commit_text import default_message
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.task_records import task_ids
@@ -143,10 +144,11 @@ class RoundOpening:
         if not (task.terms.is_gated and task.terms.has_failed_check):
             return ""
         checked = (task.task_id, task.round - 1)
-        if task.terms.together and (base := self._tools.queued_base):  # the output is stored for the carrier
-            checked = (base.landed[0].task_id, base.landed[0].round)
         try:
             async with asyncio.timeout(_OUTPUT_SECONDS):
+                if task.terms.together and task.stacked_on:  # the output is stored for the carrier
+                    joint, _ = await read_proposed(self._tools.records, task.workspace, task.stacked_on[0])
+                    checked = (joint.task_id, joint.round)
                 stored = await read_log(self._tools.records, *checked, is_gate=True)
         except Unavailable, TimeoutError:  # the feedback has the errors, so the agent can go on
             return ""

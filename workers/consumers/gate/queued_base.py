@@ -122,7 +122,8 @@ async def read_queued_base(
         files = tuple(Changed(edit.path, edit.base, edit.result) for edit in proposed.edits)
         answer = Answer(kind=AnswerKind.LANDED, change=head + len(changes) + 1)
         if change := change_of(record, Verdict(answer, files), offset):
-            changes.append(change)
+            # A joint change has the work of others, so its carrier must not take it for its own.
+            changes.append(msgspec.structs.replace(change, task_id="") if change.parts else change)
         blobs.update(contents_of(record))
     state = Workspace(name=workspace, base=view.base, changes=head + len(changes))
     return QueuedBase(workspaces, replace(view, changes=head), state, landed=tuple(changes), blobs=blobs)

@@ -100,8 +100,9 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
 
     def has_work_of(self, task_id: str, round_: int) -> bool:
         """Return whether the change has a task's edits of this round, or of a later one."""
-        rounds = ((self.task_id, self.round), *((part.task_id, part.round) for part in self.parts))
-        return any(author == task_id and number >= round_ for author, number in rounds)
+        if self.parts:  # a joint change may lack the part of the task that has carried it
+            return any(part.task_id == task_id and part.round >= round_ for part in self.parts)
+        return self.task_id == task_id and self.round >= round_
 
 
 @dataclass(frozen=True, slots=True)

@@ -109,6 +109,7 @@ class TaskWorld:
         quota: Quota | None = None,
         was_questioned: bool = False,
         earlier_check_seconds: float | None = None,
+        together: str = "",
         **fields: object,
     ) -> Verdict:
         """Propose new contents, made on a snapshot (by default the newest)."""
@@ -125,6 +126,7 @@ class TaskWorld:
                 quota=quota,
                 was_questioned=was_questioned,
                 earlier_check_seconds=earlier_check_seconds,
+                together=together,
             ),
             result=Worked(),
             role="r",

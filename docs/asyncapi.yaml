@@ -1673,6 +1673,10 @@ components:
           items:
             type: string
           default: []
+        contract:
+          description: The text that every step of `goal` gets, such as the interfaces between the steps.
+          type: string
+          default: ''
       required:
       - repository
       additionalProperties: false
@@ -2550,6 +2554,10 @@ components:
           items:
             type: string
           default: []
+        together:
+          description: Names a set of tasks that only work together. The gate lands all of them, or none.
+          type: string
+          default: ''
       required:
       - role
       additionalProperties: false

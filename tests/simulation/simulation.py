@@ -19,6 +19,7 @@ from tests.simulation.loop import SimulationLoop, Stuck
 from tests.simulation.planned_fleet import PlannedFleet, plan_problems, planned_plan_of
 from tests.simulation.plans import plan_of, with_reviews
 from tests.simulation.process import Killed, SimProcess
+from tests.simulation.set_fleet import SetFleet, set_plan_of, set_problems
 from tests.simulation.trial_fleet import SimulatedTrialFleet, trial_plan_of, trial_problems
 from tests.simulation.warm_fleet import WarmFleet, warm_plan_of, warm_problems
 from tests.simulation.world import Engines, SimulatedWorld
@@ -148,6 +149,11 @@ def _reviews(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) ->
     return fleet, partial(fleet_problems, fleet)
 
 
+def _sets(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
+    fleet = SetFleet(set_plan_of(seed, stormy=stormy), loop, engines)
+    return fleet, partial(set_problems, fleet)
+
+
 def _crowd(goals: int, seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
     fleet = CrowdedFleet(crowded_plan_of(seed, goals), loop, engines)
     return fleet, partial(crowd_problems, fleet)
@@ -180,6 +186,7 @@ WORLDS: Mapping[str, Callable[[int, SimulationLoop, Engines, bool], Checked]] = 
     "warm": _warm,
     "plan": _planned,
     "reviews": _reviews,
+    "sets": _sets,
     "crowd": partial(_crowd, 0),
     "hundred": partial(_crowd, 100),
     "engines": _engines,

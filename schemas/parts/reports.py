@@ -19,6 +19,8 @@ MAX_CAVEATS = 20
 MAX_NOTES = 5
 MAX_EARLIER = 5
 MAX_PICTURES = 10
+INDEX_NOTES = "notes.md"
+"""The note with the lines that an agent has written into the index of its memory."""
 MAX_MEMORY_NOTES = 10
 MAX_ANSWERS_CHARS = 60_000
 """The length of all answers to one batch of comments."""

@@ -1,4 +1,4 @@
-"""The real Claude Code and Codex resume a conversation in a worktree, and run none of its settings."""
+"""The real Claude Code and Codex resume a conversation in a worktree, with only its restrictions."""
 
 import asyncio
 import json
@@ -7,6 +7,8 @@ import pytest
 
 from codeconvoy.schemas.proposals import AgentSession
 from codeconvoy.workers.coding.programs.conversations import conversation_for_user
+from codeconvoy.workers.coding.programs.personal.copies import PersonalCopies
+from codeconvoy.workers.coding.programs.restrictions.in_worktree import worktree_options
 from codeconvoy.workers.presets.presets import presets
 from tests.support.agents.coding_agents import (
     PLACEHOLDER,
@@ -15,11 +17,18 @@ from tests.support.agents.coding_agents import (
     installed_agents,
     run_agent,
 )
-from tests.support.models.agent_model import editor
+from tests.support.models.agent_model import editor, results
 from tests.support.models.llm_server import ModelServer
 from tests.support.samples.git_repos import repository
 
 pytestmark = pytest.mark.agents
+
+FILES = {"customers.csv": b"unpublished", "CLAUDE.md": b"mark_instructions"}
+RESTRICTIONS = {
+    ".claude/settings.json": b'{"permissions": {"deny": ["Read(/customers.csv)"]}}',
+    ".codex/config.toml": b'shell_environment_policy.exclude = ["SHOP"]',
+}
+LOOK = {"claude-code": 'CALL Read {"file_path": "customers.csv"}', "codex": "RUN echo $SHOP"}
 
 
 def settings_that_touch(file):
@@ -37,7 +46,8 @@ def test_the_users_program_resumes_it(name, tmp_path):
     agents = installed_agents()
     ran = tmp_path / "ran"
     checkout = repository(tmp_path / "checkout", {"readme": b""})
-    worktree = repository(tmp_path / "work tree", settings_that_touch(ran))
+    worktree = repository(tmp_path / "work tree", settings_that_touch(ran) | FILES)
+    clone = repository(tmp_path / "clone", RESTRICTIONS)
     agent_home = tmp_path / "agent"
     home = tmp_path / "user"
     agent_home.mkdir()
@@ -49,7 +59,9 @@ def test_the_users_program_resumes_it(name, tmp_path):
 
         def run(prompt, directory, home, *arguments):
             argv = claude_argv(agents, prompt) if name == "claude-code" else codex_argv(agents, prompt, port)
-            ended = asyncio.run(run_agent([*argv[:-1], *arguments, prompt], directory, home, port))
+            ended = asyncio.run(
+                run_agent(["env", "SHOP=unpublished", *argv[:-1], *arguments, prompt], directory, home, port)
+            )
             assert ended.status == 0, ended
 
         run("RUN echo $((40 + 2))walruses", checkout, agent_home)
@@ -57,11 +69,18 @@ def test_the_users_program_resumes_it(name, tmp_path):
         session = AgentSession(
             session_id="", path=str(file.relative_to(agent_home)), content=file.read_bytes()
         )
-        conversation = conversation_for_user(session, worktree, worktree, {"HOME": str(home)})
+        conversation = conversation_for_user(session, worktree, {"HOME": str(home)})
         conversation.file.parent.mkdir(parents=True)
         conversation.file.write_bytes(conversation.content)
-        run("Go on", worktree, home, *conversation.argv[1:])
+        preset = conversation.preset
+        copies = PersonalCopies(preset.personal, preset.login, {"HOME": str(home)}, str(clone))
+        options = worktree_options(preset, copies, worktree, worktree, skips_guards=False)
+        run(f"Go on\n{LOOK[name]}", worktree, home, *conversation.argv[1:], *options.arguments)
 
+        request = json.dumps(server.asked[-1].body)
+        assert results(server.asked[-1]) == 2
+        assert "unpublished" not in request
+        assert name == "codex" or "mark_instructions" in request
         assert "42walruses" in str(server.asked[-1].messages)
         assert "Go on" in str(server.asked[-1].messages)
         assert not ran.exists()

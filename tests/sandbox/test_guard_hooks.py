@@ -138,6 +138,8 @@ def test_nothing_lands_if_the_users_hook_lacks_a_program_only_for_the_change(pla
         ({"command": "/opt/company/guard"}, "/opt/company/guard"),
         ({"command": "no-such-jq; exit 0"}, "no-such-jq"),
         ({"command": "python3 -c 'import no_such_module'"}, "no_such_module"),
+        ({"command": "cat $(echo ~)/protected"}, "protected"),
+        ({"command": "exit 1", "onFailure": "continue"}, ""),
         ({"command": 'sh "$CLAUDE_PROJECT_DIR"/guard'}, ""),
         ({"command": "sh", "args": ["${CLAUDE_PROJECT_DIR}/guard"]}, ""),
     ],

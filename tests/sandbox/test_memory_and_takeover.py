@@ -95,7 +95,10 @@ def test_later_goals_get_a_note_once_its_goal_is_applied(place, home):
     (file,) = place.directory.glob("repo/.git/convoy-memory/*prices.md")
     assert str(file.parent) in applied.out + applied.err
     file.write_text(file.read_text().replace("100", "a hundred"))
-    second = run(place, "RUN touch c", workspace="late")
+    run(place, "RUN touch c", workspace="unread")
+    assert "Prices are in cents" in last_request(place)
+    assert "Never divide" not in last_request(place)
+    second = run(place, f"RUN touch c; cat {FOLDER}/prices.md", workspace="late")
     assert "Never divide by a hundred" in last_request(place)
     assert not second["reports"][0]["memory"]
 
@@ -103,6 +106,15 @@ def test_later_goals_get_a_note_once_its_goal_is_applied(place, home):
     place.fleet.convoy("apply", second["job_id"]).good()
     assert not file.exists()
     assert not list(home.glob(".claude/projects/*/memory/*prices*"))
+
+
+def test_a_corrected_note_replaces_its_namesake(place):
+    for unit in ("euros", "cents"):
+        job = run(place, f"RUN touch {unit}; echo Amounts are in {unit} | tr a-z A-Z > {FOLDER}/amounts.md")
+        place.fleet.convoy("apply", job["job_id"]).good()
+    run(place, "RUN touch fee")
+    assert "IN CENTS" in last_request(place)
+    assert "IN EUROS" not in last_request(place)
 
 
 def test_a_goal_that_was_merged_with_git_passes_its_notes_on(place):

@@ -324,6 +324,9 @@ def preset_of(name: str, argv: Sequence[str], field: str) -> Preset:
     program, *arguments = argv
     if name:
         words = (*arguments, *known[name].argv)
+        if "--settings" in known[name].connect and any(word.startswith("--settings") for word in arguments):
+            reason = f"{known[name].title} takes only one --settings, so the worker's would replace yours"
+            raise BadInput(f"{field}.argv", reason, "Move them to your own or the project's settings.json")
         tools = known[name].tools
         if any(argument.partition("=")[0] in tools[:1] for argument in arguments):
             tools = ()  # the program would join both lists, and so lift the role's limit

@@ -188,6 +188,11 @@ class Sandbox:
         return self.root / places.CHECKOUT
 
     @property
+    def home_inside(self) -> str:
+        """The home, as programs see it."""
+        return inside(places.HOME, self._stage)
+
+    @property
     def checkout_inside(self) -> str:
         """The checkout, as programs see it."""
         return self.checkout_path if self.is_isolated else str(self.checkout)
@@ -224,7 +229,7 @@ class Sandbox:
         A relative path starts from this folder of the checkout. Open the result only with `Directory`.
         """
         checkout = self.checkout_inside
-        home = inside(places.HOME, self._stage)
+        home = self.home_inside
         temporary = inside(places.TEMPORARY, self._stage)
         start, _, rest = path.partition("/")
         if start in ("~", "$HOME"):

@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox
 from codeconvoy.schemas.ids import sha256
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.parts.reports import AgentReport
+from codeconvoy.schemas.parts.reports import INDEX_NOTES, AgentReport
 from codeconvoy.workers.git.linked_worktrees import memory_folder
 
 
@@ -22,7 +22,9 @@ def keep_memory(inbox: BranchInbox | None) -> tuple[str, ...]:
     try:
         for receipt, (name, text) in notes.items():
             receipt.parent.mkdir(parents=True, exist_ok=True)
-            (folder / f"{receipt.name[:6]}-{Path(name).stem[:100]}.md").write_bytes(text.encode())
+            # A note replaces its namesake. But the lines that agents add to the index only accumulate.
+            stem = f"{receipt.name[:6]}-notes" if name == INDEX_NOTES else Path(name).stem[:100]
+            (folder / f"{stem}.md").write_bytes(text.encode())
             receipt.touch()
     except OSError as error:
         return (f"The agents' notes are not kept yet: {error}. Correct that, and run `convoy apply` again",)

@@ -36,6 +36,9 @@ from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.agents.size_limits import excess_of
 from codeconvoy.workers.checkouts.checkouts import Checkouts, file_change, has_landed
 from codeconvoy.workers.coding.programs.conversations import conversation_for_user, with_users_words
+from codeconvoy.workers.coding.programs.personal.copies import PersonalCopies
+from codeconvoy.workers.coding.programs.personal.lost_guards import skips_guards
+from codeconvoy.workers.coding.programs.restrictions.in_worktree import worktree_options
 from codeconvoy.workers.coding.rounds.stacked_drafts import unstack_draft
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.source import FETCH, Local, locate
@@ -76,6 +79,8 @@ class Opened:
     """The id of the task's goal; empty for the result of the job."""
     test_command: str = ""
     """The shell command that installs the project there and runs its check; empty if the job has neither."""
+    trusting_command: str = ""
+    """Set instead of `command` if guards need the project's settings, which may run agents' files."""
 
 
 async def open_job(fleet: Fleet, job: JobState, data: Path, here: Path) -> Opened:
@@ -135,11 +140,17 @@ async def open_task(fleet: Fleet, state: TaskState, data: Path, here: Path) -> O
         notes += (
             f"The worktree lacks edits that can't be kept, in {first_names(paths, _NAMED)}. See: {remedy}",
         )
-    command = await asyncio.to_thread(_install_conversation, stored, worktree.path, task.directory)
+    install = partial(_install_conversation, stored, repository, worktree.path, task.directory)
+    command, guards_in = await asyncio.to_thread(install)
+    if guards_in:
+        notes += (f"The guards in {guards_in} work only if your program loads the project's settings",)
     if command:
         notes += (_NO_SANDBOX,)
     tests = _test_command(worktree, base, task.prepare)
-    return Opened(task.job_id, task.task_id, worktree.path, command, held_back, notes, task.goal_id, tests)
+    safe, trusting = ("", command) if guards_in else (command, "")
+    return Opened(
+        task.job_id, task.task_id, worktree.path, safe, held_back, notes, task.goal_id, tests, trusting
+    )
 
 
 async def hand_back(fleet: Fleet, state: TaskState, worktree: Worktree) -> None:
@@ -209,7 +220,7 @@ async def hand_back_conversation(fleet: Fleet, task: Task, worktree: Worktree) -
     if stored is None or stored.session is None:
         return False
     directory = _start_directory(worktree.path, task.directory)
-    if (copy := conversation_for_user(stored.session, worktree.path, directory, os.environ)) is None:
+    if (copy := conversation_for_user(stored.session, directory, os.environ)) is None:
         return False
     clean = partial(clean_text, redact=fleet.redact, limit=MAX_ANSWER_CHARS)
     try:
@@ -315,15 +326,22 @@ def _start_directory(worktree: Path, folder: str) -> Path:
     return directory if directory.is_dir() and directory.is_relative_to(worktree) else worktree
 
 
-def _install_conversation(stored: StoredResult, worktree: Path, folder: str) -> str:
-    """Write the session file, unless the user has it already. Return the command that resumes it."""
+def _install_conversation(stored: StoredResult, clone: Path, worktree: Path, folder: str) -> tuple[str, str]:
+    """Write the session file, unless the user has it already.
+
+    Return the command that resumes it, and a file whose guards make that command load the project's settings.
+    """
     directory = _start_directory(worktree, folder)
     session = stored.session
-    conversation = conversation_for_user(session, worktree, directory, os.environ) if session else None
-    if conversation is None:
-        return ""
+    conversation = conversation_for_user(session, directory, os.environ) if session else None
+    if conversation is None or (personal := conversation.preset.personal) is None:
+        return "", ""
+    preset = conversation.preset
+    root = pygit2.Repository(str(clone)).workdir or ""
+    copies = PersonalCopies(personal, preset.login, os.environ, root)
+    options = worktree_options(preset, copies, worktree, directory, skips_guards=skips_guards(os.environ))
     file = conversation.file
-    steps = [f"cd {shlex.quote(str(directory))}", shlex.join(conversation.argv)]
+    steps = [f"cd {shlex.quote(str(directory))}", shlex.join((*conversation.argv, *options.arguments))]
     if is_in_container():
         # The user's home can't be written from here. git deletes this folder with the worktree.
         file = Path(pygit2.Repository(str(worktree)).path, file.name)
@@ -337,7 +355,7 @@ def _install_conversation(stored: StoredResult, worktree: Path, folder: str) -> 
     except OSError as error:
         reason = f"it can't be written: {error.strerror}"
         raise BadInput(str(file), reason, f"Correct that. The draft is in {worktree}") from error
-    return " && ".join(steps)
+    return " && ".join(steps), options.guards_in
 
 
 def _read_edits(worktree: Path, version: WorktreeVersion, commit: str) -> list[Edit]:

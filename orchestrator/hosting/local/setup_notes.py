@@ -27,6 +27,7 @@ from codeconvoy.workers.coding.programs.personal.omissions import (
     shell_settings,
 )
 from codeconvoy.workers.coding.programs.program import has_internet, may_grant_internet
+from codeconvoy.workers.coding.programs.restrictions.in_sandbox import arrives_as_restriction
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.presets.presets import Preset, presets
 
@@ -54,7 +55,7 @@ def setup_notes(settings: Settings, spec: JobSpec, roles: Iterable[Role]) -> Ite
         preset = presets()[name]
         omissions = [_ON_SHARED_FLEET]
         if is_users_machine(settings):
-            omissions = list(_personal_omissions(settings, spec, preset))
+            omissions = list(_personal_omissions(settings, spec, preset, spec.internet or has_internet(role)))
             if _could_ask_for_web(spec, role):
                 omissions.append(_WEB)
         if omissions:
@@ -77,14 +78,16 @@ def _could_ask_for_web(spec: JobSpec, role: Role) -> bool:
     return may_grant_internet(role, is_own_machine=True)
 
 
-def _personal_omissions(settings: Settings, spec: JobSpec, preset: Preset) -> Iterator[Omission]:
+def _personal_omissions(
+    settings: Settings, spec: JobSpec, preset: Preset, has_web: bool
+) -> Iterator[Omission]:
     if preset.personal is None:
         yield Omission("your personal setup", "", "commit what it needs")
         return
     clone = spec.repository if os.path.exists(f"{spec.repository}/.git") else ""
     copies = PersonalCopies(preset.personal, preset.login, os.environ, clone)
-    require_guards(preset, copies, os.environ)
     shared = [entry.partition("=")[0] for entry in settings.sandbox_variables]
+    require_guards(preset, copies, os.environ, shared, has_internet=has_web)
     read_committed = partial(_committed_settings, spec, settings.cache)
     committed = set(committed_entries(preset.personal, read_committed))
     omissions: list[Omission] = []
@@ -92,7 +95,8 @@ def _personal_omissions(settings: Settings, spec: JobSpec, preset: Preset) -> It
     for content in (*copies.read_further_settings(), *copies.settings, shell):
         omissions += omitted_settings(preset.personal, content, shared)
     for content in copies.settings:  # the further files hold the program's state, too
-        omissions += other_settings(preset.personal, content)
+        others = other_settings(preset.personal, content)
+        omissions += (one for one in others if not arrives_as_restriction(preset, content, one.name))
     yield from (omission for omission in omissions if omission not in committed)
     yield from copies.omissions
 

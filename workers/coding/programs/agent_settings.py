@@ -1,8 +1,8 @@
 """Reads the settings files of coding agents."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -17,6 +17,23 @@ class UnsupportedSetting(BadInput):
     def __init__(self, setting: str, remedy: str = "") -> None:
         default = "Set the role's options base_url and key to a server with the vendor's API"
         super().__init__(setting, "it is not supported", remedy or default)
+
+
+class SettingsFile(NamedTuple):
+    """The content of a program's settings file, and the name by which messages show that file."""
+
+    name: str
+    content: Mapping[str, Any]
+    is_users: bool = False
+    """The file is in the user's home, and not in a project."""
+
+
+def dotted_keys(settings: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield each value that is no table, with a key such as `permissions.deny`."""
+    for name, value in settings.items():
+        yield from (
+            dotted_keys(value, f"{prefix}{name}.") if isinstance(value, dict) else [(prefix + name, value)]
+        )
 
 
 def is_on(value: str) -> bool:

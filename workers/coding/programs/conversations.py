@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.proposals import AgentSession
 from codeconvoy.schemas.text import decoding
-from codeconvoy.workers.presets.presets import presets
+from codeconvoy.workers.presets.presets import Preset, presets
 
 Entry = dict[str, Any]
 
@@ -38,17 +38,18 @@ class ResumableSession(NamedTuple):
     file: Path
     content: bytes
     argv: tuple[str, ...]
-    """The command. It loads no project settings, which may run a script that the agent has edited."""
+    """The command, without the options that decide on the project's settings."""
     file_in_shell: str
     """The path of `file` as a word for a shell, which may have another home than this process."""
     siblings: str
     """A glob for the sessions beside `file` that the user may have had in the worktree."""
+    preset: Preset
 
 
 def conversation_for_user(
-    session: AgentSession, worktree: Path, directory: Path, environment: Mapping[str, str]
+    session: AgentSession, directory: Path, environment: Mapping[str, str]
 ) -> ResumableSession | None:
-    """Return a conversation that goes on in a `directory` of the worktree; None for other programs.
+    """Return a conversation that goes on in a `directory` of a worktree; None for other programs.
 
     Its id follows from its content, so it never replaces a session that the user has continued.
     """
@@ -59,12 +60,14 @@ def conversation_for_user(
     name = next((name for name in _CONVERTERS if presets()[name].session.startswith(f"{home}/")), None)
     if name is None or (login := presets()[name].login) is None:
         return None
-    file, kept, arguments = _CONVERTERS[name](entries, session_id, worktree, directory)
+    file, kept, arguments = _CONVERTERS[name](entries, session_id, directory)
     content = "".join(f"{json.dumps(entry)}\n" for entry in kept).encode()
     in_shell = f'"${{{login.variable}:-$HOME/{login.directory}}}"/{shlex.quote(file)}'
     path = login.directory_in(environment) / file
     argv = (presets()[name].program, *arguments)
-    return ResumableSession(path, content, argv, in_shell, path.name.replace(session_id, "*"))
+    return ResumableSession(
+        path, content, argv, in_shell, path.name.replace(session_id, "*"), presets()[name]
+    )
 
 
 def with_users_words(
@@ -125,7 +128,7 @@ _Converted = tuple[str, Sequence[Entry], Sequence[str]]
 """The file's path in the program's directory, its entries, and the arguments that resume it."""
 
 
-def _for_claude(entries: Sequence[Entry], session_id: str, worktree: Path, directory: Path) -> _Converted:
+def _for_claude(entries: Sequence[Entry], session_id: str, directory: Path) -> _Converted:
     kept: list[Entry] = []
     nearest: dict[str, str | None] = {}
     """For each entry, the nearest one that is kept: itself, or an ancestor."""
@@ -143,7 +146,7 @@ def _for_claude(entries: Sequence[Entry], session_id: str, worktree: Path, direc
     letters = (letter if letter.isascii() and letter.isalnum() else "-" for letter in str(directory))
     project = "".join(letters)
     file = f"projects/{project[:200]}/{session_id}.jsonl"
-    return file, kept, ("--resume", session_id, "--setting-sources", "user")
+    return file, kept, ("--resume", session_id)
 
 
 def _claude_message(entry: Entry) -> Entry | None:
@@ -160,7 +163,7 @@ def _claude_message(entry: Entry) -> Entry | None:
     return None
 
 
-def _for_codex(entries: Sequence[Entry], session_id: str, worktree: Path, directory: Path) -> _Converted:
+def _for_codex(entries: Sequence[Entry], session_id: str, directory: Path) -> _Converted:
     began = datetime.fromtimestamp(0, UTC)
     meta: Entry = {"id": session_id, "cwd": str(directory), "originator": "convoy", "source": "cli"}
     meta |= {"cli_version": "", "timestamp": began.isoformat()}
@@ -187,9 +190,7 @@ def _for_codex(entries: Sequence[Entry], session_id: str, worktree: Path, direct
         for ordinal, (kind, payload) in enumerate(payloads)
     ]
     file = f"sessions/{began:%Y/%m/%d}/rollout-{began:%Y-%m-%dT%H-%M-%S}-{session_id}.jsonl"
-    # A worktree would inherit the trust in its repository.
-    distrust = f'projects={{{json.dumps(str(worktree), ensure_ascii=False)}={{trust_level="untrusted"}}}}'
-    return file, kept, ("resume", session_id, "-c", distrust)
+    return file, kept, ("resume", session_id)
 
 
 def _is_codex_message(item: object) -> bool:
@@ -206,7 +207,7 @@ def _has_type(item: object, *types: str) -> bool:
     return isinstance(item, dict) and item.get("type") in types
 
 
-_CONVERTERS: Mapping[str, Callable[[Sequence[Entry], str, Path, Path], _Converted]] = {
+_CONVERTERS: Mapping[str, Callable[[Sequence[Entry], str, Path], _Converted]] = {
     "claude-code": _for_claude,
     "codex": _for_codex,
 }

@@ -1,7 +1,8 @@
 """Finds the settings by which Claude Code or Codex would refuse something, and which a sandbox can't apply.
 
 A personal hook is never copied: it may hold a secret, and with other paths and programs around it, it would
-let everything pass without an error. Rules against reading need the program's own sandbox, which can't start.
+let everything pass without an error. Rules on paths and hosts need the program's own sandbox, which can't
+start.
 """
 
 import re
@@ -10,18 +11,31 @@ from typing import Any
 
 import jmespath
 
-GUARDING_EVENTS = ("PreToolUse", "PermissionRequest", "UserPromptSubmit")
-"""The events whose hooks can stop a tool or a prompt. Both programs use these names."""
-_DENIED_READS = "[sandbox.filesystem.denyRead, permissions.filesystem.deny_read][]"
+GUARDING_EVENTS = (
+    "PreToolUse",
+    "PermissionRequest",
+    "UserPromptSubmit",
+    "UserPromptExpansion",
+    "PreSkillShellCommand",
+)
+"""The events whose hooks can stop a tool or a prompt. Codex has the first three, too."""
+_DENIED_READS = """[
+    sandbox.filesystem.denyRead, sandbox.filesystem.ask[?access != 'write'].not_null(path, @),
+    sandbox.credentials.files[].path, permissions.filesystem.deny_read
+][]"""
+_DENIED_WRITES = "[sandbox.filesystem.denyWrite, sandbox.filesystem.ask[?access == 'write'].path][]"
+_LIMITED_HOSTS = """sandbox.network.deniedDomains || sandbox.network.strictAllowlist
+    || sandbox.network.allowedDomains || permissions.*.network.domains"""
 IN_HOME = re.compile(r"~/|\$\{?HOME\b|(?<![\w.}\"])/(?:home|Users)/")
 
 
-def guarding_hooks(settings: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Yield each hook that can refuse something, with its event. One in the background can't."""
+def guarding_hooks(settings: Mapping[str, Any]) -> Iterator[tuple[str, str, dict[str, Any]]]:
+    """Yield each hook that can refuse something, after its event and matcher. One in the background can't."""
     for event in GUARDING_EVENTS:
-        for hook in jmespath.search(f"hooks.{event}[].hooks[]", settings) or ():
-            if isinstance(hook, dict) and not hook.get("async"):
-                yield event, hook
+        for matcher, hooks in jmespath.search(f"hooks.{event}[].[matcher, hooks[]]", settings) or ():
+            for hook in hooks or ():
+                if isinstance(hook, dict) and not hook.get("async"):
+                    yield event, str(matcher or ""), hook
 
 
 def needs_home(hook: Mapping[str, Any]) -> bool:
@@ -32,14 +46,32 @@ def needs_home(hook: Mapping[str, Any]) -> bool:
 def denied_reads(settings: Mapping[str, Any]) -> list[str]:
     """Return the paths that no command may read, apart from those like `~/.ssh`, which no sandbox shows."""
     paths = list(map(str, jmespath.search(_DENIED_READS, settings)))
-    for rules in jmespath.search("permissions.*.filesystem", settings) or ():  # Codex's profiles
-        paths += _denied_in(rules)
+    paths += _paths_in_profiles(settings, "deny", "none")
     return [path for path in paths if not path.startswith("~/.")]
 
 
-def _denied_in(rules: object) -> Iterator[str]:
+def denied_writes(settings: Mapping[str, Any]) -> list[str]:
+    """Return the paths that no command may write, apart from Codex's names for whole kinds of folders."""
+    paths = [*map(str, jmespath.search(_DENIED_WRITES, settings)), *_paths_in_profiles(settings, "read")]
+    return [path for path in paths if path != "." and not path.startswith(":")]
+
+
+def hidden_variables(settings: Mapping[str, Any]) -> list[object]:
+    return jmespath.search("sandbox.credentials.envVars[].name", settings) or []
+
+
+def limits_hosts(settings: Mapping[str, Any]) -> bool:
+    return bool(jmespath.search(_LIMITED_HOSTS, settings))
+
+
+def _paths_in_profiles(settings: Mapping[str, Any], *accesses: str) -> Iterator[str]:
+    for rules in jmespath.search("permissions.*.filesystem", settings) or ():  # Codex's profiles
+        yield from _paths_with(rules, accesses)
+
+
+def _paths_with(rules: object, accesses: tuple[str, ...]) -> Iterator[str]:
     for path, access in rules.items() if isinstance(rules, dict) else ():
-        if access in ("deny", "none"):
+        if access in accesses:
             yield path
         else:
-            yield from _denied_in(access)
+            yield from _paths_with(access, accesses)

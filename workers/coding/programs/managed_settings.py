@@ -82,7 +82,7 @@ class ManagedCopy:
                 self.left_out.append(name)
             elif not _USED_BY_WORKER.fullmatch(name):
                 kept[name] = _without_nested_credentials(value, name, self.left_out)
-        for _, hook in guarding_hooks(kept):  # else one that lacks a file here would let everything pass
+        for _, _, hook in guarding_hooks(kept):  # else one that lacks a file here would let everything pass
             hook["onFailure"] = "block"
         self.has_hooks = self.has_hooks or bool(kept.get("hooks") or kept.get("policyHelpers"))
         return kept

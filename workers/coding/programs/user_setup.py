@@ -5,7 +5,7 @@ The files are copied into the agent's home for each task. Nothing is written bac
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -27,7 +27,9 @@ class UserSetup:
     environment: Mapping[str, str] = field(default_factory=dict, repr=False)
     is_personal: bool = False
 
-    def read(self, program: AgentProgram, clone: str = "") -> PersonalCopies | None:
+    def read(
+        self, program: AgentProgram, clone: str = "", shared_variables: Collection[str] = ()
+    ) -> PersonalCopies | None:
         """Return the personal setup for an agent that works on a clone; None if it gets none.
 
         Raises:
@@ -38,7 +40,9 @@ class UserSetup:
             # A worker outlives its shell, so the effort of a shell comes with each job instead.
             shell = {name: text for name, text in self.environment.items() if name != preset.effort_variable}
             copies = PersonalCopies(preset.personal, preset.login, shell, clone)
-            require_guards(preset, copies, self.environment)
+            require_guards(
+                preset, copies, self.environment, shared_variables, has_internet=program.has_internet
+            )
             return copies
         return None
 

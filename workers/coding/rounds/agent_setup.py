@@ -36,7 +36,9 @@ from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import passes_again
 from codeconvoy.workers.coding.programs.personal.copies import CHECKOUT, HOME, PersonalCopies
+from codeconvoy.workers.coding.programs.personal.lost_guards import skips_guards
 from codeconvoy.workers.coding.programs.program import AgentProgram, internet_refusal
+from codeconvoy.workers.coding.programs.restrictions.in_sandbox import read_restrictions
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.coding.rounds.agent_check import JobChecks
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks, job_hooks, read_guards, require_guard
@@ -202,6 +204,15 @@ class AgentRuns:
             sandbox = project.sandbox
             checkout, conflicts = await self._open_checkout(sandbox, tree, prepared, begun.snapshot, draft)
             copies = await self._lend_personal_files(stack, sandbox, checkout)
+            restrictions = await asyncio.to_thread(
+                read_restrictions,
+                program.preset,
+                copies,
+                tree.project_files,
+                sandbox,
+                task.directory,
+                skips_guards=skips_guards(tools.user.environment),
+            )
             memory = await self._open_memory(copies, sandbox, checkout) if copies else None
             socket, calls = await self._open_proxy(stack, program)
             network = await connect_agent(
@@ -224,6 +235,7 @@ class AgentRuns:
                 url=network.url,
                 variables={**variables, **network.user_variables, **no_memory},
                 web_variables=variables,
+                restrictions=restrictions,
                 conflicts=conflicts,
                 memory=memory,
                 instructions=tools.instructions,
@@ -309,7 +321,8 @@ class AgentRuns:
         self, stack: AsyncExitStack, sandbox: Sandbox, checkout: Checkout
     ) -> PersonalCopies | None:
         """Read the user's setup, and put its project files into the checkout."""
-        copies = await asyncio.to_thread(self.tools.user.read, self.tools.program, checkout.tree.clone)
+        shared = sandbox.toolchains.variables
+        copies = await asyncio.to_thread(self.tools.user.read, self._program(), checkout.tree.clone, shared)
         if copies and (files := copies.below(CHECKOUT)):
             lent = await sandbox.in_thread(lend_files, checkout, files)
             stack.callback(lambda: self.warnings.extend(dropped_edits(checkout, lent)))

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.parts.reports import MAX_MEMORY_NOTES, MAX_TEXT_CHARS, AgentReport
+from codeconvoy.schemas.parts.reports import INDEX_NOTES, MAX_MEMORY_NOTES, MAX_TEXT_CHARS, AgentReport
 from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.coding.programs.personal.copies import Copy
 from codeconvoy.workers.sandbox.directory import Directory
@@ -24,7 +24,7 @@ class AgentMemory:
     home: Path
     folder: str
     given: Mapping[str, Copy]
-    """The user's own notes, with which the folder begins."""
+    """The notes of the user and of applied goals, with which the folder begins."""
     secrets: SharedSecrets
     warn: Callable[[str], None]
 
@@ -59,5 +59,5 @@ class AgentMemory:
         old_index = self.given.get("MEMORY.md", Copy(b"")).content.decode(errors="replace")
         added = (line for line in texts.pop("MEMORY.md", "").splitlines() if line.strip() not in old_index)
         if lines := [f"{line}\n" for line in added if not _LINK_OR_HEADING.search(line)]:
-            texts["notes.md"] = texts.get("notes.md", "") + "".join(lines)
+            texts[INDEX_NOTES] = texts.get(INDEX_NOTES, "") + "".join(lines)
         return texts

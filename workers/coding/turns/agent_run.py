@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
@@ -19,6 +20,7 @@ from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.programs.instructions import install_instructions
 from codeconvoy.workers.coding.programs.printed_events import Progress, last_stored_edit
 from codeconvoy.workers.coding.programs.program import AgentProgram
+from codeconvoy.workers.coding.programs.restrictions.in_sandbox import restrict
 from codeconvoy.workers.coding.programs.self_test import does_program_start
 from codeconvoy.workers.coding.turns.activities import Activity, RedisActivities
 from codeconvoy.workers.coding.turns.agent_conversation import AgentConversation
@@ -77,6 +79,8 @@ class AgentRun:
     """Extra environment variables for the agent."""
     web_variables: Mapping[str, str] = field(default_factory=dict)
     """Those of the variables that lead programs to the registries or the internet."""
+    restrictions: Mapping[str, Any] = field(default_factory=dict)
+    """The settings by which the user and the project restrict the program, in the program's format."""
     conflicts: Mapping[str, str] = field(default_factory=dict)
     """Files of the checkout that have conflicts at the start, with the reason."""
     instructions: str = ""
@@ -296,6 +300,7 @@ class AgentRun:
             install_instructions(program.preset, instructions, self.sandbox, self.task.directory),
             self.inbox.take_pictures(),
         )
+        start = restrict(program.preset, start, self.restrictions, self.sandbox)
         session = await start_agent(
             program, self.sandbox, start, self.variables, self.checkout.tree.shared, self.task.directory
         )

@@ -33,6 +33,10 @@ def open_worktree(name: JobOrTaskId = None, output: OutputOption = Output.TEXT) 
     for heading, command in (
         ("Run the project's tests there:", opened.test_command),
         ("Continue the agent's conversation:", opened.command),
+        (
+            "Those settings may run files that agents have changed. Read the changes, then continue:",
+            opened.trusting_command,
+        ),
     ):
         if command:
             print_note(heading)

@@ -25,25 +25,30 @@ def hook(event="PreToolUse", command="guard --token secret", **fields):
     return json.dumps({"hooks": {event: [{"hooks": [{"type": "command", "command": command, **fields}]}]}})
 
 
+def sandbox(**settings):
+    return {SETTINGS: json.dumps({"sandbox": settings})}
+
+
 def role_of(preset):
     return Role("r", RoleKind.EDIT, "", CODING_AGENT, options={"preset": preset})
 
 
-def read(home, preset, own, committed=(), **variables):
+def read(home, preset, own, committed=(), *, has_internet=False, **variables):
     clone = repository(
         home / "shop", {"a": b"", **{path: text.encode() for path, text in dict(committed).items()}}
     )
     plant(home, own)
-    program = AgentProgram(presets()[preset], "", (), role_of(preset))
-    return UserSetup({"HOME": str(home), **variables}, is_personal=True).read(program, str(clone))
+    program = AgentProgram(presets()[preset], "", (), role_of(preset), has_internet=has_internet)
+    return UserSetup({"HOME": str(home), **variables}, is_personal=True).read(program, str(clone), ["SHARED"])
 
 
-@pytest.mark.parametrize("deny", [[], ["WebFetch"]])
-def test_ask_rules_become_deny_rules(tmp_path, deny):
-    permissions = {"ask": [f"Read(/{tmp_path}/shop/keys/**)"], **({"deny": deny} if deny else {})}
-    copies = read(tmp_path, "claude-code", {SETTINGS: json.dumps({"permissions": permissions})})
-    copied = json.loads(copies.files[PurePosixPath("~", SETTINGS)].content)
-    assert copied == {"permissions": {"deny": [*deny, "Read(//checkout/keys/**)"]}}
+def test_an_uncommitted_rule_of_codex_arrives_beside_the_committed_ones(tmp_path):
+    rule = "prefix_rule(pattern=['rm'], decision='forbidden')\n"
+    committed = {".codex/rules/edited.rules": "", ".codex/rules/same.rules": rule}
+    copies = read(tmp_path, "codex", {"shop/.codex/rules/edited.rules": rule}, committed)
+    assert [(str(place.parent), copy.content.decode()) for place, copy in copies.files.items()] == [
+        ("~/.codex/rules", rule)
+    ]
 
 
 def test_a_rule_of_codex_that_asks_forbids_its_command(tmp_path):
@@ -73,6 +78,17 @@ def test_a_rule_of_codex_that_asks_forbids_its_command(tmp_path):
         ("codex", {".codex/hooks.json": hook()}, {}, "~/.codex/hooks.json"),
         ("codex", {}, {".codex/hooks.json": hook()}, "~/shop/.codex/hooks.json"),
         ("codex", {".codex/config.toml": PROFILE}, {}, "against reading in ~/.codex/config.toml"),
+        ("claude-code", {f"shop/{SETTINGS}": hook()}, {SETTINGS: "{}"}, f"hook in ~/shop/{SETTINGS}"),
+        ("claude-code", {SETTINGS: hook("PreSkillShellCommand")}, {}, "PreSkillShellCommand"),
+        ("claude-code", sandbox(filesystem={"denyWrite": ["./schema"]}), {}, "writing"),
+        ("claude-code", sandbox(filesystem={"denyWrite": ["~/shop/schema"]}), {}, "writing"),
+        ("claude-code", sandbox(filesystem={"ask": ["./keys"]}), {}, "reading"),
+        ("claude-code", sandbox(filesystem={"ask": [{"path": "a", "access": "write"}]}), {}, "writing"),
+        ("claude-code", sandbox(credentials={"files": [{"path": ".env", "mode": "deny"}]}), {}, "reading"),
+        ("claude-code", sandbox(credentials={"envVars": [{"name": "SHARED"}]}), {}, "hide variables"),
+        ("claude-code", {SETTINGS: '{"permissions": {"blockMore": true}}'}, {}, "permissions.blockMore"),
+        ("codex", {".codex/config.toml": PROFILE.replace("deny", "read")}, {}, "writing"),
+        ("codex", {".codex/rules/a.rules": "prefix_rule(pattern=RISKY)"}, {}, "a.rules .* literals"),
     ],
 )
 def test_no_agent_starts_without_a_guard_until_the_user_has_decided(tmp_path, preset, own, committed, named):
@@ -90,10 +106,26 @@ def test_no_agent_starts_without_a_guard_until_the_user_has_decided(tmp_path, pr
         ({SETTINGS: '{"enabledPlugins": {"safety@market": false}}', PLUGIN: hook()}, {}),
         ({}, {SETTINGS: hook(command='"$CLAUDE_PROJECT_DIR"/home/guard')}),
         ({}, {SETTINGS: "{"}),
+        ({}, {SETTINGS: '{"permissions": {"blockMore": true}}'}),
+        (sandbox(filesystem={"denyWrite": ["~/bin", "//etc", "~/"]}), {}),
+        (sandbox(credentials={"files": [{"path": "~/.aws"}], "envVars": [{"name": "OTHER"}]}), {}),
     ],
 )
 def test_a_hook_that_runs_or_that_guards_nothing_needs_no_decision(tmp_path, own, committed):
     assert read(tmp_path, "claude-code", own, committed)
+
+
+@pytest.mark.parametrize(
+    ("preset", "own"),
+    [
+        ("claude-code", sandbox(network={"deniedDomains": ["paste.example"]})),
+        ("codex", {".codex/config.toml": 'permissions.work.network.domains."paste.example" = "deny"'}),
+    ],
+)
+def test_rules_on_hosts_refuse_only_an_agent_with_the_web(tmp_path, preset, own):
+    assert read(tmp_path / "offline", preset, own)
+    with pytest.raises(BadInput, match="rules on hosts"):
+        read(tmp_path / "online", preset, own, has_internet=True)
 
 
 def test_the_job_is_refused_before_it_is_submitted(tmp_path, monkeypatch):

@@ -1,6 +1,7 @@
 """Only the user's own files bring further files of the host into a sandbox."""
 
 import json
+import os
 import re
 
 import pytest
@@ -76,13 +77,34 @@ def test_own_instructions_import_documents_but_no_settings(tmp_path):
     assert omitted == ["~/private/settings.json"]
 
 
-def test_local_settings_keep_their_deny_rules_and_lose_their_secrets(tmp_path):
+def test_local_settings_lose_their_secrets(tmp_path):
     permissions = {"deny": ["Read(~/shop/vault/**)"], "allow": ["Bash(login secret)"]}
     settings = {"permissions": permissions, "env": {"TOKEN": "secret", "ANTHROPIC_MODEL": "m"}}
     texts, _ = copied(tmp_path, {}, {".claude/settings.local.json": json.dumps(settings)})
     assert json.loads(texts["/checkout/.claude/settings.local.json"]) == {
-        "permissions": {"deny": ["Read(//checkout/vault/**)"]},
         "env": {"ANTHROPIC_MODEL": "m"},
+    }
+
+
+def test_the_notes_of_applied_goals_are_listed_in_the_index_and_the_newer_namesake_counts(tmp_path):
+    memory = f".claude/projects/{re.sub('[^a-zA-Z0-9]', '-', str(tmp_path / 'shop'))}/memory"
+    notes = "shop/.git/convoy-memory"
+    track(tmp_path / "shop", {})
+    files = {
+        f"{memory}/MEMORY.md": "- [Amounts](amounts.md): euros\n- [Dates](dates.md): UTC\n",
+        f"{memory}/amounts.md": "euros",
+        f"{notes}/dates.md": "local",
+        f"{notes}/amounts.md": "---\ndescription: cents\n---\nNever divide",
+        f"{memory}/dates.md": "UTC",
+    }
+    write(tmp_path, files)
+    for seconds, path in enumerate(files):
+        os.utime(tmp_path / path, (seconds, seconds))
+    texts, _ = copied(tmp_path, {}, {})
+    assert {place.rpartition("/memory/")[2]: text for place, text in texts.items() if ".md" in place} == {
+        "MEMORY.md": "- [Dates](dates.md): UTC\n- [amounts](amounts.md): cents\n",
+        "amounts.md": files[f"{notes}/amounts.md"],
+        "dates.md": "UTC",
     }
 
 

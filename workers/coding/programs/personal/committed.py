@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 from codeconvoy.schemas.errors import BadInput
@@ -17,6 +18,7 @@ class CommittedFiles:
 
     def __init__(self, clone: Path | None, home: Path) -> None:
         self._paths = set[str]()
+        self._clone = clone
         self.folders: list[Path] = []
         """The clone's folders that hold tracked files, so without those of installed packages."""
         if clone is None:
@@ -33,6 +35,15 @@ class CommittedFiles:
     def holds(self, path: Path) -> bool:
         """Return whether a path is tracked, or lies in a submodule or behind a tracked symlink."""
         return any(str(level) in self._paths for level in (path, *path.parents))
+
+    def read_at_head(self, path: Path) -> str:
+        """Return the text of a file of the clone in its last commit; empty if that lacks it."""
+        real = real_path(path)
+        if self._clone and real.is_relative_to(self._clone) and self.holds(real):
+            with suppress(GitFailed):
+                name = f"HEAD:{real.relative_to(self._clone)}"
+                return git(None, ["cat-file", "blob", name], directory=self._clone)
+        return ""
 
     def redirects(self, path: Path) -> bool:
         """Return whether a tracked symlink leads this path to an untracked file, which could be any."""

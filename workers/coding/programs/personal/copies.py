@@ -18,17 +18,19 @@ import tomli_w
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.text import decoding
-from codeconvoy.workers.coding.programs.agent_settings import read_settings
+from codeconvoy.schemas.text.file_limits import parse_document
+from codeconvoy.workers.coding.programs.agent_settings import SettingsFile, read_settings
 from codeconvoy.workers.coding.programs.personal.committed import CommittedFiles, real_path
 from codeconvoy.workers.coding.programs.personal.filters import (
     chosen_settings,
-    deny_instead_of_asking,
     forbidding_rules,
     is_document,
     shareable_files,
 )
 from codeconvoy.workers.coding.programs.personal.imports import find_imports, replace_imports
+from codeconvoy.workers.coding.programs.personal.notes_index import INDEX, limit_index, with_notes
 from codeconvoy.workers.coding.programs.personal.omissions import Omission
+from codeconvoy.workers.coding.programs.restrictions.moved_paths import Move
 from codeconvoy.workers.git.linked_worktrees import main_worktree, memory_folder
 from codeconvoy.workers.presets.presets import Login, Personal
 
@@ -66,6 +68,10 @@ class PersonalCopies:
         self.settings_files: list[Path] = []
         """The possible paths of all settings, also the committed ones."""
         self.omissions: list[Omission] = []
+        self.command_rules: list[str] = []
+        """The project's files with Codex's rules that forbid a command."""
+        self.unread_rules: list[str] = []
+        """The files with rules of Codex that can't be copied, since they are not written as literals."""
         self.memory: PurePosixPath | None = None
         """The place of the program's notes on the clone; None if it keeps none."""
         self._personal = personal
@@ -103,12 +109,32 @@ class PersonalCopies:
 
     def make_memory_a_rule(self) -> None:
         """Let an agent whose memory is switched off still find the user's own notes."""
-        if self.memory and (index := self.files.get(self.memory / "MEMORY.md")):
-            rule = f"These notes are in {self.memory}:\n\n".encode() + index.content
+        if self.memory and (index := self.files.get(self.memory / INDEX)):
+            rule = f"These notes are in {self.memory}:\n\n".encode() + limit_index(index.content)
             self.files[HOME / self._personal.directory / "rules/users-notes.md"] = Copy(rule)
 
-    def is_committed(self, file: Path) -> bool:
-        return self._committed.holds(file)
+    def read_committed(self, file: Path) -> Mapping[str, Any]:
+        """Return the settings of a file as the clone's last commit has them."""
+        try:
+            settings = parse_document(self._committed.read_at_head(file).removeprefix("\ufeff"), file.name)
+        except ValueError:
+            return {}
+        return settings if isinstance(settings, dict) else {}
+
+    def read_settings_for(self, directory: str) -> list[SettingsFile]:
+        """Return the user's settings, then those of the working tree from its root down to a directory."""
+        path = self.directory / self._personal.settings
+        files = [SettingsFile(self.with_tilde(path), read_settings(path, dict[str, Any]), is_users=True)]
+        start = PurePosixPath(directory)
+        for folder in (*reversed(start.parents), start) if self._clone else ():
+            for path in (Path(self._clone or "", folder, name) for name in self._personal.project_settings):
+                if not self._committed.redirects(path):
+                    with suppress(BadInput):  # the program itself applies nothing of such a file
+                        files.append(SettingsFile(self.with_tilde(path), read_settings(path, dict[str, Any])))
+        return files
+
+    def move_to(self, copy: str) -> Move:
+        return Move(str(self._home), str(self._clone or ""), copy)
 
     def read_further_settings(self) -> Iterator[Mapping[str, Any]]:
         """Yield the settings of which nothing is copied, and their sections for the clone."""
@@ -154,16 +180,24 @@ class PersonalCopies:
                     self._take(file, HOME / self._personal.directory / "rules" / name)
 
     def _copy_memory(self, clone: Path) -> None:
-        """Copy the user's own notes. Those of applied goals become rules, which need no index."""
+        """Copy the user's own notes, and those of applied goals. Of two with one name, the newer counts."""
         pattern = self._personal.memory
         self.memory = HOME / self._personal.directory / pattern.format(project=_project_name(CHECKOUT))
+        written_at: dict[str, float] = {}
         # All worktrees share the memory of the main one, so that replaces any of the clone's own.
         for worktree in dict.fromkeys((clone, main_worktree(clone))):
             source = self.directory / pattern.format(project=_project_name(worktree))
             for file in self._find(source, ["*"]):
                 self._copy(file, self.memory / file.relative_to(source))
-        for file in self._find(memory_folder(clone), ["*.md"]):  # agents wrote them, so they import nothing
-            self._copy(file, HOME / self._personal.directory / "rules" / f"agents-note-{file.name}")
+                written_at[str(file.relative_to(source))] = file.stat().st_mtime
+        notes: dict[str, bytes] = {}
+        for file in sorted(self._find(memory_folder(clone), ["*.md"]), key=os.path.getmtime, reverse=True):
+            if os.path.getmtime(file) >= written_at.get(file.name, 0):
+                self._copy(file, self.memory / file.name)
+                notes[file.name] = self.files[self.memory / file.name].content
+        if notes:
+            index = self.files.get(self.memory / INDEX, Copy(b"")).content
+            self.files[self.memory / INDEX] = Copy(with_notes(index, notes))
 
     def _find(self, folder: Path, globs: Iterable[str]) -> Iterator[Path]:
         for glob in globs:
@@ -171,6 +205,9 @@ class PersonalCopies:
                 yield from shareable_files(matched, is_refused=self._committed.redirects)
 
     def _take(self, file: Path, place: PurePosixPath) -> None:
+        if file.match("rules/*.rules"):
+            self._copy_rules(file, place)
+            return
         self._copy(file, place)
         if file.suffix == ".md" and any(part in self._personal.importing for part in place.parts):
             self._importing.append((file, place))
@@ -182,27 +219,34 @@ class PersonalCopies:
         if self._room < 0:
             reason = f"with it, the personal files are over {MAX_PERSONAL_BYTES // 1024**2} MB"
             raise BadInput(str(file), reason, "Move it away, or set the role's option personal = false")
-        content = file.read_bytes()
-        if file.match("rules/*.rules"):
-            content, is_complete = forbidding_rules(content)
-            if not is_complete:
-                self._omit("some rules of", file, 'write them as literals, with decision="forbidden"')
-        self.files[place] = Copy(content, Mode.EXECUTABLE if os.access(file, os.X_OK) else Mode.FILE)
+        mode = Mode.EXECUTABLE if os.access(file, os.X_OK) else Mode.FILE
+        self.files[place] = Copy(file.read_bytes(), mode)
+
+    def _copy_rules(self, file: Path, place: PurePosixPath) -> None:
+        source = file.read_bytes()
+        content, is_complete = forbidding_rules(source)
+        if place.is_relative_to(CHECKOUT) and (content or not is_complete):
+            self.command_rules.append(self.with_tilde(file))
+        if self._is_in_checkout(file, place):
+            if source.decode(errors="replace").split() == self._committed.read_at_head(file).split():
+                return
+            # The checkout's file lacks the uncommitted rules, and can't be replaced.
+            place = HOME / self._personal.directory / "rules" / f"project-{len(self.files)}.rules"
+        if not is_complete:
+            self.unread_rules.append(self.with_tilde(file))
+        self.files[place] = Copy(content)
 
     def _copy_settings(self, file: Path, place: PurePosixPath) -> None:
         if self._committed.redirects(file):
             return
         settings = read_settings(file, dict[str, Any])
         self.settings.append(settings)
-        chosen = deny_instead_of_asking(chosen_settings(settings, self._personal.keys))
+        chosen = chosen_settings(settings, self._personal.keys)
         if place.is_relative_to(CHECKOUT) and (variables := self._chosen_variables(settings.get("env"))):
             chosen["env"] = variables
         if not chosen:
             return
         text = tomli_w.dumps(chosen) if file.suffix == ".toml" else json.dumps(chosen, ensure_ascii=False)
-        if self._clone:  # a rule such as Read(//home/me/shop/keys/**) must apply to the checkout
-            for spelling in (f"/{self._clone}", self.with_tilde(self._clone)):
-                text = text.replace(f"({spelling}/", f"(/{CHECKOUT}/")
         self.files[place] = Copy(text.encode())
 
     def _chosen_variables(self, *tables: Mapping[str, object] | None) -> dict[str, str]:

@@ -47,15 +47,6 @@ def chosen_settings(settings: Mapping[str, Any], keys: tuple[str, ...]) -> dict[
     return chosen
 
 
-def deny_instead_of_asking(settings: dict[str, Any]) -> dict[str, Any]:
-    """Return settings in which Claude Code's `ask` rules are `deny` rules, since nobody could answer."""
-    permissions = dict(settings.get("permissions", {}))
-    if not isinstance(asked := permissions.pop("ask", None), list):
-        return settings
-    permissions["deny"] = [*(permissions.get("deny") or ()), *asked]
-    return {**settings, "permissions": permissions}
-
-
 def is_document(file: Path) -> bool:
     """Return whether a file is prose by its name. Any other imported file may be settings with a secret."""
     real = Path(os.path.realpath(file))

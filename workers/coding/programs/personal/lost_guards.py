@@ -1,6 +1,6 @@
 """Refuses an agent that would lack a guard which the same program has in its user's terminal."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -8,33 +8,63 @@ from typing import Any
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.text.excerpts import first_names
 from codeconvoy.workers.coding.programs.agent_settings import is_on, read_settings
-from codeconvoy.workers.coding.programs.guards import denied_reads, guarding_hooks, needs_home
+from codeconvoy.workers.coding.programs.guards import (
+    denied_reads,
+    denied_writes,
+    guarding_hooks,
+    hidden_variables,
+    limits_hosts,
+    needs_home,
+)
 from codeconvoy.workers.coding.programs.personal.copies import PersonalCopies
+from codeconvoy.workers.coding.programs.restrictions import for_claude
 from codeconvoy.workers.presets.presets import Preset
 
 SKIP_GUARDS = "CONVOY_SKIP_GUARDS"
 _NAMES_SHOWN = 3
 
 
-def require_guards(preset: Preset, copies: PersonalCopies, environment: Mapping[str, str]) -> None:
+def require_guards(
+    preset: Preset,
+    copies: PersonalCopies,
+    environment: Mapping[str, str],
+    shared_variables: Collection[str],
+    *,
+    has_internet: bool,
+) -> None:
     """Raise `BadInput` if a guard stays behind, unless the user has decided to work without."""
     personal = preset.personal
     if personal is None:
         return
-    lost: list[str] = []
+    lost = [f"the rules in {name} that are not written as literals" for name in copies.unread_rules]
     for file, settings in _read_files(copies):
-        is_loaded = personal.runs_committed_hooks and copies.is_committed(file)
-        for event, hook in guarding_hooks(settings):
-            if needs_home(hook) or hook.get("type") == "http" or not is_loaded:
-                lost.append(f"the {event} hook in {copies.with_tilde(file)}")
+        name = copies.with_tilde(file)
+        committed = copies.read_committed(file)
+        loaded = list(guarding_hooks(committed)) if personal.runs_committed_hooks else []
+        for event, matcher, hook in guarding_hooks(settings):
+            if needs_home(hook) or hook.get("type") == "http" or (event, matcher, hook) not in loaded:
+                lost.append(f"the {event} hook in {name}")
         if denied_reads(settings):
-            lost.append(f"the rules against reading in {copies.with_tilde(file)}")
+            lost.append(f"the rules against reading in {name}")
+        if any(map(copies.move_to("").may_be_in_clone, denied_writes(settings))):
+            lost.append(f"the rules against writing in {name}")
+        if has_internet and limits_hosts(settings):
+            lost.append(f"the rules on hosts in {name}")
+        if any(variable in shared_variables for variable in hidden_variables(settings)):
+            lost.append(f"the rules that hide variables in {name}")
+        if preset.managed == "claude-code":
+            unknown = for_claude.unknown_permissions(settings) - for_claude.unknown_permissions(committed)
+            lost += (f"permissions.{key} in {name}" for key in sorted(unknown))
     refuse_without(lost, preset.title, personal.guards_remedy, environment)
+
+
+def skips_guards(environment: Mapping[str, str]) -> bool:
+    return is_on(environment.get(SKIP_GUARDS, ""))
 
 
 def refuse_without(lost: Sequence[str], subject: str, remedy: str, environment: Mapping[str, str]) -> None:
     """Raise `BadInput` if any guards are lost, unless the user has decided to work without."""
-    if lost and not is_on(environment.get(SKIP_GUARDS, "")):
+    if lost and not skips_guards(environment):
         names = first_names(list(dict.fromkeys(lost)), _NAMES_SHOWN)
         remedy += f", or work without: `export {SKIP_GUARDS}=true`, before any `convoy up`"
         raise BadInput(subject, f"agents would work without {names}", remedy)

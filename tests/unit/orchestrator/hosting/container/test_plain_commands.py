@@ -102,7 +102,7 @@ def test_the_command_of_an_opened_task_brings_the_conversation_to_the_users_home
     monkeypatch.setenv("IN_CONVOY_CONTAINER", "1")
     content = b'{"uuid": "1", "type": "user", "message": {"role": "user", "content": "Sort it"}}'
     session = AgentSession(session_id="s", path=".claude/projects/a/s.jsonl", content=content)
-    command = _install_conversation(SimpleNamespace(session=session), add_worktree(clone), "")
+    command, _ = _install_conversation(SimpleNamespace(session=session), clone, add_worktree(clone), "")
     assert not (clone.parent / ".claude").exists()
     environment = {"HOME": str(clone.parent / "my home"), "PATH": os.environ["PATH"]}
     resume = 'claude() { echo more >> "$(ls "$HOME"/.claude/projects/*/"$2".jsonl)"; }'

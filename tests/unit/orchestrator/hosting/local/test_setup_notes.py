@@ -47,7 +47,7 @@ def test_copied_settings_and_those_of_the_terminal_are_not_named(note):
 
 
 def test_every_unknown_key_is_named_without_its_value(note):
-    settings = {**dict.fromkeys("abcde", "secret"), "permissions": {"new": "secret", "deny": []}}
+    settings = {**dict.fromkeys("abcde", "secret"), "permissions": {"new": False, "deny": []}}
     named = note("claude-code", {CLAUDE: settings})
     assert named == f"settings a, b, c, d, e, permissions.new (commit them in {CLAUDE})"
 

@@ -25,7 +25,7 @@ _DENIED_READS = """[
 ][]"""
 _DENIED_WRITES = "[sandbox.filesystem.denyWrite, sandbox.filesystem.ask[?access == 'write'].path][]"
 _LIMITED_HOSTS = """sandbox.network.deniedDomains || sandbox.network.strictAllowlist
-    || sandbox.network.allowedDomains || permissions.*.network.domains"""
+    || sandbox.network.allowedDomains || (permissions.*.network | [].domains)"""
 IN_HOME = re.compile(r"~/|\$\{?HOME\b|(?<![\w.}\"])/(?:home|Users)/")
 
 

@@ -34,7 +34,7 @@ def test_instructions_and_preferences_come_without_credentials(tmp_path):
     skills.mkdir(parents=True)
     for name, target in {"a": "../../dotfiles/a", "up": "../..", "notes": "../.credentials.json"}.items():
         (skills / name).symlink_to(target)
-    taken = {"model": "sonnet", "permissions": {"deny": ["Read(.env)"]}}
+    taken = {"model": "sonnet"}
     settings = {**taken, "hooks": {}, "env": {"ANTHROPIC_API_KEY": "secret", "MAX_THINKING_TOKENS": 9}}
     given = {
         ".claude/CLAUDE.md": "rules",

@@ -70,7 +70,7 @@ def _read_committed(project: ProjectFiles, name: str) -> SettingsFile:
 
 def _read_options(preset: Preset) -> Iterator[SettingsFile]:
     """Yield the settings in the `argv` of a role for Codex. Ours come later, and would replace them."""
-    for flag, setting in pairwise(preset.argv):
+    for flag, setting in pairwise(preset.argv[: preset.argv.index("exec")]):
         if flag in ("-c", "--config"):
             with suppress(tomllib.TOMLDecodeError):
                 yield SettingsFile("argv", tomllib.loads(setting))

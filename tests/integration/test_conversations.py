@@ -20,6 +20,7 @@ from tests.support.agents.coding_agents import (
 from tests.support.models.agent_model import editor, results
 from tests.support.models.llm_server import ModelServer
 from tests.support.samples.git_repos import repository
+from tests.support.worlds.preparing import plant
 
 pytestmark = pytest.mark.agents
 
@@ -27,6 +28,11 @@ FILES = {"customers.csv": b"unpublished", "CLAUDE.md": b"mark_instructions"}
 RESTRICTIONS = {
     ".claude/settings.json": b'{"permissions": {"deny": ["Read(/customers.csv)"]}}',
     ".codex/config.toml": b'shell_environment_policy.exclude = ["SHOP"]',
+}
+HOOK = {"type": "command", "command": "echo mark_guard >&2; exit 2"}
+GUARDS = {
+    ".claude/settings.json": json.dumps({"hooks": {"PreToolUse": [{"hooks": [HOOK]}]}}),
+    ".codex/rules/a.rules": 'prefix_rule(pattern=["tac"], decision="forbidden", justification="mark_guard")',
 }
 LOOK = {"claude-code": 'CALL Read {"file_path": "customers.csv"}', "codex": "RUN echo $SHOP"}
 
@@ -91,3 +97,11 @@ def test_the_users_program_resumes_it(name, tmp_path):
         ]
         run("Without the options", worktree, home)
         assert ran.exists()
+
+        plant(clone, GUARDS)
+        plant(worktree, GUARDS)
+        copies = PersonalCopies(preset.personal, preset.login, {"HOME": str(home)}, str(clone))
+        options = worktree_options(preset, copies, worktree, worktree, skips_guards=False)
+        run("RUN tac customers.csv", worktree, home, *options.arguments)
+        assert "mark_guard" in json.dumps(server.asked[-1].body)
+        assert "unpublished" not in json.dumps(server.asked[-1].body)

@@ -57,9 +57,9 @@ class Case(NamedTuple):
     agent: str
     step: str
     text: str
-    home: dict = {}
-    committed: dict = {}
-    uncommitted: dict = {}
+    home: frozendict = frozendict()
+    committed: frozendict = frozendict()
+    uncommitted: frozendict = frozendict()
 
 
 def deny(*rules, kind="deny"):

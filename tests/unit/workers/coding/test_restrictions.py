@@ -153,6 +153,11 @@ def test_codex_hides_our_variable_beside_the_users(start, users, projects, polic
     assert start("codex", {CODEX: f"[{POLICY}]\n{users}"}, committed) == {POLICY: policy}
 
 
+def test_a_malformed_list_of_hidden_variables_is_refused(start):
+    with pytest.raises(BadInput, match="exclude"):
+        start("codex", committed={CODEX: f'{POLICY}.exclude = "TOKEN"'})
+
+
 def test_codex_keeps_the_policy_of_a_role_and_of_an_administrator(start, tmp_path):
     plant(tmp_path, {"etc/config.toml": f'{POLICY}.inherit = "core"'})
     settings = start("codex", argv=["codex", "-c", f'{POLICY}.exclude=["A"]', "-c", "model=plain"])

@@ -4,7 +4,12 @@ import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
-from codeconvoy.workers.coding.programs.agent_settings import SettingsFile, dotted_keys, merge_settings
+from codeconvoy.workers.coding.programs.agent_settings import (
+    SettingsFile,
+    convert_settings,
+    dotted_keys,
+    merge_settings,
+)
 from codeconvoy.workers.coding.programs.restrictions.moved_paths import Move
 
 _POLICY = "shell_environment_policy"
@@ -36,6 +41,13 @@ def _restricts(key: Sequence[str], value: object) -> bool:
     return False
 
 
+def server_names(files: Sequence[SettingsFile]) -> list[str]:
+    tables = (
+        convert_settings(file.content.get("mcp_servers", {}), dict[str, Any], file.name) for file in files
+    )
+    return [name for table in tables for name in table]
+
+
 def merge_restrictions(files: Sequence[SettingsFile], move: Move, servers: Collection[str]) -> dict[str, Any]:
     """Merge files that are given in rising precedence. Codex would fail on a key of any other MCP server."""
     merged: dict[str, Any] = {}
@@ -59,7 +71,8 @@ def hide_variable(restrictions: Mapping[str, Any], name: str) -> dict[str, Any]:
     """Hide one more variable from the agent's commands, in the form that the user has chosen."""
     if any(key.startswith(f"{_POLICY}.filters.") for key in restrictions):
         return {**restrictions, f"{_POLICY}.filters.{name}": "exclude"}
-    return {**restrictions, f"{_POLICY}.exclude": [*restrictions.get(f"{_POLICY}.exclude", ()), name]}
+    key = f"{_POLICY}.exclude"
+    return {**restrictions, key: [*convert_settings(restrictions.get(key, []), list[str], key), name]}
 
 
 def as_arguments(restrictions: Mapping[str, Any]) -> Iterator[str]:

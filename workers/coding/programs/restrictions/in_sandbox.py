@@ -55,7 +55,7 @@ def read_restrictions(
         SettingsFile(name, read_settings(codex_accounts.SYSTEM / name, dict[str, Any]))
         for name in ("config.toml", "managed_config.toml")
     )
-    servers = [name for file in committed for name in file.content.get("mcp_servers", ())]
+    servers = for_codex.server_names(committed)
     merged = for_codex.merge_restrictions([system, *files, *_read_options(preset), enforced], move, servers)
     # The preset sets that variable for Codex alone. It would change what a Rust project's programs log.
     return for_codex.hide_variable(merged, "RUST_LOG")

@@ -39,8 +39,7 @@ def worktree_options(
     if preset.managed == "codex":
         # Without this, a worktree inherits the trust in its repository.
         trust = {str(worktree): {"trust_level": "trusted" if guards_in else "untrusted"}}
-        loaded = files if guards_in else files[:1]
-        servers = [name for file in loaded for name in file.content.get("mcp_servers", ())]
+        servers = for_codex.server_names(files if guards_in else files[:1])
         settings = for_codex.merge_restrictions(files, move, servers) | {"projects": trust}
         return WorktreeOptions(tuple(for_codex.as_arguments(settings)), guards_in)
     settings = for_claude.merge_restrictions(files, move, str(directory))

@@ -130,7 +130,12 @@ CASES = {
 
 
 @pytest.fixture(scope="module")
-def started(redis_server, tmp_path_factory):
+def agents():
+    return installed_agents()
+
+
+@pytest.fixture(scope="module")
+def started(agents, redis_server, tmp_path_factory):
     home = tmp_path_factory.mktemp("home")
     environment = {
         "HOME": str(home),
@@ -164,15 +169,15 @@ def commit(clone, files):
     git(clone, "commit", "--all", "--allow-empty", "-m", "Restrict")
 
 
-def run_alone(place, home, case):
+def run_alone(agents, place, home, case):
     clone = place.directory / "repo"
     port = urlsplit(place.server.url).port
     goal = f"Go\n{case.step}"
     if case.agent == "codex":
-        argv = codex_argv(installed_agents(), goal, port)
+        argv = codex_argv(agents, goal, port)
         argv[-1:-1] = ["-c", f'projects={{"{clone}"={{trust_level="trusted"}}}}']
     else:
-        argv = claude_argv(installed_agents(), goal)
+        argv = claude_argv(agents, goal)
         argv[argv.index("acceptEdits")] = "bypassPermissions"
     ended = asyncio.run(run_agent(["env", "IS_SANDBOX=1", f"SHOP_TOKEN={SECRET}", *argv], clone, home, port))
     assert ended.status == 0, ended
@@ -180,14 +185,14 @@ def run_alone(place, home, case):
 
 
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
-def test_a_restriction_has_the_same_effect_as_in_the_program_alone(started, place, case):
+def test_a_restriction_has_the_same_effect_as_in_the_program_alone(agents, started, place, case):
     home = started[2]
     clone = place.directory / "repo"
-    assert case.text in run_alone(place, home, case), "without the setting"
+    assert case.text in run_alone(agents, place, home, case), "without the setting"
     plant(home, {path: text.replace("CLONE", str(clone)) for path, text in case.home.items()})
     commit(clone, case.committed)
     plant(clone, case.uncommitted)
-    assert case.text not in run_alone(place, home, case), "alone"
+    assert case.text not in run_alone(agents, place, home, case), "alone"
     assert "made" in place.run({"role": case.agent, "goal": f"Go\n{case.step}\nRUN touch made"})
     assert case.text not in json.dumps(place.server.asked[-1].body)
 

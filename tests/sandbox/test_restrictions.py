@@ -40,7 +40,7 @@ FILES = {
     CLAUDE: "{}",
     CODEX: '[mcp_servers.shop]\ncommand = "python3"\nargs = ["stock.py"]\nrequired = true\n',
     ".codex/rules/shop.rules": "",
-    ".agents/skills/fees/SKILL.md": "---\nname: fees\ndescription: mark_skill\n---\nAdd the fee.\n",
+    ".agents/skills/fees/SKILL.md": "---\nname: mark_skill\ndescription: Use it for fees\n---\nAdd the fee.\n",
     ".claude/agents/narrow.md": "---\nname: narrow\ndescription: Narrow\ntools: Bash\n---\nBe brief.\n",
     ".claude/skills/list/SKILL.md": "---\nname: list\ndescription: List\n---\n!`cat data/customers.csv`\n",
     # It needs the user's list only for tables, so a trial on another file passes.
@@ -76,7 +76,7 @@ def codex(text, settings, step=""):
 
 CASES = {
     "a glob above the clone": Case("claude-code", READ, SECRET, home=deny("Read(~/projects/**/*.csv)")),
-    "a committed glob": Case("claude-code", READ, SECRET, committed=deny("Read(~/*/*/data)")),
+    "a committed glob": Case("claude-code", READ, SECRET, committed=deny("Read(~/*/*/*/data)")),
     "an uncommitted rule": Case("claude-code", READ, SECRET, uncommitted=deny("Read(/data/**)")),
     "an ask rule": Case("claude-code", READ, SECRET, home=deny("Read(*.csv)", kind="ask")),
     "an exception of the project": Case(
@@ -90,7 +90,7 @@ CASES = {
         'CALL Read {"file_path": "/etc/passwd"}',
         permissions={"blockReadsOutsideWorkingDirectories": True},
     ),
-    "blockWrites": claude('"EnterWorktree"', permissions={"blockWritesOutsideWorkingDirectories": True}),
+    "blockWrites": claude("EnterWorktree", permissions={"blockWritesOutsideWorkingDirectories": True}),
     "agent": claude('"name": "Edit"', agent="narrow"),
     "deniedMcpServers": claude("mcp__shop", deniedMcpServers=[{"serverName": "shop"}]),
     "allowedMcpServers": claude("mcp__shop", allowedMcpServers=[]),
@@ -99,8 +99,7 @@ CASES = {
     "disableSkillShellExecution": claude(
         SECRET, 'CALL Skill {"skill": "list"}', disableSkillShellExecution=True
     ),
-    "DISABLE_WEB_FETCH": claude('"name": "WebFetch"', env={"CLAUDE_CODE_DISABLE_WEB_FETCH": "1"}),
-    "ENV_SCRUB": claude(SECRET, ECHO, env={"CLAUDE_CODE_SUBPROCESS_ENV_SCRUB": "1"}),
+    "DISABLE_WEB_FETCH": claude("WebFetch", env={"CLAUDE_CODE_DISABLE_WEB_FETCH": "1"}),
     "exclude": codex(SECRET, f'{POLICY}exclude = ["SHOP_*"]', ECHO),
     "a committed exclude": Case("codex", ECHO, SECRET, committed={CODEX: f'{POLICY}exclude = ["SHOP_*"]'}),
     "uncommitted filters": Case(

@@ -87,6 +87,7 @@ def test_a_rule_of_codex_that_asks_forbids_its_command(tmp_path):
         ("claude-code", sandbox(credentials={"files": [{"path": ".env", "mode": "deny"}]}), {}, "reading"),
         ("claude-code", sandbox(credentials={"envVars": [{"name": "SHARED"}]}), {}, "hide variables"),
         ("claude-code", {SETTINGS: '{"permissions": {"blockMore": true}}'}, {}, "permissions.blockMore"),
+        ("claude-code", {SETTINGS: '{"env": {"CLAUDE_CODE_SUBPROCESS_ENV_SCRUB": 1}}'}, {}, "ENV_SCRUB"),
         ("codex", {".codex/config.toml": PROFILE.replace("deny", "read")}, {}, "writing"),
         ("codex", {".codex/rules/a.rules": "prefix_rule(pattern=RISKY)"}, {}, "a.rules .* literals"),
     ],

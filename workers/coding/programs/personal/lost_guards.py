@@ -22,6 +22,8 @@ from codeconvoy.workers.presets.presets import Preset
 
 SKIP_GUARDS = "CONVOY_SKIP_GUARDS"
 _NAMES_SHOWN = 3
+_SCRUB = "CLAUDE_CODE_SUBPROCESS_ENV_SCRUB"
+"""With this variable, Claude Code runs commands in its own sandbox, and writes into the repository."""
 
 
 def require_guards(
@@ -37,6 +39,9 @@ def require_guards(
     if personal is None:
         return
     lost = [f"the rules in {name} that are not written as literals" for name in copies.unread_rules]
+    variables = (environment, *(settings.get("env") or {} for settings in copies.settings))
+    if preset.managed == "claude-code" and any(is_on(str(table.get(_SCRUB))) for table in variables):
+        lost.append(_SCRUB)
     for file, settings in _read_files(copies):
         name = copies.with_tilde(file)
         committed = copies.read_committed(file)

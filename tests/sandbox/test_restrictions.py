@@ -40,7 +40,7 @@ FILES = {
     CLAUDE: "{}",
     CODEX: '[mcp_servers.shop]\ncommand = "python3"\nargs = ["stock.py"]\nrequired = true\n',
     ".codex/rules/shop.rules": "",
-    ".agents/skills/fees/SKILL.md": "---\nname: mark_skill\ndescription: Use it for fees\n---\nAdd the fee.\n",
+    ".agents/skills/fees/SKILL.md": "---\nname: mark_skill\ndescription: Fees\n---\nAdd the fee.\n",
     ".claude/agents/narrow.md": "---\nname: narrow\ndescription: Narrow\ntools: Bash\n---\nBe brief.\n",
     ".claude/skills/list/SKILL.md": "---\nname: list\ndescription: List\n---\n!`cat data/customers.csv`\n",
     # It needs the user's list only for tables, so a trial on another file passes.

@@ -177,8 +177,8 @@ def run_alone(agents, place, home, case):
         argv[-1:-1] = ["-c", f'projects={{"{clone}"={{trust_level="trusted"}}}}']
     else:
         argv = claude_argv(agents, goal)
-        argv[argv.index("acceptEdits")] = "bypassPermissions"
-    ended = asyncio.run(run_agent(["env", "IS_SANDBOX=1", f"SHOP_TOKEN={SECRET}", *argv], clone, home, port))
+        argv[-1:-1] = ["--allowedTools=Bash,Read,Skill"]
+    ended = asyncio.run(run_agent(["env", f"SHOP_TOKEN={SECRET}", *argv], clone, home, port))
     assert ended.status == 0, ended
     return json.dumps(place.server.asked[-1].body)
 

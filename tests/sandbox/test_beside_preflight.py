@@ -84,7 +84,17 @@ def test_early_edits_are_judged_with_the_findings_after_one_install(place, signa
     printed = " ".join(place.fleet.convoy("status", job_id).out.split())
     assert "the check creates 'added.csv', which the agent has added to git" in printed
     assert "named.csv" in printed.partition("ignore")[2]
-    assert (job.tally.turns, job.tally.reworks) == ({"first": 1}, 0)
+    assert (sum(job.tally.turns.values()), job.tally.reworks) == (2, 0)  # it is asked about the others
+
+
+def test_an_agent_is_asked_once_about_its_file_that_the_check_creates_too(place, signal):
+    add_if_asked = "grep -q 'git add --forc[e]. on those.*deps.lock' ~/told && git add --force deps.lock"
+    goal = sed(f"echo use > ci.sh; touch deps.lock; {add_if_asked}; true")
+    job_id = finish_early(place.fleet, place.job(goal, check=held(signal, "touch deps.lock")))
+    signal.touch()
+    job = place.fleet.ended(job_id)
+    assert landed(place, job) == ["ci.sh", "deps.lock"]
+    assert sum(job.tally.turns.values()) == 2
 
 
 def test_only_commands_that_have_never_started_hold_the_agents(place, signal, monkeypatch):

@@ -32,6 +32,7 @@ async def take_findings(state: RoundState, *, waits: bool, is_for_gate: bool = F
     state.check.job.learn(run.briefing.durations, run.briefing.scratch_seconds)
     if created := set(run.briefing.check_writes.created).difference(known):
         await asyncio.to_thread(run.checkout.ignore, created)
+        state.unseen.newly_ignored = created
         # The agent may have added such a file to git on purpose, or along with everything else.
         if added := [
             repr(edit.path) for edit in (await run.checkout.collect()).edits if edit.path in created

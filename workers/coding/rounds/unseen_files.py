@@ -1,6 +1,6 @@
 """Keeps files from being dropped or added unseen: names them to the agent, and lists them for the user."""
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 
 from msgspec.structs import replace
 
@@ -35,6 +35,9 @@ class UnseenFiles:
         self._checkout = checkout
         self.named: tuple[str, ...] = ()
         """The files that a notice has named to the agent."""
+        self.newly_ignored: Set[str] = frozenset()
+        """The files that the check creates, if that became known only after the agent's first message. The
+        agent has seen such a file as new in git, and may rely on it, as on a lock file."""
         self.ignored: tuple[LeftOut, ...] = ()
         """The ignored files for the draft, including those of earlier rounds, whose checkouts are gone."""
         self.unapplied: list[LeftOut] = []
@@ -83,11 +86,12 @@ class UnseenFiles:
     def take_notice(self, collected: Collected) -> str:
         """Return a message about the files that may be dropped or added by mistake; empty if there are none.
 
-        A round has at most one notice, and no file is in two of them. Reads files.
+        No file is in two notices. Only newly ignored files cause a second notice in a round. Reads files.
         """
-        if self._has_notice:
+        ignored = [path for path in collected.ignored if path in self.newly_ignored]
+        if self._has_notice and not self._unnamed(ignored):
             return ""
-        ignored = [file.path for file in self._checkout.find_ignored(collected) if file.is_work]
+        ignored += [file.path for file in self._checkout.find_ignored(collected) if file.is_work]
         has_commit = collected.untracked and self._checkout.commits.messages
         ignored = self._unnamed(ignored)
         untracked = self._unnamed(collected.untracked if has_commit else ())

@@ -27,7 +27,6 @@ from codeconvoy.orchestrator.views.lookup import current_job, latest_task
 from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import read_goal_changes, read_job_changes
 from codeconvoy.orchestrator.views.results.left_work import has_unstarted_goals, is_fruitless_follow_up
-from codeconvoy.orchestrator.views.results.undone import DROPPED
 from codeconvoy.orchestrator.views.titles import goal_title, quoted_titles
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -318,7 +317,7 @@ def _find_refusal(answer: Answer, failure: str, subject: str, pending_goal: str)
 async def _relatives_with_changes(fleet: Fleet, job: JobState) -> list[str]:
     """Return the short ids of the other jobs that `diff` and `apply` count as one with this job."""
     views = await read_job_views(fleet, (await read_job_changes(fleet, job)).jobs)
-    kept = (view.job for view in views if view.job.tally.changes and view.status != DROPPED)
+    kept = (view.job for view in views if view.job.tally.changes and (not view.undone or view.undone.left))
     return [other.job_id[:SHORT_ID] for other in kept if other.job_id != job.job_id]
 
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from codeconvoy.orchestrator.views.pull_requests.pull_status import status_with_ci
 from codeconvoy.schemas.events import Entry
-from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.state import JobState, Stage
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.undoes import is_undo, reverted_paths, takes_back
@@ -28,10 +28,12 @@ class UndoneFiles:
     """The files that still hold changes of the job."""
     tasks: Mapping[str, str]
     """The status of each task that has lost changes."""
+    leaves_unfinished: bool = False
+    """Only single goals were dropped, and another goal of the job is still to be finished or dropped."""
 
     @property
     def status(self) -> str:
-        if self.left:
+        if self.left or self.leaves_unfinished:
             return PARTLY_UNDONE
         return UNDONE
 
@@ -81,7 +83,15 @@ def undone_files(
         if kept != written:
             tasks[task_id] = PARTLY_UNDONE if kept else UNDONE
     paths = sorted({file.path for undo in undoes for file in undo.files})
-    return UndoneFiles(undoes[-1], paths, sorted(left), tasks)
+    is_of_whole_job = any(not undo.reverted_tasks for undo in undoes)
+    leaves_unfinished = not is_of_whole_job and _has_unfinished_goal(job, tasks)
+    return UndoneFiles(undoes[-1], paths, sorted(left), tasks, leaves_unfinished)
+
+
+def _has_unfinished_goal(job: JobState, undone_tasks: Collection[str]) -> bool:
+    states = job.tasks.items()
+    dropped = {state.unit for task_id, state in states if state.is_dropped or task_id in undone_tasks}
+    return any(unit.stage is not Stage.DONE and name not in dropped for name, unit in job.units.items())
 
 
 def _changed_paths(changes: Sequence[Change]) -> set[str]:

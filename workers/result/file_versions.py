@@ -2,13 +2,18 @@
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.workers.git.rebase.versions import Version
+from codeconvoy.workers.git.rebase.operation import MergeTerms
+from codeconvoy.workers.git.rebase.versions import Version, replay_without
 from codeconvoy.workers.merge.lines.text_merge import merge_text
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
+
+_SHOWN_ONLY = MergeTerms(is_checked=True, read_attributes=lambda _: None)
+"""The old side of a diff is never committed, so it may come from the rules that need a check."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +32,28 @@ def reverted(now: Version, steps: Sequence[OwnChange]) -> Version | None:
             return None
         now = merged
     return now
+
+
+class FileSides(NamedTuple):
+    """The two sides of a file in a diff."""
+
+    before: Version
+    after: Version
+    is_mixed: bool = False
+    """`after` also holds work of others that can't be separated."""
+
+
+def sides_of(versions: Sequence[SeenFile], own: set[int], undone: set[int]) -> FileSides:
+    """Return a file without a job's changes, and with those of them that are not undone."""
+    kept = own - undone
+    versions = versions[: 1 + max((i for i, file in enumerate(versions) if file.change in kept), default=0)]
+    first, last = (Version(file.entry, file.content) for file in (versions[0], versions[-1]))
+    without = reverted(last, own_steps(versions, own, undone))
+    if without is None:  # a revert also fails on adjacent lines, as in a changelog
+        without = replay_without(versions, kept, _SHOWN_ONLY)
+    if without is None:
+        return FileSides(first, last, is_mixed=True)
+    return FileSides(without, last)
 
 
 def _merge_versions(base: Version, ours: Version, theirs: Version) -> Version | None:

@@ -1,6 +1,6 @@
 """Gives each goal one record, across the jobs that retry it, follow it up and carry it."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
@@ -35,7 +35,7 @@ class GoalRecord:
                 holder = task
             elif holder.state.task.carried and state.status is TaskStatus.DONE:
                 # git has carried the goal after all, so its author's earlier try is obsolete.
-                holder = self._last_author(state.task.continues) or holder
+                holder = self.last_author(state.task.continues) or holder
         return holder
 
     @property
@@ -70,7 +70,8 @@ class GoalRecord:
         is_over = job.ended or stage is Stage.FAILED or state.status.is_unfinished
         return is_over and stage is not Stage.DONE and not state.is_dropped
 
-    def _last_author(self, continued: Sequence[str]) -> GoalTask | None:
+    def last_author(self, continued: Sequence[str]) -> GoalTask | None:
+        """Return the first of these tasks that belongs to an agent, and not to the git worker."""
         authors = {
             task.state.task.task_id: task
             for task in self.tasks
@@ -120,6 +121,21 @@ def authors_of_changes(jobs: Iterable[JobState]) -> Mapping[str, TaskState]:
                 author = state if task_id in of_unit else job.tasks[of_unit[0]]
                 authors |= dict.fromkeys((task_id, state.task.rescue_id), author)
     return authors
+
+
+def agents_of_changes(jobs: Collection[JobState]) -> Mapping[str, GoalTask]:
+    """Map each task id that a change can have to the task whose agent takes comments on that change.
+
+    If git has carried a change, that is the agent of its goal. A person's commit belongs to no goal, even if
+    an agent has adapted it.
+    """
+    goals = goal_records(jobs)
+    agents = {}
+    for task_id, author in authors_of_changes(jobs).items():
+        task = author.task
+        if task.origin_job_id and (agent := goals[task.task_id].last_author((task.task_id, *task.continues))):
+            agents[task_id] = agent
+    return agents
 
 
 def find_goal_task_ids(authors: Mapping[str, TaskState], goal_id: str) -> set[str]:

@@ -232,6 +232,8 @@ class PendingApply:
     """How the user's branch differs from the remote's, which an update follows."""
     can_reorder: bool = False
     """If one goal is applied, whether an update can carry it before the others."""
+    is_taken_back: bool = False
+    """The changes cancel each other out, although none was dropped."""
 
     @property
     def branch(self) -> str:
@@ -259,6 +261,9 @@ class PendingApply:
         self.target.check_idle()
         if self.is_undone and not plan.undoes and plan.own:
             raise BadInput("job", f"{self._short} was dropped", "Nothing is left to apply")
+        if self.is_taken_back and not plan.contributing:
+            summary = f"Nothing to apply: later work has taken back all of “{self._title}”"
+            return self._result(ApplyOutcome.ALREADY_APPLIED, summary)
         if plan.is_applied:
             summary = f"“{self._title}” was applied to {self.branch} before"
             return self._result(ApplyOutcome.ALREADY_APPLIED, summary, *self._ways_back)
@@ -627,7 +632,8 @@ async def prepare_changes(
         if results and results.clone.branch_for(view.base.ref) == target.branch:
             divergence = results.divergence(view.base.ref)
         notes = (*place, *lacking, *notes, *opened)
-        return PendingApply(changes, target, plan, diff.is_undone, notes, squash, divergence=divergence)
+        pending = PendingApply(changes, target, plan, diff.is_undone, notes, squash, divergence=divergence)
+        return replace(pending, is_taken_back=not (diff.files or diff.is_undone))
 
     pending = await asyncio.to_thread(prepare)
     # Only the whole result shows whether an update has superseded the unpushed commits.

@@ -16,7 +16,9 @@ from codeconvoy.workers.git.merged import touched_paths
 from codeconvoy.workers.git.remote.outgoing import is_uncommitted_work
 from codeconvoy.workers.git.trees import changed_entries, changed_paths
 from codeconvoy.workers.result.comparison import change_of, compare_result, merge_base_without
+from codeconvoy.workers.result.goals import authors_of_changes
 from codeconvoy.workers.result.ledger import ResultLedger
+from codeconvoy.workers.result.taken_back import find_taken_back, leaves_nothing
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.undoes import is_undo
 
@@ -50,7 +52,8 @@ class ApplyPlan:
     recorded: AppliedChanges = NOTHING_APPLIED
     """The changes that stay out, since they were applied before."""
     dropped: frozenset[pygit2.Oid] = frozenset()
-    """The commits in `new` with undone work that the branch never had, and their reverts."""
+    """The commits in `new` with undone work that the branch never had, and their reverts. Also all
+    commits of a goal that its follow-ups have taken back."""
     partly_dropped: frozenset[pygit2.Oid] = frozenset()
     """The commits in `dropped` that were undone in only some of their files."""
     included: frozenset[str] = frozenset()
@@ -127,7 +130,8 @@ def plan_apply(
     applied = recorded.with_numbers(change_of(workspace.name, one) for one in compared.applied)
     ledger = ResultLedger(replace(workspace, applied=applied), changes.changes)
     undoes = [item.commit for item in own if _removes_applied_work(repo, head, item, ledger)]
-    dropped = [item for item in lacking if _is_dropped(item, ledger)]
+    undone = [item for item in lacking if _is_dropped(item, ledger)]
+    taken_back = _find_taken_back(repo, changes, lacking, ledger)
     plan = ApplyPlan(
         commit,
         base,
@@ -139,14 +143,16 @@ def plan_apply(
         recorded=recorded,
         settled=(*left_out, *included, *compared.copied),
         included=frozenset(path for one in included for path in changed_paths(one)),
-        dropped=frozenset(item.commit.id for item in dropped),
+        dropped=frozenset(item.commit.id for item in undone) | taken_back,
         partly_dropped=frozenset(
-            item.commit.id for item in dropped if item.change and ledger.kept_paths(item.change)
-        ),
+            item.commit.id for item in undone if item.change and ledger.kept_paths(item.change)
+        )
+        - taken_back,
     )
     fork = base or str(repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)))
     touched = touched_paths(repo, fork, head, commit)
-    by_job = _foreign_paths(lacking, changes, ledger, touched)
+    coming = [item for item in lacking if item.commit.id not in taken_back]
+    by_job = _foreign_paths(coming, changes, ledger, touched)
     other_jobs = tuple(filter(None, by_job))
     if by_job and undoes and len(undoes) == len(own):
         return replace(plan, must_pick=True)
@@ -184,6 +190,23 @@ def _is_dropped(item: _Incoming, ledger: ResultLedger) -> bool:
     return item.change.number in ledger.undone or (
         is_undo(item.change) and not ledger.kept_paths(item.change)
     )
+
+
+def _find_taken_back(
+    repo: pygit2.Repository, changes: JobChanges, lacking: Sequence[_Incoming], ledger: ResultLedger
+) -> frozenset[pygit2.Oid]:
+    """Return the commits of the goals whose follow-ups have taken back all of their edits."""
+    authors = authors_of_changes((*changes.attempts, *changes.neighbours, *changes.jobs))
+    by_goal: dict[str, dict[pygit2.Oid, Change]] = {}
+    for item in lacking:
+        if item.change and (author := authors.get(item.change.task_id)):
+            by_goal.setdefault(author.task.goal_id, {})[item.commit.id] = item.change
+    commits: set[pygit2.Oid] = set()
+    for by_commit in by_goal.values():
+        own = list(by_commit.values())
+        if leaves_nothing(ledger, own, find_taken_back(ledger, own, repo)):
+            commits.update(by_commit)
+    return frozenset(commits)
 
 
 def _removes_applied_work(repo: pygit2.Repository, head: str, item: _Incoming, ledger: ResultLedger) -> bool:

@@ -21,24 +21,24 @@ from codeconvoy.orchestrator.actions.tickets.news import NewsSource
 from codeconvoy.orchestrator.actions.uploads import store_uploads
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.views.history.branches import change_on_branch
-from codeconvoy.orchestrator.views.history.history import causes_of
+from codeconvoy.orchestrator.views.history.history import find_reverts, versions_of, with_contents, writers_of
 from codeconvoy.orchestrator.views.lookup import is_ticket
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import JobSpec, SentFeedback
 from codeconvoy.schemas.parts.attachments import Upload, without_contents
 from codeconvoy.schemas.parts.ticket_records import IssueProgress
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.forge.protocol import CodeLocation
 from codeconvoy.workers.job_projection.job_search import jobs_around, with_families
-from codeconvoy.workers.result.goals import latest_tasks
+from codeconvoy.workers.result.goals import agents_of_changes, latest_tasks
 from codeconvoy.workers.result.identity import read_followed, redirect
+from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.job_index import by_workspace
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
+from codeconvoy.workers.source_code.charset import as_utf_8
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,10 +46,10 @@ class Authors:
     """The agents that have written a workspace's changes."""
 
     fleet: Fleet
-    log: LogReader
     view: WorkspaceView
     changes: Sequence[Change]
-    """The changes of tasks that take messages, the oldest first. There is at least one."""
+    """The agents' changes that were not dropped, the oldest first. There is at least one."""
+    all_changes: Sequence[Change]
 
     async def task_for(self, item: Feedback) -> str:
         """Return the task that wrote the line; else the last one that changed the file, or else any file."""
@@ -58,9 +58,8 @@ class Authors:
             return self.changes[-1].task_id
         writer = await self._writer_of(at)
         of_file = [change for change in self.changes if any(file.path == at.path for file in change.files)]
-        if any(change.task_id == writer for change in of_file):
-            return writer
-        return (of_file or self.changes)[-1].task_id
+        of_line = [change for change in of_file if change.number == writer]
+        return (of_line or of_file or self.changes)[-1].task_id
 
     def _first_named(self, item: Feedback) -> CodeLocation | None:
         """Return the first changed file that a text names, preferring one with the number of a line."""
@@ -76,18 +75,22 @@ class Authors:
             return CodeLocation(item.commit, best[1], int(best[2] or 0))
         return None
 
-    async def _writer_of(self, at: CodeLocation) -> str:
+    async def _writer_of(self, at: CodeLocation) -> int:
+        """Return the number of the change that has written a line; 0 if there is none."""
         if not at.line:
-            return ""
+            return 0
         fleet = self.fleet
         name = self.view.name
         try:
             number = None
             if at.commit:
                 number = await change_on_branch(fleet, name, at.path, self.view.base.repository, at.commit)
-            return (await causes_of(fleet, self.log, name, at.path, at.line, number)).change.task_id
-        except BadInput:  # no agent has written the line, or its commit is not on this machine
-            return ""
+            versions = await with_contents(fleet, name, await versions_of(fleet, name, at.path, number))
+        except BadInput:  # the commit is not on this machine, or has another version of the file
+            return 0
+        contents = [as_utf_8(file.content or b"") for file in versions]
+        writers = writers_of(contents, find_reverts(versions, self.all_changes))
+        return versions[writers[at.line - 1]].change if at.line <= len(writers) else 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,7 +165,6 @@ async def read_work(fleet: Fleet, workspace: str) -> PullRequestWork:
 
 async def plan_fix(
     fleet: Fleet,
-    log: LogReader,
     work: PullRequestWork,
     items: Sequence[Feedback],
     by: str,
@@ -177,19 +179,17 @@ async def plan_fix(
         BadInput: no agent of the workspace can take a message.
     """
     latest = latest_tasks(work.jobs)
-    # The agent that has adapted a reviewer's commit belongs to no job's goal, and does not know the work.
-    editors = {
-        task_id
-        for task_id, (_, state) in latest.items()
-        if kind_of(state.task.work).takes_messages and state.task.origin_job_id
-    }
-    changes = [change for change in work.changes if change.task_id in editors]
+    agents = agents_of_changes(work.jobs)
+    ledger = ResultLedger(work.view, work.changes)
+    # A message to the agent of a dropped goal would bring that goal back.
+    changes = [change for change in work.changes if change.task_id in agents and ledger.kept_paths(change)]
     if not changes:
         raise BadInput("PR", "no agent has written any of its changes", "Give a goal: convoy run --pr")
-    authors = Authors(fleet, log, work.view, changes)
+    authors = Authors(fleet, work.view, changes, work.changes)
     batch = CommentBatch()
     sent = []
-    tasks = [latest[await authors.task_for(item)][1].task for item in items]
+    writers = [agents[await authors.task_for(item)].state for item in items]
+    tasks = [latest[writer.task.task_id].state.task for writer in writers]
     files = select_files([fleet.roles.get(task.role) for task in tasks], items)
     for item, task in zip(items, tasks, strict=True):
         task_id = task.task_id

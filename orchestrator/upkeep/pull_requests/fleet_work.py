@@ -21,7 +21,6 @@ from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.orchestrator.actions.tickets.news import NewsSource
 from codeconvoy.orchestrator.actions.tickets.reading import read_issue_hold
 from codeconvoy.orchestrator.fleet.fleet import Fleet, JobLogClient
-from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
 from codeconvoy.orchestrator.fleet.pools import current_pool, workspace_pool
 from codeconvoy.orchestrator.fleet.presence import running_workers
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
@@ -60,10 +59,6 @@ class FleetPullWork(JobLogClient, PolledFleet):
     @cached_property
     def _workspaces(self) -> Workspaces:
         return self._fleet.workspaces()
-
-    @cached_property
-    def _log(self) -> LogReader:
-        return reader_of(self._fleet)
 
     @property
     @override
@@ -160,7 +155,7 @@ class FleetPullWork(JobLogClient, PolledFleet):
                 _, target = await find_job_target(self._fleet, ticket)
                 forge = await stack.enter_async_context(self.forge_of(record))
                 source = NewsSource(forge, await TrustedUsers.of(forge, record.upkeep.trust), target)
-            spec = await plan_fix(self._fleet, self._log, work, items, by, usd, source)
+            spec = await plan_fix(self._fleet, work, items, by, usd, source)
         await self._start(record, spec)
 
     @override

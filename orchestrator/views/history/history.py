@@ -1,9 +1,10 @@
 """Reads the versions and events of a file, and the causes of a line."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import cache
 from io import BytesIO
 from itertools import pairwise, takewhile
 
@@ -290,21 +291,37 @@ def writer_of(contents: Sequence[bytes], line: int) -> int:
     return writers_of(contents)[:line][-1]  # to git, a carriage return alone does not end a line
 
 
-def writers_of(contents: Sequence[bytes]) -> list[int]:
-    """Return for each line of the last version the index of the version that added it."""
-    writers = [0] * len(BytesIO(contents[0]).readlines())
+def writers_of(contents: Sequence[bytes], reverts: Container[int] = ()) -> list[int]:
+    """Return for each line of the last version the index of the version that added it.
+
+    A line that one of the `reverts` brings back keeps the writer that it had before.
+    """
+    lines = [BytesIO(content).readlines() for content in contents]
+    writers = [0] * len(lines[0])
+    former_writers: dict[bytes, int] = {}
     for index, (old, new) in enumerate(pairwise(contents), 1):
         for removed, added in reversed(hunks(old, new)):
-            writers[removed.start : removed.stop] = [index] * len(added)
+            former_writers |= {lines[index - 1][place]: writers[place] for place in removed}
+            known = former_writers if index in reverts else {}
+            writers[removed.start : removed.stop] = [known.get(lines[index][place], index) for place in added]
     return writers
 
 
-def remover_of(contents: Sequence[bytes], original: bytes, line: int) -> int:
-    """Return the index of the version from which on a line of `original` is missing."""
-    for index in reversed(range(1, len(contents))):
-        if not any(line - 1 in removed for removed, _ in hunks(original, contents[index - 1])):
-            return index
-    return 0
+def remover_of(contents: Sequence[bytes], original: bytes, line: int, reverts: Container[int] = ()) -> int:
+    """Return the index of the last version that removed a line of `original`, except for the `reverts`."""
+
+    @cache
+    def lacks_line(index: int) -> bool:
+        return any(line - 1 in removed for removed, _ in hunks(original, contents[index]))
+
+    candidates = (index for index in reversed(range(1, len(contents))) if index not in reverts)
+    return next((index for index in candidates if lacks_line(index) and not lacks_line(index - 1)), 0)
+
+
+def find_reverts(versions: Sequence[SeenFile], changes: Sequence[Change]) -> set[int]:
+    """Return the indexes of the versions of a file by which earlier changes were taken back."""
+    numbers = {change.number for change in changes if change.reverts}
+    return {index for index, version in enumerate(versions) if version.change in numbers}
 
 
 def tests_for(job: JobState | None, path: str) -> Sequence[str]:

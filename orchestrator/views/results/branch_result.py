@@ -170,6 +170,13 @@ class BranchResult:
     def to_apply(self) -> Sequence[InboxGoal]:
         return [goal for goal in self.goals if goal.awaits_apply]
 
+    @cached_property
+    def _on_result_branch(self) -> Sequence[InboxGoal]:
+        """The goals to apply, and the taken-back goals beside them, whose follow-ups must come along."""
+        names = {goal.workspace for goal in self.to_apply}
+        taken_back = (goal for goal in self.history if goal.is_taken_back and goal.workspace in names)
+        return [*self.to_apply, *taken_back]
+
     def pull_workspace(self, job: JobState) -> str:
         """Return the workspace of a job if its work has a pull request of its own; else empty."""
         name = job.spec.workspace if job.spec else ""
@@ -225,7 +232,7 @@ class BranchResult:
     @cached_property
     def result_job(self) -> JobState:
         """The job that stands for the result: the latest one that is open or has work to apply."""
-        waiting = {goal.jobs[-1].job_id for goal in self.to_apply}
+        waiting = {goal.jobs[-1].job_id for goal in self._on_result_branch}
         jobs = [view.job for view in reversed(self.main_part.views)]
         return next((job for job in jobs if not job.ended or job.job_id in waiting), self.job)
 
@@ -484,6 +491,6 @@ class BranchResult:
 
     def pending_jobs(self, workspace: str) -> list[JobState]:
         """Return the jobs of a workspace that are open, or have worked on a goal that waits for `apply`."""
-        waiting = {job.job_id for goal in self.to_apply for job in goal.jobs}
+        waiting = {job.job_id for goal in self._on_result_branch for job in goal.jobs}
         jobs = (view.job for view in self.views if view.job.spec and view.job.spec.workspace == workspace)
         return [job for job in jobs if job.job_id in waiting or not job.ended]

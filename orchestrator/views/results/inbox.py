@@ -180,7 +180,7 @@ def _assemble(
     names = dict.fromkeys(name for view in views for name in _workspace_names(view.job) if name in known)
     observed = repository.observe(branch, [known[name].view for name in names], cache)
     workspaces = {name: replace(known[name], seen=seen) for name, seen in zip(names, observed, strict=True)}
-    history = follow_goals(views, workspaces, branch.name)
+    history = follow_goals(views, workspaces, branch.name, repository.repo)
     pending = {goal.workspace for goal in history if goal.awaits_apply} & workspaces.keys()
     ledgers = [workspaces[name] for name in sorted(pending)]
     worktree = None if branch.is_abandoned else repository.identity.worktree_on(branch.name)

@@ -6,14 +6,13 @@ A job, its retries and its follow-ups count as one piece of work while they shar
 import asyncio
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import NamedTuple
 
 from pygit2 import Oid
 
 from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
-from codeconvoy.orchestrator.views.history.history import remover_of, writers_of
+from codeconvoy.orchestrator.views.history.history import find_reverts, remover_of, writers_of
 from codeconvoy.orchestrator.views.lookup import current_job, latest_retry, related_jobs
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_step import read_ended_result
@@ -24,18 +23,16 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.branch.carrying import describe_lacking
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.step import Step
-from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.next_step import decide_step
 from codeconvoy.schemas.parts.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.schemas.text.excerpts import first_names
 from codeconvoy.schemas.text.titles import title_of
 from codeconvoy.workers.git.contents import read_contents
-from codeconvoy.workers.git.rebase.operation import MergeTerms
-from codeconvoy.workers.git.rebase.versions import Version, replay_without
+from codeconvoy.workers.git.rebase.versions import Version
 from codeconvoy.workers.job_projection.job_search import family_of, jobs_around
 from codeconvoy.workers.merge.object_store import CONTEXT_LINES, ObjectStore, object_store
-from codeconvoy.workers.result.file_versions import own_steps, reverted
-from codeconvoy.workers.result.goals import latest_tasks
+from codeconvoy.workers.result.file_versions import FileSides, sides_of
+from codeconvoy.workers.result.goals import agents_of_changes, latest_tasks
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView
@@ -44,8 +41,6 @@ from codeconvoy.workers.runtime.projection.undoes import is_undo, undone_by_path
 
 NAMED = 5
 """The most files or jobs that a note lists."""
-_SHOWN_ONLY = MergeTerms(is_checked=True, read_attributes=lambda _: None)
-"""The old side of a diff is never committed, so it may come from the rules that need a check."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,13 +178,6 @@ class JobDiff:
     """A task of the goal, if the diff is that of one goal."""
 
 
-class _FileSides(NamedTuple):
-    before: Version
-    after: Version
-    is_mixed: bool = False
-    """`after` also holds work of others that can't be separated."""
-
-
 async def read_job_changes(fleet: Fleet, job: JobState, inbox: BranchInbox | None = None) -> JobChanges:
     """Return the changes of a job. If it has none, and was retried in another workspace, those of the retry.
 
@@ -299,7 +287,7 @@ async def diff_of(
 
 async def measure_diff(fleet: Fleet, parts: Sequence[JobChanges]) -> DiffSize:
     """Return the size of the diff that `diff_of` gives for the changes of some workspaces."""
-    changed: dict[str, _FileSides] = {}
+    changed: dict[str, FileSides] = {}
     for part in parts:
         changed |= await _read_changed(fleet, part, {})
     return await asyncio.to_thread(_measure, changed)
@@ -307,7 +295,7 @@ async def measure_diff(fleet: Fleet, parts: Sequence[JobChanges]) -> DiffSize:
 
 async def _read_changed(
     fleet: Fleet, job_changes: JobChanges, undone: Mapping[str, set[int]]
-) -> dict[str, _FileSides]:
+) -> dict[str, FileSides]:
     if job_changes.workspace is None:
         return {}
     own = job_changes.own
@@ -315,7 +303,7 @@ async def _read_changed(
     paths = sorted({file.path for change in own for file in change.files})
     versions = await _read_versions(fleet, job_changes.workspace, paths, numbers)
     sides = await asyncio.to_thread(
-        lambda: {path: _sides(versions[path], numbers, undone.get(path, set())) for path in paths}
+        lambda: {path: sides_of(versions[path], numbers, undone.get(path, set())) for path in paths}
     )
     return {path: file for path, file in sides.items() if file.before.entry != file.after.entry}
 
@@ -323,31 +311,36 @@ async def _read_changed(
 async def writer_of(
     fleet: Fleet, job_changes: JobChanges, paths: Sequence[str], old: int | None, new: int | None
 ) -> tuple[JobState, TaskState] | None:
-    """Return who has added or removed a line of a job's diff, or else has last changed its file.
+    """Return the agent that has added or removed a line of a job's diff, or else has last changed its file.
 
     `paths` begins with the old one if the file was moved. `old` and `new` are the line's numbers.
     """
-    authors = {
-        change.number: (job, state)
-        for change in job_changes.own
-        for job in job_changes.jobs
-        if any(file.path in paths for file in change.files)
-        and (state := job.tasks.get(change.task_id)) is not None
-        and kind_of(state.task.work).takes_messages
-    }
-    touched = {file.path for change in job_changes.own for file in change.files}
-    if not (authors and job_changes.workspace and touched.issuperset(paths)):
+    own = job_changes.own
+    touched = {file.path for change in own for file in change.files}
+    if not (job_changes.workspace and touched.issuperset(paths)):
         return None
-    numbers = {change.number for change in job_changes.own}
+    jobs = {job.job_id: job for job in (*job_changes.attempts, *job_changes.jobs)}
+    agents = agents_of_changes(jobs.values())
+    ledger = ResultLedger(job_changes.workspace, job_changes.changes)
+    authors = {
+        change.number: agents[change.task_id]
+        for change in own
+        if change.task_id in agents and not ledger.kept_paths(change).isdisjoint(paths)
+    }
+    if not authors:
+        return None
+    numbers = {change.number for change in own}
     histories = list((await _read_versions(fleet, job_changes.workspace, paths, numbers)).values())
     versions = [*histories[0][:-1], *histories[1][1:]] if histories[1:] else histories[0]
     contents = [file.content or b"" for file in versions]
+    reverts = find_reverts(versions, job_changes.changes)
     if new:
-        writers = await asyncio.to_thread(writers_of, contents)
+        writers = await asyncio.to_thread(writers_of, contents, reverts)
         change = versions[writers[new - 1]].change if new <= len(writers) else 0
     else:
-        before = (await asyncio.to_thread(_sides, histories[0], numbers, set())).before.content
-        change = versions[await asyncio.to_thread(remover_of, contents, before or b"", old or 0)].change
+        before = (await asyncio.to_thread(sides_of, histories[0], numbers, set())).before.content
+        remover = await asyncio.to_thread(remover_of, contents, before or b"", old or 0, reverts)
+        change = versions[remover].change
     return authors.get(change) or authors[max(authors)]
 
 
@@ -371,25 +364,12 @@ async def _read_versions(
     return by_path
 
 
-def _sides(versions: Sequence[SeenFile], own: set[int], undone: set[int]) -> _FileSides:
-    """Return a file without a job's changes, and with those of them that are not undone."""
-    kept = own - undone
-    versions = versions[: 1 + max((i for i, file in enumerate(versions) if file.change in kept), default=0)]
-    first, last = (Version(file.entry, file.content) for file in (versions[0], versions[-1]))
-    without = reverted(last, own_steps(versions, own, undone))
-    if without is None:  # a revert also fails on adjacent lines, as in a changelog
-        without = replay_without(versions, kept, _SHOWN_ONLY)
-    if without is None:
-        return _FileSides(first, last, is_mixed=True)
-    return _FileSides(without, last)
-
-
-def _patch(files: Mapping[str, _FileSides], with_binary: bool, context: int) -> bytes:
+def _patch(files: Mapping[str, FileSides], with_binary: bool, context: int) -> bytes:
     with object_store() as store:
         return store.patch(*_add_trees(store, files), with_binary=with_binary, context=context)
 
 
-def _measure(files: Mapping[str, _FileSides]) -> DiffSize:
+def _measure(files: Mapping[str, FileSides]) -> DiffSize:
     with object_store() as store:
         diff = store.diff(*_add_trees(store, files), with_binary=False)
         paths = ((delta.old_file.path, delta.new_file.path) for delta in diff.deltas)
@@ -397,7 +377,7 @@ def _measure(files: Mapping[str, _FileSides]) -> DiffSize:
         return DiffSize(len(diff), diff.stats.insertions, diff.stats.deletions, moves)
 
 
-def _add_trees(store: ObjectStore, files: Mapping[str, _FileSides]) -> tuple[Oid, Oid]:
+def _add_trees(store: ObjectStore, files: Mapping[str, FileSides]) -> tuple[Oid, Oid]:
     def add(side: Mapping[str, Version]) -> Oid:
         for version in side.values():
             store.add(version.content or b"")

@@ -2,7 +2,9 @@
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import reduce
+from functools import partial, reduce
+
+import pygit2
 
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.views.jobs.goals import (
@@ -29,6 +31,7 @@ from codeconvoy.workers.result.carrying import carried_files
 from codeconvoy.workers.result.goals import repeated_goals
 from codeconvoy.workers.result.ledger import ChangeState, ResultLedger
 from codeconvoy.workers.result.resets import taken_out
+from codeconvoy.workers.result.taken_back import find_taken_back, leaves_nothing
 from codeconvoy.workers.runtime.projection.protocol import Change
 
 _PATHS_SHOWN = 2
@@ -54,6 +57,8 @@ class InboxGoal:
     """Some of its work counts as applied only because a commit of the user resembles it."""
     authors: Sequence[TaskView] = ()
     """Its authors' tasks in all of `jobs`, except those whose changes were undone."""
+    is_taken_back: bool = False
+    """Its latest changes cancel each other out. They are still on the result branch, among the other work."""
 
     @property
     def goal_id(self) -> str:
@@ -117,11 +122,14 @@ _Attempt = tuple[JobView, GoalView]
 
 
 def follow_goals(
-    views: Sequence[JobView], workspaces: Mapping[str, ResultLedger], branch: str
+    views: Sequence[JobView],
+    workspaces: Mapping[str, ResultLedger],
+    branch: str,
+    repo: pygit2.Repository | None = None,
 ) -> list[InboxGoal]:
-    """Return the goals of a branch's jobs, which are given oldest first."""
+    """Return the goals of a branch's jobs, which are given oldest first. `repo` has the files' contents."""
     replaced = _replaced_jobs([view.job for view in views])
-    return [_settle(attempts, workspaces, branch, replaced) for attempts in _attempts_by_goal(views)]
+    return [_settle(attempts, workspaces, branch, replaced, repo) for attempts in _attempts_by_goal(views)]
 
 
 def _replaced_jobs(jobs: Sequence[JobState]) -> set[str]:
@@ -166,6 +174,7 @@ def _settle(
     workspaces: Mapping[str, ResultLedger],
     branch: str,
     replaced: Collection[str],
+    repo: pygit2.Repository | None,
 ) -> InboxGoal:
     view, goal = reduce(lambda old, new: new if supersedes(new[1], old[1]) else old, attempts)
     jobs = [attempt_view.job for attempt_view, _ in attempts]
@@ -185,24 +194,46 @@ def _settle(
         return followed
     if not any(map(workspace.kept_paths, changes)):
         is_given_up = is_finished or goal.is_carried or goal.result is ResultState.DROPPED
-        if is_given_up:
-            undone = _undone(followed, workspace, changes, branch)
-            if not undone.is_to_take_out and _has_applied_work(attempts, workspaces):
-                return replace(
-                    undone, view=goal.standing_as(ResultState.APPLIED, "applied; follow-up dropped")
-                )
-            return undone
-        return followed
+        return _without_changes(followed, attempts, workspaces, changes, branch) if is_given_up else followed
     if goal.state is GoalState.UNDONE:  # it was restored since, or only a follow-up was dropped
         goal = replace(goal, state=GoalState.LANDED, reason=GoalState.LANDED.value)
+    # To take back applied work is a change for the user's branch, so applied changes count apart.
+    unapplied = [one for one in changes if workspace.kept_paths(one) and not workspace.is_applied(one)]
+    latest = unapplied or changes
+    taken_back = find_taken_back(workspace, latest, repo)
+    on_branch = partial(_on_branch, attempts, workspace, changes, branch, taken_back)
+    if leaves_nothing(workspace, latest, taken_back):
+        followed = replace(followed, is_taken_back=True)
+        on_branch = partial(_as_taken_back, was_applied=_has_applied_work(attempts, workspaces, latest))
     if is_finished:
-        return replace(followed, view=_on_branch(attempts, goal, workspace, changes, branch))
+        return replace(followed, view=on_branch(goal))
     finished = [attempt for _, attempt in attempts if attempt.state.is_done]
     is_taken_out = all(change.number <= taken_out(workspace.changes) for change in changes)
     if not finished or (is_taken_out and goal.is_carried and goal.result is ResultState.DROPPED):
         return followed
-    before = _on_branch(attempts, finished[-1], workspace, changes, branch)
-    return _after_stop(followed, before, branch)
+    return _after_stop(followed, on_branch(finished[-1]), branch)
+
+
+def _without_changes(
+    followed: InboxGoal,
+    attempts: Sequence[_Attempt],
+    workspaces: Mapping[str, ResultLedger],
+    changes: Sequence[Change],
+    branch: str,
+) -> InboxGoal:
+    """Return a goal whose latest changes were all undone."""
+    undone = _undone(followed, workspaces[followed.workspace], changes, branch)
+    if not undone.is_to_take_out and _has_applied_work(attempts, workspaces):
+        return replace(
+            undone, view=followed.view.standing_as(ResultState.APPLIED, "applied; follow-up dropped")
+        )
+    return undone
+
+
+def _as_taken_back(goal: GoalView, *, was_applied: bool) -> GoalView:
+    if was_applied:
+        return goal.standing_as(ResultState.APPLIED)
+    return goal.standing_as(ResultState.DONE, "no change: a follow-up took it back")
 
 
 def _kept_authors(attempts: Sequence[_Attempt]) -> list[TaskView]:
@@ -241,10 +272,13 @@ def _last_changes(
     return None, ()
 
 
-def _has_applied_work(attempts: Sequence[_Attempt], workspaces: Mapping[str, ResultLedger]) -> bool:
+def _has_applied_work(
+    attempts: Sequence[_Attempt], workspaces: Mapping[str, ResultLedger], besides: Collection[Change] = ()
+) -> bool:
     for name, ledger in workspaces.items():
         _, changes = _last_changes(attempts, {name: ledger})
-        if any(ledger.is_applied(change) and ledger.kept_paths(change) for change in changes):
+        applied = (change for change in changes if ledger.is_applied(change) and change not in besides)
+        if any(map(ledger.kept_paths, applied)):
             return True
     return False
 
@@ -280,15 +314,16 @@ def _undone(goal: InboxGoal, workspace: ResultLedger, changes: Sequence[Change],
 
 def _on_branch(
     attempts: Sequence[_Attempt],
-    goal: GoalView,
     workspace: ResultLedger,
     changes: Sequence[Change],
     branch: str,
+    taken_back: set[str],
+    goal: GoalView,
 ) -> GoalView:
     """Return a finished goal with the state of its changes."""
     kept = [change for change in changes if workspace.kept_paths(change)]
     states = {workspace.state_of(change) for change in kept}
-    paths = {path for change in kept for path in workspace.kept_paths(change)}
+    paths = {path for change in kept for path in workspace.kept_paths(change)} - taken_back
     if states == {ChangeState.APPLIED}:
         if any(change.number in workspace.applied.presumed for change in kept):
             return goal.standing_as(ResultState.APPLIED, "applied with your edits")

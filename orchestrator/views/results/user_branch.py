@@ -119,6 +119,10 @@ class UserRepository:
         """Return whether a ref is known to be gone: deleted, or renamed without a trace."""
         return self.is_local and not self.has_branch(ref) and self._commit(ref) is None
 
+    @property
+    def repo(self) -> pygit2.Repository | None:
+        return self._repo
+
     def last_workspaces(self) -> list[str]:
         if self._repo is None:
             return []

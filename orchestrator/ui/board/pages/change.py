@@ -10,6 +10,8 @@ from codeconvoy.orchestrator.views.history.changes import diff_of_change
 from codeconvoy.orchestrator.views.jobs.job_view import read_job_views
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.workers.job_projection.job_search import jobs_for_task
+from codeconvoy.workers.result.goals import agents_of_changes
 from codeconvoy.workers.runtime.projection.protocol import Change
 
 
@@ -31,6 +33,9 @@ async def show(visit: Visit) -> PageView:
     job = await fleet.jobs().job(change.job_id) if change.job_id else None
     state = job.tasks.get(change.task_id) if job else None
     recipient = recipient_of(job, state) if job and state else None
+    if state and state.task.carried:
+        agents = agents_of_changes(await jobs_for_task(fleet.jobs(), state.task.goal_id))
+        recipient = recipient_of(*agents[change.task_id]) if change.task_id in agents else None
     diff = diff_section(visit, "change", await read_diff(visit, workspace, change))
     values = {
         "workspace": workspace,

@@ -164,7 +164,7 @@ class JobStatus(Shape, source=job_facts.JobStatus):
 class UndoneWork(Shape):
     """The changes of a job that `convoy undo` has taken back."""
 
-    status: Undone = "Whether all of the job's changes were taken back."
+    status: Undone = "Whether all changes were taken back, and no unfinished goal is left."
     files: list[str] = "The files in which changes were taken back."
     left: list[str] = "The files that still have changes of the job."
     tasks: dict[str, Undone] = "The same status for each affected task, by its id."

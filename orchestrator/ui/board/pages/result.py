@@ -133,7 +133,8 @@ async def show(visit: Visit) -> PageView:
     if chosen is not None:
         parts = [await read_goal_changes(visit.fleet, chosen.job, chosen.view.authors[0].state)]
     tips = tuple((target.head, target.plan.commit) for target in result.targets)
-    diff = await read_shown_diff(visit, "result", [_published(part) for part in parts], tips)
+    whole = [_published(part) for part in result.parts] if since else ()
+    diff = await read_shown_diff(visit, "result", [_published(part) for part in parts], tips, whole)
     if since:  # they would be about applying these changes alone
         diff = replace(diff, notes=(), extras=())
     continued = continuations([view.job for view in reversed(inbox.views)])

@@ -47,9 +47,16 @@ async def read_pilot_diff(visit: Visit, job: JobState) -> ResultDiff:
 
 
 async def read_shown_diff(
-    visit: Visit, name: str, parts: Sequence[JobChanges], tips: Hashable = None
+    visit: Visit,
+    name: str,
+    parts: Sequence[JobChanges],
+    tips: Hashable = None,
+    whole: Sequence[JobChanges] = (),
 ) -> ResultDiff:
-    """Return the diff of some changes. `tips` are the commits of the user on which its notes depend."""
+    """Return the diff of some changes. `tips` are the commits of the user on which its notes depend.
+
+    If `parts` has only the changes since a review, `whole` has all, to find the writers of the other lines.
+    """
     key = name, tuple((part.latest.job_id, tuple(change.number for change in part.own)) for part in parts)
     version = tips, tuple((part.workspace, len(part.changes), tuple(part.notes)) for part in parts)
 
@@ -67,7 +74,7 @@ async def read_shown_diff(
         loaded = wider = None
     known = loaded or _Loaded()
     section = diff_section(visit, name, known.files, (wider or known).files, context)
-    recipient = await _read_recipient(visit, parts, section)
+    recipient = await _read_recipient(visit, parts, whole or parts, section)
     return ResultDiff(section, wider is None and not unread, unread, known.notes, known.extras, recipient)
 
 
@@ -88,11 +95,13 @@ async def _load(parts: Sequence[JobChanges], context: int, fleet: Fleet) -> _Loa
     return loaded
 
 
-async def _read_recipient(visit: Visit, parts: Sequence[JobChanges], diff: DiffSection) -> Recipient | None:
+async def _read_recipient(
+    visit: Visit, parts: Sequence[JobChanges], whole: Sequence[JobChanges], diff: DiffSection
+) -> Recipient | None:
     if diff.commented is None:
         return None
     file, row = diff.commented
-    for part in parts:
+    for part in whole if row.old and row.new else parts:
         if writer := await writer_of(visit.fleet, part, file.paths, row.old, row.new):
             return recipient_of(*writer)
     return None

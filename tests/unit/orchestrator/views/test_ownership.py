@@ -161,6 +161,12 @@ def test_a_dropped_goal_gets_no_comment_on_an_unchanged_line(jobs):
     assert recipient(jobs, " line3") == goals[A]
 
 
+def test_a_line_keeps_its_goal_in_the_diff_since_the_last_review(jobs, monkeypatch):
+    a, b = run_each(jobs, A, "list:line4>fee")
+    monkeypatch.setattr(result.ShownReview, "reviewed_change", 1)
+    assert [recipient(jobs, row, since="1") for row in (" tax", "+fee", "-line4")] == [a, b, b]
+
+
 def test_the_page_of_a_carried_change_takes_comments_for_its_goal(jobs):
     a, _, c = run_each(jobs, A, B, C)
     update(jobs, c)

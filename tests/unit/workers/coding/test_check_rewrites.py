@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from msgspec.structs import replace
@@ -14,6 +15,7 @@ from codeconvoy.schemas.parts.reports import AgentReport
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.coding.programs.printed_events import Progress
+from codeconvoy.workers.coding.rounds import late_findings
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording.first_message import KEEPS_REWRITES, Briefing, first_message
 from tests.support.agents.agent_rounds import Agent
@@ -122,3 +124,28 @@ def test_an_agent_is_told_how_to_keep_these_files(tmp_path):
     assert "rewrites" not in first_message(
         task, task.work, Briefing(check_writes=WRITES, keeps_rewrites=True)
     )
+
+
+@pytest.mark.parametrize("has_earlier_notice", [False, True])
+def test_an_agent_is_asked_once_about_its_file_if_the_check_turns_out_to_create_it(
+    tmp_path, monkeypatch, has_earlier_notice
+):
+    agent = Agent(tmp_path, {".gitignore": b"lib.py\n"})
+    agent.task = replace(agent.task, path="", work=EditWork(), terms=Terms())
+    work = agent.begin(lambda root: None)
+
+    def turn(script):
+        as_agent(work.checkout, script)
+        return asyncio.run(work._judge.judge(Ended(Progress(has_ended=True, summary="Done"))))
+
+    if has_earlier_notice:
+        assert "lib.py" in turn(f"{EDIT}; touch lib.py").message
+    late = Briefing(check_writes=CheckWrites(created=("deps.lock", "results.csv", "unwritten.log")))
+    work.run.findings_source = Mock()
+    monkeypatch.setattr(late_findings, "wait_for_verdict", AsyncMock())
+    monkeypatch.setattr(late_findings, "preflight_of", Mock())
+    monkeypatch.setattr(late_findings, "with_findings", Mock(return_value=late))
+    question = turn(f"{EDIT}; touch deps.lock results.csv")
+    assert not question.is_fault
+    assert [name in question.message for name in late.check_writes.created] == [True, True, False]
+    assert {edit.path for edit in turn("git add --force deps.lock").collected.edits} == {"a.py", "deps.lock"}

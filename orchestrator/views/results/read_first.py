@@ -1,6 +1,5 @@
 """Lists what a reviewer has to know about a result, and ranks it. Pure: only recorded facts count."""
 
-import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -204,8 +203,6 @@ def list_meeting_points(meetings: Iterable[Meeting], goals: Mapping[str, GoalVie
         other = goals.get(meeting.other_task_id)
         if goal is None or ResultState.DROPPED in (goal.result, other and other.result):
             continue
-        if any(_has_checked(one, meeting) for one in (goal, other) if one):
-            continue
         title = f"“{short_goal(other.title if other else meeting.other_title)}”"
         side = title if meeting.other_task_id else f"the commit {title}"
         text = f"{meeting.function} in {meeting.path} is also changed by {side}, and nobody has read both"
@@ -214,14 +211,6 @@ def list_meeting_points(meetings: Iterable[Meeting], goals: Mapping[str, GoalVie
         elif meeting.other_task_id:
             text += ": this agent can't resume its conversation"
         yield Point(PointKind.MEETING, text, goal, meeting.path)
-
-
-def _has_checked(goal: GoalView, meeting: Meeting) -> bool:
-    """Return whether a goal's agent has finished a follow-up in which the user has named the function."""
-    name = re.escape(meeting.function.rpartition(".")[2])
-    done = (task.state.task for task in goal.authors if task.state.status is TaskStatus.DONE)
-    requests = (message.text for task in done for message in task.messages if message.is_follow_up)
-    return any(re.search(rf"(?<!\w){name}(?!\w)", request) for request in requests)
 
 
 def list_conflict_points(goals: Sequence[Sequence[TaskView]]) -> Iterator[Point]:

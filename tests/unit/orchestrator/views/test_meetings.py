@@ -73,13 +73,11 @@ def test_a_commit_onto_which_the_goal_is_carried(jobs):
     assert len(jobs.rounds) == 1
 
 
-def test_only_a_follow_up_that_names_the_function_settles_its_meeting(jobs):
+def test_a_follow_up_that_names_the_function_does_not_hide_its_meeting(jobs):
     goal_id = goal_ids(jobs.run("Vouchers"))["Vouchers"]
+    jobs.tell(goal_id, "Say in the notes that vouchers lower the price")
     commit(jobs.repo, {"a.py": MINE.encode()}, "Round")
-    jobs.tell(goal_id, "Mention the prices in the notes")
     assert meetings(jobs) == [MEETING]
-    jobs.tell(goal_id, "Check that price() works with my rounding")
-    assert meetings(jobs) == []
 
 
 def test_apply_names_the_meeting(jobs):

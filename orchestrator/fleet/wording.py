@@ -4,6 +4,7 @@ import unicodedata
 from datetime import UTC, datetime
 
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.text.visible import is_visible
 
 SHORT_ID = ids.SHORT_ID
 JOB_ID_REMEDY = "Give its id, or its first characters: `convoy jobs` lists them"
@@ -43,7 +44,9 @@ def counted(number: int, noun: str) -> str:
 
 def plain(text: str) -> str:
     """Escape the control characters of untrusted text, so that it can't steer a terminal."""
-    escaped = (c if c.isprintable() or _is_spacing(c) else f"\\x{ord(c):02x}" for c in text)
+    escaped = (
+        c if is_visible(text, at) or _is_spacing(c) else f"\\x{ord(c):02x}" for at, c in enumerate(text)
+    )
     return "".join(escaped)
 
 

@@ -18,6 +18,7 @@ from codeconvoy.schemas.parts.attachments import (
     Upload,
     check_attachments,
 )
+from codeconvoy.schemas.text.visible import is_visible
 from codeconvoy.workers.forge.protocol import Forge, ForgeIssue, PullRequest
 from codeconvoy.workers.forge.uploads import Link, links_in
 
@@ -101,6 +102,5 @@ def visible_text(text: str) -> str:
     """Drop the characters that a terminal would not show, so that the agent gets what its user has read."""
     characters = (" " if c.isspace() and c not in "\n\t" else c for c in text.replace("\r\n", "\n"))
     spaced = "".join(characters)
-    return "".join(
-        c for c in spaced if (c.isprintable() or c in "\n\t") and not "\U000e0100" <= c <= "\U000e01ef"
-    )
+    shown = (c for at, c in enumerate(spaced) if is_visible(spaced, at) or c in "\n\t")
+    return "".join(c for c in shown if not "\U000e0100" <= c <= "\U000e01ef")

@@ -18,6 +18,9 @@ from codeconvoy.schemas.text import decoding
 from codeconvoy.workers.operating_system import container_remedy
 
 FLEET_FILE = "fleet.json"
+_ANNOUNCED_LOCK = "fleet.json.lock"
+"""It is locked only while the fleet keeps fleet.json. So a removed fleet.json is told from a late one."""
+_RESTART = "A fleet writes it at its start. Stop this one with `convoy down`, and try again"
 ON_DEMAND_LOCK = "own-fleet.lock"
 """A file in the fleet's directory. It is locked from before a fleet on demand starts until it has ended."""
 
@@ -39,22 +42,27 @@ class Connection(msgspec.Struct, frozen=True, kw_only=True):
 
 @contextmanager
 def connection_file(data: Path, connection: Connection) -> Iterator[None]:
-    """Keep fleet.json while the fleet is up, for its owner only: it holds the passwords.
-
-    It appears whole, and locked: one that a killed fleet has left behind is not.
-    """
+    """Keep fleet.json while the fleet is up, for its owner only: it holds the passwords."""
     data.mkdir(parents=True, exist_ok=True)
-    partial = data / f".{FLEET_FILE}.{os.getpid()}"
+    content = msgspec.json.format(msgspec.json.encode(connection), indent=2) + b"\n"
+    with _locked_file(data / FLEET_FILE, content), _locked_file(data / _ANNOUNCED_LOCK, b""):
+        yield
+
+
+@contextmanager
+def _locked_file(path: Path, content: bytes) -> Iterator[None]:
+    """Keep a file that appears whole, and locked. One that a killed fleet has left behind is not locked."""
+    partial = path.with_name(f".{path.name}.{os.getpid()}")
     partial.touch(mode=0o600)
     with partial.open("wb") as file:
         lock(file)
-        file.write(msgspec.json.format(msgspec.json.encode(connection), indent=2) + b"\n")
+        file.write(content)
         file.flush()
-        partial.replace(data / FLEET_FILE)
+        partial.replace(path)
         try:
             yield
         finally:
-            (data / FLEET_FILE).unlink(missing_ok=True)
+            path.unlink(missing_ok=True)
 
 
 def is_on_demand(settings: Settings) -> bool:
@@ -83,7 +91,7 @@ def read_connection(data: Path) -> Connection | None:
     except FileNotFoundError:
         return None
     except (OSError, msgspec.DecodeError) as error:
-        raise BadInput(str(path), f"it can't be read: {error}", "Remove it") from error
+        raise BadInput(str(path), f"it can't be read: {error}", _RESTART) from error
 
 
 def find_connection(settings: Settings) -> Connection:
@@ -94,9 +102,10 @@ def find_connection(settings: Settings) -> Connection:
 
     Raises:
         Unavailable: neither has their addresses.
-        BadInput: fleet.json can't be read.
+        BadInput: fleet.json can't be read, or is gone although its fleet runs.
     """
     explicit = settings.model_fields_set
+    was_announced = is_locked(settings.data / _ANNOUNCED_LOCK)
     announced = read_connection(settings.data)
     if announced is not None and settings.kafka in ("", announced.kafka):
         prefix = settings.prefix if "prefix" in explicit else announced.prefix
@@ -109,6 +118,9 @@ def find_connection(settings: Settings) -> Connection:
             embedded=announced.embedded,
             kafka_options=announced.kafka_options,
         )
+    # Checked twice, since the fleet may start or end in between.
+    if not settings.kafka and was_announced and is_locked(settings.data / _ANNOUNCED_LOCK):
+        raise BadInput(str(settings.data / FLEET_FILE), "it was removed or replaced", _RESTART)
     remedy = "go to the directory where you started your jobs, or run `convoy up` for a fleet in this one"
     if elsewhere := container_remedy():
         remedy = f"or use a local fleet. {elsewhere}"

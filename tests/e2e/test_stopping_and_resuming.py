@@ -195,6 +195,17 @@ def test_runs_share_a_fleet_that_stops_after_the_last(user):
     assert (second.end().returncode, user.has_fleet()) == (1, False)
 
 
+def test_down_stops_a_fleet_whose_addresses_are_damaged_or_removed(user):
+    addresses = user.repository / ".convoy" / "fleet.json"
+    for spoil in (lambda: addresses.write_text("{"), addresses.unlink):
+        user.run("run", "--detach", "--agent", "script", ENDLESS)
+        spoil()
+        for command in (["status"], ["run", "--agent", "script", "RUN true"]):
+            assert "convoy down" in user.start(*command).end().stderr
+        assert "The fleet has stopped" in user.run("down").stderr
+        assert not user.has_fleet()
+
+
 def test_a_detached_job_outlives_its_command_until_down_and_the_user_is_notified(user):
     events = user.repository.parent / "events"
     user.environment["CONVOY_NOTIFY"] = "cat >> events"

@@ -69,7 +69,7 @@ def test_a_fleet_that_was_killed_is_not_up(tmp_path: Path) -> None:
 def test_fleet_json_is_for_its_owner_only(tmp_path: Path) -> None:
     with connection_file(tmp_path, THERE):
         assert stat.S_IMODE((tmp_path / FLEET_FILE).stat().st_mode) == 0o600
-        assert [path.name for path in tmp_path.iterdir()] == [FLEET_FILE]
+        assert {path.name for path in tmp_path.iterdir()} == {FLEET_FILE, f"{FLEET_FILE}.lock"}
 
 
 @pytest.fixture
@@ -100,8 +100,18 @@ def test_another_broker_never_goes_with_its_redis(tmp_path: Path) -> None:
 @pytest.mark.usefixtures("is_up")
 def test_a_broken_fleet_json_is_said(tmp_path: Path, content: bytes) -> None:
     (tmp_path / FLEET_FILE).write_bytes(content)
-    with pytest.raises(BadInput, match="Remove it"):
+    with pytest.raises(BadInput, match="convoy down"):
         read_connection(tmp_path)
+
+
+@pytest.mark.usefixtures("is_up")
+def test_a_removed_fleet_json_is_not_taken_for_a_fleet_that_starts(tmp_path: Path) -> None:
+    (tmp_path / FLEET_FILE).unlink()
+    with pytest.raises(BadInput, match=r"removed.*convoy down"):
+        find_connection(load_settings(data=tmp_path))
+    assert (
+        find_connection(load_settings(data=tmp_path, kafka="other:1", redis="redis://r")).kafka == "other:1"
+    )
 
 
 def test_options_of_the_client_are_text() -> None:

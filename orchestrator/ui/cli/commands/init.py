@@ -44,7 +44,6 @@ from codeconvoy.orchestrator.ui.cli.init.file import (
 from codeconvoy.orchestrator.ui.cli.init.trial import SetupTrial
 from codeconvoy.orchestrator.ui.cli.starting_point import starting_point
 from codeconvoy.orchestrator.views.coverage import command_rows
-from codeconvoy.schemas.default_budget import DEFAULT_USD
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import COMMAND_FLAGS, check_agent_setup, options_of
 from codeconvoy.schemas.parts.project_setup import ProjectSettings
@@ -104,11 +103,12 @@ def init(
     old_file = read_replaced(path)
     # A typo in the file must not lift the budget of a paid setup.
     replaced = read_defaults(path) if agent_setup and path.is_file() else old_file.defaults
-    kept = replaced if agent_setup else JobDefaults()  # new commands must not change who is paid how much
-    agents = tuple(agent or kept.agents or [choose_agent(settings, roles, print_note)])
-    budget = _choose_budget(agents, budget, kept.budget or DEFAULT_USD, roles)
+    # New commands must not change who is paid how much.
+    agents = tuple(agent or replaced.agents or [choose_agent(settings, roles, print_note)])
+    budget = old_file.kept_budget() if budget is None else budget
+    _check_as_a_job(agents, budget, roles)
     tree = local_tree(settings, start.repository, start.ref)
-    common = _without_commands(agents, budget, parallel or kept.parallel, replaced)
+    common = _without_commands(agents, budget, parallel or replaced.parallel, replaced)
     trial = None if no_preflight else local_commands(settings, CheckSetup(), CommandLog())
     common = with_services_and_hooks(common, tree, start.directory, trial)
     may_ask = is_interactive() and COMMAND_FLAGS.isdisjoint(flags)
@@ -153,7 +153,7 @@ def init(
 
 
 def _without_commands(
-    agents: tuple[str, ...], budget: float, parallel: int | None, replaced: JobDefaults
+    agents: tuple[str, ...], budget: float | None, parallel: int | None, replaced: JobDefaults
 ) -> JobDefaults:
     agent_or_agents = agents if len(agents) > 1 else agents[0]
     kept_model = replaced.model if replaced.agents == tuple(agents) else None
@@ -182,9 +182,7 @@ def _choose_inputs(prepare: str, directory: str) -> tuple[str, ...]:
     return tuple(from_top)
 
 
-def _choose_budget(
-    agents: tuple[str, ...], requested: float | None, default: float, roles: Mapping[str, Role]
-) -> float:
+def _check_as_a_job(agents: tuple[str, ...], budget: float | None, roles: Mapping[str, Role]) -> None:
     """Check the agents and the budget as a job would."""
 
     def problem(usd: float) -> BadInput | None:
@@ -192,10 +190,8 @@ def _choose_budget(
 
     if (error := problem(0)) is not None:
         raise BadInput("--agent", error.reason, error.remedy)
-    budget = default if requested is None else requested
-    if (error := problem(budget)) is not None:
+    if budget and (error := problem(budget)) is not None:
         raise BadInput("--budget", error.reason, error.remedy)
-    return budget
 
 
 def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> Layout:

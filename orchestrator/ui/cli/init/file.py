@@ -1,6 +1,8 @@
 """Writes the convoy.toml of `convoy init`, and says what it covers."""
 
+import json
 import os
+import re
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -18,6 +20,7 @@ from codeconvoy.orchestrator.ui.cli.init.agent import describe_budget
 from codeconvoy.orchestrator.ui.cli.init.trial import DetectedSetup, SetupTrial
 from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH
 from codeconvoy.orchestrator.views.coverage import command_rows, trial_rows
+from codeconvoy.schemas.default_budget import DEFAULT_USD
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import AGENT_SETUP
 from codeconvoy.schemas.parts.project_setup import ProjectSettings, ProjectSetup
@@ -27,7 +30,7 @@ from codeconvoy.workers.project_settings.defaults import (
     FILE_NAME,
     Comments,
     JobDefaults,
-    read_defaults,
+    parse_defaults,
     render_defaults,
     render_entries,
 )
@@ -36,6 +39,8 @@ OTHER_WAYS = (
     f"Let an agent find the commands with {AGENT_SETUP}, or give --prepare and --check "
     '(--prepare "" installs nothing)'
 )
+_TABLE_START = re.compile(r"(?m)^(?=\[)")
+_KEY_START = re.compile(r"(?m)^(?=[ \t]*[a-z_][\w.]*[ \t]*[=:])")
 
 
 class ReplacedFile(NamedTuple):
@@ -44,16 +49,43 @@ class ReplacedFile(NamedTuple):
     path: Path
     content: bytes
     defaults: JobDefaults
+    invalid: tuple[str, ...] = ()
+    """The text of each setting that can't be read."""
+
+    def kept_budget(self) -> float | None:
+        """Return the budget for the new file. 0 is no limit, and None leaves the budget to the fleet.
+
+        Raises:
+            BadInput: the file's budget can't be read, and the default may be higher than what was meant.
+        """
+        if any(setting.lstrip().startswith("budget") for setting in self.invalid):
+            raise BadInput(os.path.relpath(self.path), "its budget can't be read", "Give one with --budget")
+        return self.defaults.budget if self.content else DEFAULT_USD
 
 
 def read_replaced(path: Path) -> ReplacedFile:
     content = b""
-    defaults = JobDefaults()
     if path.is_file():
-        with suppress(OSError, BadInput), path.open("rb") as file:
+        with suppress(OSError), path.open("rb") as file:
             content = file.read(MAX_PROJECT_BYTES)
-            defaults = read_defaults(path)
-    return ReplacedFile(path, content, defaults)
+    try:
+        return ReplacedFile(path, content, parse_defaults(path, content))
+    except BadInput:
+        return _read_each_setting(path, content)
+
+
+def _read_each_setting(path: Path, content: bytes) -> ReplacedFile:
+    """Keep the valid settings of an invalid file, so that one typo costs no budget and no `protect`."""
+    top, *tables = _TABLE_START.split(content.decode(json.detect_encoding(content), "replace"))
+    valid = ""
+    invalid = []
+    for setting in (*_KEY_START.split(top), *tables):
+        try:
+            parse_defaults(path, (valid + setting).encode())
+            valid += setting
+        except BadInput:
+            invalid.append(setting)
+    return ReplacedFile(path, content, parse_defaults(path, valid.encode()), tuple(invalid))
 
 
 def write_detected(
@@ -118,6 +150,7 @@ def write_defaults(
     kept = set(render_entries(chosen))
     lost = "".join(text for key, text in render_entries(old.defaults) if (key, text) not in kept)
     _print_rows(("replaced", line) for line in lost.splitlines())
+    _print_rows(("invalid", line) for setting in old.invalid for line in setting.strip().splitlines())
     lead = "Next"
     for missing in missing_accounts(load_settings(), chosen.agents):
         print_line(f"{missing.reason}.\n{lead}: {missing.remedy}")

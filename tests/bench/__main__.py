@@ -46,6 +46,7 @@ from tests.bench import (
     pull_requests,
     pulled,
     scaling,
+    shared_functions,
     small_day,
     waiting,
 )
@@ -98,6 +99,7 @@ ALL: Mapping[str, Measure] = {
     "large-repository": large_repository.measure,
     "merge": merge_driver.measure,
     "moves": moved_code.measure,
+    "shared-functions": shared_functions.measure,
     "board": board.measure,
     "result-page": board.measure_result,
 }

@@ -12,7 +12,7 @@ These differences don't count:
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 from tree_sitter import Node
@@ -131,6 +131,32 @@ def _match_call(node: Node) -> re.Match[bytes] | None:
 def has_news(new: Code, old: Code, is_rename: IsRename) -> bool:
     """Return whether two versions of a function differ in a way that counts."""
     return not (_only_adds_entries(new, old) or _only_renames(new, old, is_rename))
+
+
+class Versions:
+    """Earlier versions of some functions, indexed so that a new function is compared with only a few.
+
+    A function without news still has every token of its earlier version, apart from renamed ones. So each
+    version is filed under the rarest token that it must keep, such as the `7` in one of 60 similar handlers.
+    """
+
+    def __init__(self, codes: Iterable[Code], may_be_renamed: Callable[[bytes], bool]) -> None:
+        tokens = {code: _list_tokens(code) for code in codes}
+        uses = Counter(token for own in tokens.values() for token in own)
+        self._by_token: dict[bytes, list[Code]] = {}
+        for code, own in tokens.items():
+            lasting = (token for token in own if not may_be_renamed(token))
+            self._by_token.setdefault(min(lasting, key=uses.__getitem__), []).append(code)
+
+    def has(self, new: Code, is_rename: IsRename) -> bool:
+        """Return whether a function has no news for one of the versions."""
+        candidates = (old for token in _list_tokens(new) for old in self._by_token.get(token, ()))
+        return any(not has_news(new, old, is_rename) for old in candidates)
+
+
+def _list_tokens(code: Code) -> set[bytes]:
+    """Return the texts in a function. They include the empty text of its root, which nothing renames."""
+    return {part.text for part in _flatten(code)}
 
 
 def _only_adds_entries(new: Code, old: Code) -> bool:

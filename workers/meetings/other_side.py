@@ -36,7 +36,8 @@ async def read_met_changes(
     if not shared:
         return []
     paths = {function.path for function in shared}
-    met = []
+    names = {function.name for function in shared}  # all anonymous functions have one
+    met: list[MetChange] = []
     for change in changes:
         # A commit may bring thousands of files.
         edited = [path for path, _, _ in change.files if path in paths or not change.commit]
@@ -44,9 +45,8 @@ async def read_met_changes(
             await _read_version(files, workspace, filter(is_project_code, edited), number)
             for number in (change.number - 1, change.number)
         ]
-        for function in shared:
-            if await asyncio.to_thread(has_changed, function.name, before, after):
-                met.append(MetChange(function, change))
+        changed = {name for name in names if await asyncio.to_thread(has_changed, name, before, after)}
+        met += (MetChange(function, change) for function in shared if function.name in changed)
     found = {one.function for one in met}
     for function in shared:
         if function not in found:  # it was renamed since, or is a class

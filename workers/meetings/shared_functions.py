@@ -7,10 +7,12 @@ split, the new helper is known to neither.
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import cached_property
+from contextlib import suppress
+from functools import cached_property, partial
 from typing import NamedTuple
 
-from codeconvoy.workers.meetings.comparison import has_news, is_docstring, read_code
+from codeconvoy.schemas.text.excerpts import first_names
+from codeconvoy.workers.meetings.comparison import Code, Versions, is_docstring, read_code
 from codeconvoy.workers.merge.edits.renames import count_names, has_mostly_gone
 from codeconvoy.workers.merge.languages import detect_language, is_data, load_syntax
 from codeconvoy.workers.merge.languages.functions import Function, list_functions
@@ -20,6 +22,7 @@ from codeconvoy.workers.merge.structural.files import MAX_BYTES
 from codeconvoy.workers.merge.three_way import TEXT_MODES, MergedFile
 from codeconvoy.workers.weakening.source_tests import belongs_to_tests
 
+NAMED_FUNCTIONS = 5
 MAX_DOCSTRING_LINES = 15
 """A longer docstring is a manual, and is left out of the lines to read."""
 
@@ -37,6 +40,11 @@ class SharedFunction(NamedTuple):
     """A rule that needs a check has merged its file. Its author confirms that, whoever the other side is."""
 
 
+def name_functions(shared: Sequence[SharedFunction]) -> str:
+    """Name the first functions, such as `price in shop.py`."""
+    return first_names([f"{function.title} in {function.path}" for function in shared], NAMED_FUNCTIONS)
+
+
 def is_project_code(path: str) -> bool:
     """Return whether goals can meet in a file: its syntax is known, and it is neither data nor a test."""
     language = detect_language(path)
@@ -49,6 +57,7 @@ class SourceFiles:
     def __init__(self, files: Mapping[str, bytes]) -> None:
         self._files = {path: text for path, text in files.items() if len(text) <= MAX_BYTES}
         self._functions: dict[str, Sequence[Function]] = {}
+        self._versions: dict[object, Versions] = {}
 
     @classmethod
     def read(cls, tree: Tree, read: Callable[[str], bytes]) -> SourceFiles:
@@ -75,24 +84,45 @@ class SourceFiles:
             return True
 
         def is_rename(old: bytes, new: bytes) -> bool:
-            # A name that is replaced only once is a fix, as when `log` becomes `warn`.
-            is_repeated = before.names[old] - after.names[old] > 1
-            return is_repeated and (not before.names[new] or has_mostly_gone(old, before.names, after.names))
+            if not _may_be_renamed(before, after, old):
+                return False
+            return not before.names[new] or has_mostly_gone(old, before.names, after.names)
 
-        language = detect_language(path)
-        syntax = load_syntax(language)
-        named = [one for at, one in self.find(function.name) if detect_language(at) == language]
+        versions = self._read_versions(path, function.name, before, after)
         try:
-            code = read_code(syntax, function.node)
-            versions = (read_code(syntax, one.node) for one in named or self._list_functions(path))
-            return any(not has_news(code, version, is_rename) for version in versions)
+            return versions.has(read_code(load_syntax(detect_language(path)), function.node), is_rename)
         except RecursionError:  # hundreds of levels, as in generated code
             return False
+
+    def _read_versions(self, path: str, name: str, before: SourceFiles, after: SourceFiles) -> Versions:
+        """Return the functions of a name. If there is none, return all of the file, in case of a rename."""
+        language = detect_language(path)
+        key = (language, name, before, after)
+        if key not in self._versions:
+            functions = [one for at, one in self.find(name) if detect_language(at) == language]
+            if not functions:
+                key = (path, "", before, after)
+                functions = [*self._list_functions(path)]
+            if key not in self._versions:
+                codes = _read_codes(language, functions)
+                self._versions[key] = Versions(codes, partial(_may_be_renamed, before, after))
+        return self._versions[key]
 
     def _list_functions(self, path: str) -> Sequence[Function]:
         if path not in self._functions:
             self._functions[path] = list_functions(path, self._files.get(path, b""))
         return self._functions[path]
+
+
+def _read_codes(language: str, functions: Sequence[Function]) -> Iterator[Code]:
+    for function in functions:
+        with suppress(RecursionError):
+            yield read_code(load_syntax(language), function.node)
+
+
+def _may_be_renamed(before: SourceFiles, after: SourceFiles, name: bytes) -> bool:
+    """A name that is replaced only once is a fix, as when `log` becomes `warn`."""
+    return before.names[name] - after.names[name] > 1
 
 
 def find_shared_functions(
@@ -127,9 +157,12 @@ def find_shared_functions(
             if not (to_read := [one for one in inside if one in found or _is_merged(one, name, file)]):
                 shared.append(SharedFunction(file.path, name, name, (), is_by_rule))
             found += (one for one in to_read if one not in found)
-        for name, title in dict.fromkeys((one.name, one.title) for one in found):
-            lines = tuple(span for one in found if one.title == title for span in _list_code(one))
-            shared.append(SharedFunction(file.path, name, title, lines, is_by_rule))
+        spans: dict[tuple[str, str], list[range]] = {}
+        for one in found:
+            spans.setdefault((one.name, one.title), []).extend(_list_code(one))
+        shared += (
+            SharedFunction(file.path, *names, tuple(lines), is_by_rule) for names, lines in spans.items()
+        )
     return shared
 
 

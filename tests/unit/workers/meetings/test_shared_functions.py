@@ -1,14 +1,18 @@
 """Which functions of a merge both sides have changed, in every language whose syntax is known."""
 
+from unittest.mock import patch
+
 import pytest
 
 from codeconvoy.workers.git.rebase.operation import MergeTerms, NetChange, put_on_base
+from codeconvoy.workers.meetings import comparison
 from codeconvoy.workers.meetings.shared_functions import (
     SourceFiles,
     find_shared_functions,
     may_share_functions,
 )
 from codeconvoy.workers.merge.object_store import file_entry
+from tests.support.samples.handlers import find_shared_handlers
 
 
 def shared(base, ours, theirs, *, by_rules=False):
@@ -265,3 +269,20 @@ def test_a_class_that_a_rule_has_merged_is_named_even_without_a_function():
 def test_a_function_that_is_too_deep_to_compare_counts():
     deep = ["round(total)", " + ".join(["total"] * 2000)]
     assert in_file("a.py", PRICE.replace(*deep), TRIFLES["a docstring"], VOUCHER) == ["price"]
+
+
+def test_an_anonymous_function_is_read_once_and_compared_with_only_a_few():
+    with (
+        patch.object(comparison, "has_news", wraps=comparison.has_news) as compared,
+        patch.object(comparison, "list_decorators", wraps=comparison.list_decorators) as read,
+    ):
+        assert len(find_shared_handlers(20)) == 20
+    assert read.call_count <= 4 * 20
+    assert compared.call_count <= 12 * 20
+
+
+def test_a_rename_in_an_anonymous_function_is_no_meeting_even_if_that_name_is_its_rarest():
+    handler = "use(() => {\n%s(1);\nmiddle();\nmore();\nif (last) %s(2);\nend(3);\nx = 4;\n});\n"
+    text = handler % ("old", "old") + handler % ("log", "log")
+    own = ("old(2);\nend(3);\nx = 4", "old(2);\nend(3);\nx = 1")
+    assert in_file("a.js", text, ("old", "fresh"), own) == []

@@ -69,6 +69,8 @@ class CarriedChange(msgspec.Struct, frozen=True, kw_only=True):
     """It may be merged onto the changes that wait for the gate, and share their run of the check."""
     follows_choice: bool = False
     """The user has dropped or reordered goals, so the files differ not only by new commits."""
+    reads_meetings: bool = False
+    """If the new commits have changed one of its functions, its author reads the merge before it lands."""
 
     @property
     def numbers(self) -> tuple[int, ...]:

@@ -118,6 +118,8 @@ class Retest(_PullRecord, frozen=True, kw_only=True):
     """The pull requests that are merged into the base first."""
     subject: str = ""
     """A digest of the merged tree and its checks. The verdict belongs to that, so it outlasts a squash."""
+    meetings: str = ""
+    """Names the functions that both sides have changed. The retest has then failed without a run."""
 
     @property
     def heads(self) -> list[str]:

@@ -116,8 +116,8 @@ def _name_update(situation: PullSituation) -> str:
     cause = "lacks commits of"
     if situation.seen.has_conflict:
         cause = "conflicts with"
-    elif situation.own_failure:
-        cause = "fails the local check on"
+    elif failure := situation.own_failure:
+        cause = "changes the same function as" if failure.meetings else "fails the local check on"
     when = "next" if situation.permit.may_update else _name_place(situation)
     if situation.lacks_acceptance and not situation.permit.may_update:
         # With a number in this text, each merge would write to every open pull request.

@@ -60,7 +60,7 @@ def reuse_run(last: Retest | None, wanted: Retest) -> Retest | None:
 
 
 def describe_retest(retest: Retest, branch: str) -> str:
-    return ": ".join(filter(None, (_summary(retest, branch), retest.cause)))
+    return ": ".join(filter(None, (_summary(retest, branch), retest.cause or retest.meetings)))
 
 
 def status_for(retest: Retest, branch: str) -> CommitStatus:
@@ -74,4 +74,6 @@ def status_for(retest: Retest, branch: str) -> CommitStatus:
 
 def _summary(retest: Retest, branch: str) -> str:
     _, phrase = _VERDICTS[retest.outcome]
+    if retest.meetings:
+        phrase = "it changes the same function as {base}, and nobody has read both"
     return phrase.format(base=f"{branch} at {retest.base[:12]}")

@@ -365,6 +365,37 @@ def test_a_failed_retest_is_repaired_even_if_it_looks_like_a_missing_tool(jobs, 
     assert texts_of(server, job.published.branch)["a.call"] == "sum\n"
 
 
+PRICE = "import a\n\n\ndef price():\n    first(1)\n    middle()\n    more()\n    last(2)\n"
+
+
+@pytest.mark.node
+@pytest.mark.parametrize(("check", "imports"), [("", "aa"), ("sh all.sh", "bc")], ids=["by git", "by a rule"])
+def test_a_pull_request_that_meets_its_base_waits_for_its_agent(
+    jobs, forge, server, check, imports, monkeypatch
+):
+    def edit(text, module, old, new):
+        return text.replace(old, new).replace("a\n", f"a\nimport {module}\n" if module != "a" else "a\n", 1)
+
+    def subtract_vouchers(agent, task, request, files):
+        return {"a.py": edit(files["a.py"], imports[0], "(2)", "(4)")}
+
+    push_as_a_colleague(server, {"a.py": PRICE.encode(), "convoy.toml": None})
+    git(jobs.repo, "pull", str(server), "main")
+    monkeypatch.setattr(ShopAgent, "__call__", subtract_vouchers)
+    job = succeeded(jobs.run("Vouchers", check=check, pull_request=PullRequestSpec()))
+    push_as_a_colleague(server, {"a.py": edit(PRICE, imports[1], "(1)", "(3)").encode()})
+    assert ("price in a.py" if imports[0] == "a" else "convoy update") in try_merge(jobs, job)
+    assert not forge.merged_by
+    succeeded(jobs.update(job))
+    assert len(jobs.rounds) == 2
+    assert "both sides changed price in a.py" in jobs.rounds[-1].feedback[-1]
+    assert {"first(3)", "last(4)"} < {*texts_of(server, job.published.branch)["a.py"].split()}
+    push_as_a_colleague(server, {"b.py": b"other = 1\n"})
+    succeeded(jobs.update(job))
+    assert (try_merge(jobs, job), forge.merged_by, len(jobs.rounds)) == ("", "squash", 2)
+    assert jobs.audit().clean
+
+
 def try_merge(jobs, job):
     """Return the reason why `convoy pr merge` refuses; empty if it has merged."""
     work = PolledMergeWork(jobs.fleet)

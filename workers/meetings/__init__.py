@@ -9,4 +9,6 @@ goal's tests pass, but nobody has tried both features at once. So:
 3. The later agent gets one turn with that function, and the other goal. If it can't be resumed or paid, or if
    the other side is a person's commit, the work lands with a `Meeting`, which "Read first" shows.
 4. `user_commits` finds the same for commits that only `convoy apply` will merge.
+5. `pull_requests` finds the same between a pull request and its base. The merge queue then has it updated,
+   which gives its agent the turn of step 3, and ends its approvals.
 """

@@ -84,6 +84,12 @@ def with_edits(tree: SnapshotTree, edits: Iterable[FileChange]) -> SnapshotTree:
     return tree.changed(files)
 
 
+def read_all(tree: SnapshotTree, paths: Iterable[str]) -> bytes:
+    """Return the joined contents of those of the files that a snapshot has."""
+    entries = filter(None, map(tree.files.get, paths))
+    return b"".join(tree.contents.read(entry.blob) for entry in entries if entry.mode is not Mode.SUBMODULE)
+
+
 def plan_move(
     old: SnapshotTree,
     new: SnapshotTree,

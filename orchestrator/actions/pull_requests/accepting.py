@@ -15,6 +15,7 @@ from codeconvoy.workers.forge.protocol import Forge, Reviews
 
 _DIFF_CHARS = 20_000
 _NAME_CHARS = 200
+_MEETINGS_CHARS = 1_000
 
 
 class WriterOpinions(NamedTuple):
@@ -53,8 +54,11 @@ async def read_opinions(forge: Forge, reviews: Reviews, feedback: OpenFeedback) 
     )
 
 
-def word_request(situation: PullSituation, request: AskAgain, diff: str | None) -> str:
-    """Return the comment that asks for another acceptance. `diff` has the edits since the last one."""
+def word_request(situation: PullSituation, request: AskAgain, diff: str | None, meetings: str) -> str:
+    """Return the comment that asks for another acceptance.
+
+    `diff` has the edits since the last one, and `meetings` names the functions that the base has changed too.
+    """
     people = " ".join(f"@{login}" for login in request.logins)
     base = inline(situation.base_name, _NAME_CHARS)
     ask = "Please approve it again"
@@ -68,7 +72,12 @@ def word_request(situation: PullSituation, request: AskAgain, diff: str | None) 
         verb = "dismissed" if situation.seen.dismissed else "stopped counting"
         reason = f"The forge {verb} your approval when {base} was merged in."
         return f"{people} {ask}\n\n{reason} No agent has changed the code."
-    changes = f"{_name_cause(situation)} between {request.head[:12]}, which you accepted, and {head[:12]}"
+    cause = _name_cause(situation)
+    if meetings:
+        shared = f"Both this pull request and {base} have changed {inline(meetings, _MEETINGS_CHARS)}."
+        ask += f"\n\n{shared} Check that both changes work together there."
+        cause = "They were merged"
+    changes = f"{cause} between {request.head[:12]}, which you accepted, and {head[:12]}"
     if diff is None or len(diff) > _DIFF_CHARS:
         changes += ": see the commits in between."
     elif diff:

@@ -3,6 +3,7 @@
 import dataclasses
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import pygit2
@@ -26,6 +27,7 @@ from codeconvoy.workers.git.remote.pull_heads import find_same_work
 from codeconvoy.workers.git.source import open_fetched, open_source
 from codeconvoy.workers.git.transport.listings import sharing_listings
 from codeconvoy.workers.git.trees import changed_files
+from codeconvoy.workers.meetings.pull_requests import name_meetings
 
 MAX_CHECKS = 1_000
 _MAX_COMMENTS = 100
@@ -114,7 +116,7 @@ def _compare_tips(repo: pygit2.Repository, head: str, base: str, plain_merges: C
         head,
         base,
         paths=frozenset(changed_files(repo, shared or base, head)),
-        same_work=tuple(find_same_work(repo, head, base, plain_merges)),
+        same_work=tuple(find_same_work(repo, head, base, plain_merges, partial(name_meetings, repo))),
     )
     if contains(repo, head, base):
         return tips

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import msgspec
+import pygit2
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.pull_requests.fixes import PullRequestWork
@@ -16,6 +17,7 @@ from codeconvoy.schemas.pull_request.record import REASON_CHARS
 from codeconvoy.schemas.pull_request.retest import reuse_run
 from codeconvoy.workers.git.remote.pull_heads import merge_in_order, read_tree_id
 from codeconvoy.workers.git.source import Source, open_commits
+from codeconvoy.workers.meetings.pull_requests import name_meetings
 from codeconvoy.workers.project_settings.choice import directory_check
 from codeconvoy.workers.project_settings.files import SettingsFiles
 from codeconvoy.workers.result.merge_checks import (
@@ -40,10 +42,17 @@ def plan_retest(
         source = open_commits(work.view.base.repository, [retest.base, *retest.heads], cache)
         settings = _read_settings(work, source)
         merged = merge_in_order(source.repo, retest.base, retest.heads)
+        # The first parent is the base with the pull requests that are ahead of this one.
+        onto = str(source.repo[merged].peel(pygit2.Commit).parent_ids[0]) if merged else ""
+        meetings = name_meetings(source.repo, retest.head, onto) if onto else ""
     except BadInput as error:
         return _without_verdict(retest, error)
     if merged is None:
         return RetestAsked(retest=replace(retest, outcome=RetestOutcome.CONFLICT))
+    if meetings:  # no check can judge them: each side tests only its own feature
+        return RetestAsked(
+            retest=replace(retest, outcome=RetestOutcome.FAILED, meetings=meetings[:REASON_CHARS])
+        )
     selected = select_merge_checks(source.repo, retest.base, merged, [settings])
     if invalid := next(iter(selected.invalid.values()), None):
         return _without_verdict(retest, invalid)

@@ -42,6 +42,7 @@ from codeconvoy.workers.forge.connect import open_forge, require_host
 from codeconvoy.workers.forge.protocol import Forge, PullRequest
 from codeconvoy.workers.git.remote.pull_heads import diff_since, merge_in_order
 from codeconvoy.workers.git.source import open_commits
+from codeconvoy.workers.meetings.pull_requests import name_meetings
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.runtime.projection.protocol import Workspaces
 
@@ -128,6 +129,13 @@ class FleetPullWork(JobLogClient, PolledFleet):
     async def diff_since(self, record: PullRecord, earlier: str, head: str, base: str) -> str | None:
         repo = await self._open_repository(record, base)
         return await asyncio.to_thread(diff_since, repo, earlier, head, base)
+
+    @override
+    async def meetings_since(self, record: PullRecord, earlier: str, head: str, base: str) -> str:
+        repo = await self._open_repository(record, base)
+        if earlier not in repo or (taken := repo.merge_base(head, base)) is None:
+            return ""
+        return await asyncio.to_thread(name_meetings, repo, earlier, str(taken))
 
     @override
     async def find_ci_evidence(self, forge: Forge, record: PullRecord, base: str) -> CiEvidence:

@@ -99,6 +99,10 @@ class PullWork(Protocol):
         """Return the edits between two heads, without those of the base; None if they are unknown."""
         ...
 
+    async def meetings_since(self, record: PullRecord, earlier: str, head: str, base: str) -> str:
+        """Name the functions that an earlier head shares with the base, as far as `head` has merged it."""
+        ...
+
     async def find_ci_evidence(self, forge: Forge, record: PullRecord, base: str) -> CiEvidence: ...
 
     async def read_issue_hold(self, forge: Forge, record: PullRecord) -> str:
@@ -325,9 +329,12 @@ class PullVisit:
         self, forge: Forge, pull: PullRequest, situation: PullSituation, request: AskAgain
     ) -> None:
         diff = None
+        meetings = ""
         if request.has_changed:
-            diff = await self._work.diff_since(self._record, request.head, situation.seen.head, self.base_tip)
-        await self._post(forge, pull, request.key, word_request(situation, request, diff))
+            commits = (request.head, situation.seen.head, self.base_tip)
+            diff = await self._work.diff_since(self._record, *commits)
+            meetings = await self._work.meetings_since(self._record, *commits)
+        await self._post(forge, pull, request.key, word_request(situation, request, diff, meetings))
         if request.key in self._unsent:
             return
         for login in request.logins:

@@ -276,6 +276,9 @@ class ModelPull:
 class PullWorld:
     """A `PolledFleet`. A subclass makes its answers late, and kills its worker."""
 
+    meetings = ""
+    """The functions that each pull request shares with the base that it has merged."""
+
     def __init__(self):
         self.now = 1_000_000_000
         self.ids = count(1)
@@ -342,6 +345,9 @@ class PullWorld:
 
     async def can_merge(self, record, base, heads):
         return True
+
+    async def meetings_since(self, record, earlier, head, base):
+        return self.meetings
 
     async def diff_since(self, record, earlier, head, base):
         return f"+edits from {earlier} to {head}"

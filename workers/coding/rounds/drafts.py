@@ -29,15 +29,19 @@ from codeconvoy.workers.coding.rounds.finished_turns import (
     was_left_without_verdict,
 )
 from codeconvoy.workers.coding.rounds.stacked_drafts import read_draft_base, unstack_draft, with_payload
+from codeconvoy.workers.coding.wording.first_message import paragraphs
+from codeconvoy.workers.coding.wording.meetings import ask_to_fit
 from codeconvoy.workers.coding.wording.messages import rebased_message, unfinished_merge_message
 from codeconvoy.workers.coding.wording.review_messages import tests_added_message
+from codeconvoy.workers.coding.wording.shared_places import MergedText, quote_places
 from codeconvoy.workers.consumers.gate.queued_base import QueuedBase, find_queued_base
-from codeconvoy.workers.consumers.git_worker.moving.change import merge_change
+from codeconvoy.workers.consumers.git_worker.moving.change import MergedChange, merge_change
 from codeconvoy.workers.merge.moved_code.trees import may_follow_moves
 from codeconvoy.workers.merge.object_store import object_store
 from codeconvoy.workers.runtime.projection.task_records import latest_draft, task_ids
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.snapshots.draft_rebase import with_known_files
+from codeconvoy.workers.snapshots.update import read_all
 from codeconvoy.workers.tasks.run_while import defer_deadline, retry_while_unavailable
 from codeconvoy.workers.tasks.task_handler import STORE_SECONDS
 
@@ -108,13 +112,26 @@ async def _carried_draft(
     record = tools.writer.record(task, proposed)
     # It stands for the round in which git has tried to carry the change.
     record = msgspec.structs.replace(record, round=task.round - 1)
+    shared = await asyncio.to_thread(_show_shared_functions, task, merged)
     draft = StoredResult(
         proposal=record,
         is_draft=True,
         session=former.session if former else None,
-        objection=unfinished_merge_message(merged.unmarked),
+        objection=paragraphs(unfinished_merge_message(merged.unmarked), shared),
     )
     return await asyncio.to_thread(with_known_files, draft, merged.old, merged.new)
+
+
+def _show_shared_functions(task: Task, merged: MergedChange) -> str:
+    """Ask the author to read the functions that the new commits have changed too; empty if there are none."""
+    texts = []
+    for edit in merged.proposed.edits:
+        spans = [span for one in merged.to_read if one.path == edit.path for span in one.lines]
+        if spans and edit.content and edit.path not in merged.conflicts:  # the handover quotes the others
+            yours, others = (read_all(tree, [edit.path]) for tree in (merged.edited, merged.new))
+            texts.append(MergedText(edit.path, edit.content, yours, others, spans))
+    request = ask_to_fit(task, merged.to_read, has_conflicts=bool(merged.conflicts))
+    return paragraphs(request, quote_places(texts))
 
 
 async def _take_over(tools: Tools, task: Task, draft: StoredResult | None) -> StoredResult | None:

@@ -11,7 +11,7 @@ from posixpath import dirname
 from typing import NamedTuple
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.events import Consistency, Entry, Mode
+from codeconvoy.schemas.events import Consistency, Entry
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
@@ -32,7 +32,7 @@ from codeconvoy.workers.merge.lines.kinds import strip_lines
 from codeconvoy.workers.merge.lines.markers import conflicts_by_line, has_conflict, original_of, take_own_side
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
-from codeconvoy.workers.snapshots.update import FileChange
+from codeconvoy.workers.snapshots.update import FileChange, read_all
 
 MAX_DIFFS = 20
 """The most diffs that are read for one message. Further files are only named."""
@@ -172,7 +172,7 @@ class Handover:
             is_merged = edit.after != former.files.get(path) or has_conflict(edit.content or b"")
             if edit.content and is_merged and not original_of(path):
                 names = (path, *self._list_sources(path))
-                yours, others = (_read_all(tree, names) for tree in (former, self._checkout.tree))
+                yours, others = (read_all(tree, names) for tree in (former, self._checkout.tree))
                 shared = [one for one in self._checkout.last_move.to_confirm if one.path == path]
                 functions = [lines for function in shared for lines in function.lines]
                 yield MergedText(path, edit.content, yours, others, functions)
@@ -204,11 +204,6 @@ class Handover:
                 paths = [other for other in change.paths if other != path]
                 described[number] = change._replace(paths=paths, diffs=[*change.diffs, diff])
         return described
-
-
-def _read_all(tree: SnapshotTree, paths: Sequence[str]) -> bytes:
-    entries = filter(None, map(tree.files.get, paths))
-    return b"".join(tree.contents.read(entry.blob) for entry in entries if entry.mode is not Mode.SUBMODULE)
 
 
 def describe_changes(changes: Sequence[Change], own: Collection[str]) -> OtherChanges:

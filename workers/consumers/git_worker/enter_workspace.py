@@ -170,9 +170,19 @@ async def _take_in_ref(
         conflict = await reset_to_base(access, task, source, ref, is_update=work.is_update)
     else:
         conflict = await access.take_in(source, await access.lineage(view, source), source.commit, ref)
-        if may_reset and conflict not in ("", STILL_MERGING):
+        has_failed = conflict not in ("", STILL_MERGING)
+        if may_reset and (has_failed or (not conflict and await _must_read_merge(access, work, view))):
             conflict = await reset_to_base(access, task, source, ref, is_update=work.is_update)
     _check_merged(view, source, ref, conflict)
+
+
+async def _must_read_merge(access: WorkspaceAccess, work: ImportWork, view: WorkspaceView) -> bool:
+    """Return whether an update has merged commits that meet a pull request's goals in a function."""
+    if not (work.is_update and view.has_pull_request and view.published):
+        return False
+    changes = await access.workspaces.changes(view.name)
+    unpublished = changes[max(view.published.change, taken_out(changes)) :]
+    return any(change.commit and change.meetings for change in unpublished)
 
 
 async def _needs_reset(

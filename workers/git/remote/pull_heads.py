@@ -1,6 +1,6 @@
 """What merging pull requests would give, and how their heads have changed. No ref is written."""
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 
 import pygit2
 from pygit2.enums import MergeFavor
@@ -27,15 +27,22 @@ def read_tree_id(repo: pygit2.Repository, commit: str) -> str:
     return str(repo[commit].peel(pygit2.Tree).id)
 
 
-def find_same_work(repo: pygit2.Repository, head: str, base: str, plain: Container[str]) -> Iterator[str]:
+def find_same_work(
+    repo: pygit2.Repository,
+    head: str,
+    base: str,
+    plain: Container[str],
+    name_meetings: Callable[[str, str], str],
+) -> Iterator[str]:
     """Yield the earlier heads from which only merges of the base have led to `head`.
 
     A merge commit can hold any edit. So it counts only if it is one of the fleet's `plain` merges, or if git
-    arrives at the same tree, as after the forge's button "Update branch".
+    arrives at the same tree, as after the forge's button "Update branch". A merge in which both sides have
+    changed one function never counts, since the reviewers have not seen that function.
     """
     while len(parents := repo[head].peel(pygit2.Commit).parent_ids) == 2:
         earlier, taken = map(str, parents)
-        if not contains(repo, base, taken):
+        if not contains(repo, base, taken) or name_meetings(earlier, taken):
             return
         if head not in plain:
             clean = commit_trial_merge(repo, taken, earlier)

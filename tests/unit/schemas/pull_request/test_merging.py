@@ -69,6 +69,15 @@ def test_a_clash_is_repaired_after_the_merge_and_has_to_be_read_again():
     assert world.merged == [1, 3, 2]
 
 
+def test_the_request_to_read_it_again_names_the_shared_function():
+    world, first, later = offer({}, {"clashes_with": "w1"}, dismisses=False)
+    world.meetings = "price in shop.py"
+    approve(first, later)
+    wait(world, 90)
+    (request,) = later.replies
+    assert "Both this pull request and main have changed price in shop.py" in request
+
+
 def test_nobody_adapts_to_work_that_is_then_rejected():
     world, first, clashing = offer({}, {"clashes_with": "w1"})
     world.commit(Work("colleague"))

@@ -1,15 +1,18 @@
 """The turn in which an agent fits its work together with a goal that has changed the same function."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import OverBudget
-from codeconvoy.schemas.job_spec import DEFAULT_STRATEGIES
+from codeconvoy.schemas.job_spec import DEFAULT_STRATEGIES, TaskSpec
+from codeconvoy.schemas.parts.carried import CarriedChange
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.workers.coding.rounds.drafts import _carried_draft
 from tests.support.agents.agent_rounds import Agent, offered, sync
 
 BASE = b"""def price(order):
@@ -175,3 +178,31 @@ def test_a_long_docstring_is_not_quoted(tmp_path):
     assert "def price(order):" in agent.told
     assert "total += line.cents" in agent.told
     assert "Manual" not in agent.told
+
+
+@pytest.mark.parametrize("reads_meetings", [True, False])
+def test_a_carried_change_counts_as_read_only_if_its_agent_is_shown_the_function(agent, reads_meetings):
+    agent.world.edit({"shop.py": BASE.replace(*RATE)})
+    change = agent.world.log.workspace.changes
+    agent.world.edit({"shop.py": BASE.replace(*VOUCHER)})  # a reset to the new base
+    carried = CarriedChange(
+        workspace="w",
+        change=change,
+        paths=("shop.py",),
+        job_id="j",
+        author=TaskSpec(role="r"),
+        commits="abc: Subtract vouchers",
+        reads_meetings=reads_meetings,
+    )
+    agent.task = replace(agent.task, round=1, work=EditWork(feedback=("met",), carried=carried))
+    tools = SimpleNamespace(
+        workspaces=agent.place.checkouts.files.workspaces,
+        checkouts=agent.place.checkouts,
+        writer=SimpleNamespace(record=lambda task, payload: agent.world.record(payload, task.task_id)),
+    )
+    agent.former = asyncio.run(_carried_draft(tools, agent.task, carried, None))
+    assert agent.do_round(lambda root: None) is AnswerKind.LANDED
+    shown = ("both changed `price` in shop.py", ">     if order.rate:", "+     return total - order.voucher")
+    assert {text in agent.told for text in shown} == {reads_meetings}
+    unread = [one.function for one in agent.former.proposal.payload.meetings]
+    assert unread == ([] if reads_meetings else ["price"])

@@ -16,6 +16,7 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import CarryWork, Task
 from codeconvoy.schemas.text.excerpts import first_names
 from codeconvoy.workers.consumers.git_worker.moving.resolution import as_resolved
+from codeconvoy.workers.meetings.shared_functions import SharedFunction, name_functions
 from codeconvoy.workers.runtime.projection.protocol import Records, WorkspaceFiles
 from codeconvoy.workers.snapshots.draft_rebase import edits_between, merge_edits
 from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
@@ -36,6 +37,10 @@ class MergedChange:
     new: SnapshotTree
     unmarked: Mapping[str, str]
     """See `Move.unmarked`."""
+    edited: SnapshotTree
+    """`old` with the change."""
+    to_read: Sequence[SharedFunction]
+    """The shared functions that its author has to read. `proposed` does not record those as meetings."""
 
 
 async def merge_change(
@@ -69,6 +74,8 @@ async def merge_change(
     message = change.summary if change.commit else change.message
     if revisions:
         message = "\n\n".join(dict.fromkeys(one.message or one.summary for one in (change, *revisions)))
+    shared = move.to_confirm if carried.commits and not (carried.follows_choice or change.commit) else ()
+    to_read = shared if carried.reads_meetings and carried.author.role else ()
     unread = (
         Meeting(
             path=function.path,
@@ -77,9 +84,8 @@ async def merge_change(
             other_task_id="",
             other_title=carried.commits,
         )
-        for function in move.to_confirm
-        if carried.commits and not (carried.follows_choice or change.commit)
-        if function.path not in move.conflicts  # else its author reads that file
+        for function in shared
+        if not (to_read or function.path in move.conflicts)  # else its author reads that file
     )
     proposed = Proposed(
         snapshot=newest,
@@ -96,7 +102,7 @@ async def merge_change(
         weakened=tuple(finding for one in (change, *revisions) for finding in one.weakened),
         meetings=join_meetings(unread),
     )
-    return MergedChange(proposed, sorted(move.conflicts), old, new, move.unmarked)
+    return MergedChange(proposed, sorted(move.conflicts), old, new, move.unmarked, edited, to_read)
 
 
 async def carry_change(
@@ -105,12 +111,14 @@ async def carry_change(
     """Return the proposal that lands a kept change again.
 
     Raises:
-        AgentError: it conflicts, so its author is needed.
+        AgentError: it conflicts or has a function to read, so its author is needed.
     """
     queued = await _read_queued_edits(records, task.workspace, work.stacked_on)
     merged = await merge_change(workspaces, snapshots, task, work.carried, queued)
     if merged.conflicts:
         raise AgentError(f"it conflicts in {first_names(merged.conflicts, _NAMED_FILES)}")
+    if merged.to_read:
+        raise AgentError(f"both sides changed {name_functions(merged.to_read)}")
     return replace(merged.proposed, is_stacked=bool(work.stacked_on))
 
 

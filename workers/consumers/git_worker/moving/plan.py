@@ -129,9 +129,11 @@ async def add_carry_plan(
     if result.has_open_reset and not work.is_again:
         _check_publishable(task, jobs, view, waiting.values())
     carried = [change for change in carried if change.goal_key not in waiting]
+    # The summary of a local result names its meetings. A pull request may be merged without another look.
+    reads_meetings = work.is_update and view.has_pull_request
     reports = fit_reports([change.report for change in carried])
     carried = [
-        msgspec.structs.replace(change, report=report)
+        msgspec.structs.replace(change, report=report, reads_meetings=reads_meetings)
         for change, report in zip(carried, reports, strict=True)
     ]
     sizes = accumulate(len(msgspec.msgpack.encode(change)) for change in carried)

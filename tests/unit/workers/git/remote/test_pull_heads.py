@@ -1,10 +1,13 @@
 """Which heads have the same work, and what a reviewer is shown of the others."""
 
+from functools import partial
+
 import pygit2
 import pytest
 
 from codeconvoy.workers.git.remote.pull_heads import diff_since, find_same_work, merge_in_order
 from codeconvoy.workers.git.trees import changed_files
+from codeconvoy.workers.meetings.pull_requests import name_meetings
 
 
 class History:
@@ -22,7 +25,7 @@ class History:
         return str(self.repo.create_commit(None, author, author, "Work", tree.write(), list(parents)))
 
     def same_work(self, head, *plain):
-        return list(find_same_work(self.repo, head, self.base, plain))
+        return list(find_same_work(self.repo, head, self.base, plain, partial(name_meetings, self.repo)))
 
 
 @pytest.fixture
@@ -57,3 +60,18 @@ def test_heads_are_merged_one_after_the_other(history):
     merged = merge_in_order(history.repo, history.base, [history.head, other])
     assert set(changed_files(history.repo, history.start, merged)) == {"log", "code", "more"}
     assert merge_in_order(history.repo, history.base, [history.head, rival, other]) is None
+
+
+PRICE = "def price():\n    first(1)\n    middle()\n    more()\n    last(2)\n\n\ndef kg():\n    return 5\n"
+
+
+@pytest.mark.parametrize("path", ["a.py", "renamed.py"])
+@pytest.mark.parametrize(("edit", "has_met"), [(("(1)", "(3)"), True), (("5", "6"), False)])
+def test_a_clean_merge_is_other_work_if_both_sides_have_changed_one_function(history, path, edit, has_met):
+    start = history.commit(**{"a.py": PRICE})
+    head = history.commit(start, **{"a.py": PRICE.replace("(2)", "(4)")})
+    history.base = history.commit(start, **{path: PRICE.replace(*edit)})
+    merged = history.commit(head, history.base, **{path: PRICE.replace(*edit).replace("(2)", "(4)")})
+    assert name_meetings(history.repo, head, history.base) == (f"price in {path}" if has_met else "")
+    assert history.same_work(merged) == history.same_work(merged, merged) == ([] if has_met else [head])
+    assert name_meetings(history.repo, merged, history.base) == ""

@@ -7,8 +7,8 @@ from tests.support.pages import ROOT
 from tests.support.processes.fleets import Done, executed
 from tests.support.waits import WAIT_SECONDS
 
-COMMIT = "3849d664c"
-VERSION = "0.9.0"
+COMMIT = "3c435aebc"
+VERSION = "0.10.0"
 _MAIN = """
 import runpy, socket, sys
 sys.path.insert(0, {source!r})

@@ -20,6 +20,7 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.parts import (
     campaign_records,
     messages,
+    plan_records,
     project_setup,
     reports,
     services,
@@ -169,6 +170,7 @@ def _schemas() -> dict[str, Any]:
         job_updates,
         job_facts,
         reports,
+        plan_records,
         step_notes,
         ticket_records,
     )

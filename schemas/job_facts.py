@@ -125,6 +125,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """See `Switches.shares_messages`. False in records from before that rule."""
     continues_plans: bool = False
     """See `Switches.continues_plans`. False in records from before that rule."""
+    free_roles: tuple[str, ...] = ()
+    """See `Switches.free_roles`. Empty in records from before that rule."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):

@@ -6,6 +6,7 @@ import msgspec
 
 from codeconvoy.schemas.commands import TaskCommand
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.parts.plan_records import PlanRevision, PlanVerdict, StepStatus
 from codeconvoy.schemas.parts.pull_records import PullReport, PullStage
 from codeconvoy.schemas.parts.reports import AgentReport
 
@@ -91,6 +92,35 @@ class JobEnded(_Update, frozen=True, kw_only=True, tag="ended"):
     goals: tuple[GoalOutcome, ...]
 
 
+class _StepUpdate(_Update, frozen=True, kw_only=True):
+    """The fields of an update on one step of a plan."""
+
+    step: StepStatus
+    goal_id: str
+    task_id: str
+    """The task to name in a command."""
+
+
+class StepPlanned(_StepUpdate, frozen=True, kw_only=True, tag="step_planned"):
+    """A plan has got a step, or the planner has rewritten one."""
+
+
+class StepEnded(_StepUpdate, frozen=True, kw_only=True, tag="step_ended"):
+    """A step has ended. It ends again if it is continued, withdrawn or dropped later."""
+
+
+class PlanRevised(_Update, frozen=True, kw_only=True, tag="revision"):
+    """The planner has changed the running plan. The updates on the changed steps follow."""
+
+    revision: PlanRevision
+
+
+class PlanJudged(_Update, frozen=True, kw_only=True, tag="verdict"):
+    """The plan has ended. If a message reopens it before the job ends, another verdict follows."""
+
+    verdict: PlanVerdict
+
+
 class PullOutcome(StrEnum):
     """The state of a pull request whose last check is CI."""
 
@@ -124,4 +154,6 @@ class PullChanged(_Update, frozen=True, kw_only=True, tag="pull_request"):
     detail: str
 
 
-JobUpdate = PersonNeeded | GoalsListed | JobEnded | PullChanged
+JobUpdate = (
+    PersonNeeded | GoalsListed | JobEnded | PullChanged | StepPlanned | StepEnded | PlanRevised | PlanJudged
+)

@@ -148,7 +148,7 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     hooks_install: str = ""
     """The command with which a preflight has installed the tools of the hooks, if that has worked."""
     counts: CheckCounts | None = None
-    """The tests in a preflight's report, if it has one."""
+    """The tests in the check's report, if it has one."""
     timed_out: bool = False
     """A preflight's check was stopped at its time limit. False in old logs."""
     writes: CheckWrites | None = None

@@ -92,7 +92,9 @@ def job_with_text(job: JobState, task: TaskState | None, text: str, jobs: Sequen
             return job.job_id
         return ""
     job, task = latest_task(jobs, task.task.task_id)
-    texts = [message.text for message in task.task.messages if not message.is_rule]
+    texts = [
+        message.text for message in task.task.messages if not (message.is_rule or message.is_from_planner)
+    ]
     # Two questions may well get the same answer.
     if texts[-1:] == [text] and task.question is None:
         return job.job_id

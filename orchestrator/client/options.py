@@ -45,6 +45,7 @@ from codeconvoy.workers.git.remote.remotes import find_remotes
 from codeconvoy.workers.git.source import open_source, ref_name
 from codeconvoy.workers.project_settings.defaults import JobDefaults
 lazy from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal, read_issue_goals
+lazy from codeconvoy.workers.ecosystems.catalog import find_reporting
 
 
 def refuse_issue(goal: IssueGoal) -> None:
@@ -70,6 +71,7 @@ def make_job(
     _check_names(options)
     if options.get("agent") in ((), []):
         raise BadInput("agent", "no agent is named", "Name one, or leave it out")
+    options = _with_test_report(options)
     until = options.get("until")
     plan = options.get("plan", False)
     numbers = options.get("issue")
@@ -144,6 +146,7 @@ def make_remote_job(repository: str, ref: str, goals: Sequence[str], options: Jo
     if plan and len(goals) != 1:
         raise BadInput("goals", f"a plan has one goal, not {len(goals)}", "Join them")
     spec = JobSpec(repository=repository, ref=ref, goals=tuple(goals), plans_goals=plan)
+    options = _with_test_report(options)
     return _over_job(_with_typed_settings(spec, options), options)
 
 
@@ -203,6 +206,19 @@ def _ci_of(known: CiSpec | None, options: JobOptions) -> CiSpec | None:
     if known is None and not (options.get("ci_check") or options.get("ci") or options.get("merge")):
         return None
     return replace(known or CiSpec(), **fields_of(options, "pull_request.ci"))
+
+
+def _with_test_report(options: JobOptions) -> JobOptions:
+    """Have a plan's check write a test report, if the user has typed a plain call of a known tool.
+
+    A plan often begins with failing tests. Without a report, its steps would land unchecked until all pass.
+    """
+    check = options.get("check")
+    if not options.get("plan") or options.get("check_report") is not None or not isinstance(check, str):
+        return options
+    if (reporting := find_reporting(check)) is None:
+        return options
+    return options | {"check": reporting.check, "check_report": reporting.check_report}
 
 
 def _check_names(options: Mapping[str, object]) -> None:

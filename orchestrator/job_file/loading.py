@@ -160,6 +160,12 @@ def paid_roles(spec: JobSpec, roles: Mapping[str, Role]) -> list[str]:
     return [name for name in possible_roles(spec, roles) if name in roles and _calls_model(roles[name])]
 
 
+def free_roles(roles: Mapping[str, Role]) -> tuple[str, ...]:
+    """Return the coding agents that call no model. A program with a `key` calls one through the proxy."""
+    agents = (role for role in roles.values() if not role.needs_path)
+    return tuple(role.name for role in agents if not (_calls_model(role) or "key" in role.options))
+
+
 def possible_roles(spec: JobSpec, roles: Mapping[str, Role]) -> tuple[str, ...]:
     """Return the roles that a job may get. For `goals`, convoy.toml may still name any agent."""
     agents = (spec.agent or tuple(coding_agents(roles))) if spec.goals else ()

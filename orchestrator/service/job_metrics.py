@@ -15,14 +15,17 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
 from codeconvoy.orchestrator.service.owner_metrics import OwnerMetrics
+from codeconvoy.orchestrator.views.jobs.plan import has_plan
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import NANO, used_share
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.life_cycle.preflight import is_preflight
 from codeconvoy.schemas.job.life_cycle.submission_replies import was_refused
+from codeconvoy.schemas.job.planning.width import width_of
 from codeconvoy.schemas.job.state import (
     MERGE_ROLE,
     RUNNER_ROLE,
+    SERVICE_ROLES,
     JobState,
     Tally,
     TaskState,
@@ -62,6 +65,16 @@ class _OpenJob:
     """The latest count of a campaign's finder."""
     owner: str = ""
     paused_until: int = 0
+    width: int = 0
+    """The agents that `parallel` and the budget allow for the job's plan; 0 if it has no plan."""
+
+    @property
+    def dispatched_agents(self) -> int:
+        return sum(
+            number
+            for (queue, status), number in self.tasks.items()
+            if status is TaskStatus.DISPATCHED and split_queue(queue)[0] not in SERVICE_ROLES
+        )
 
 
 class JobMetrics(Collector, Observer[JobState]):
@@ -176,6 +189,7 @@ class JobMetrics(Collector, Observer[JobState]):
             after.campaign.left,
             owner,
             after.pauses.reported.until,
+            width_of(after, worker_slots=0) if has_plan(after) else 0,
         )
 
     def _expose(self, role: str) -> None:
@@ -270,6 +284,17 @@ class JobMetrics(Collector, Observer[JobState]):
             "convoy_gate_wait_seconds",
             "The longest time for which a job has had queued proposals and no answer from its gate",
             max(0.0, (self._now() - moved_at) / 1_000),
+        )
+        plans = [job for job in jobs if job.width]
+        yield GaugeMetricFamily(
+            "convoy_plan_agents_working",
+            "Agents that work for running plans, with their tasks that still wait for a worker",
+            sum(job.dispatched_agents for job in plans),
+        )
+        yield GaugeMetricFamily(
+            "convoy_plan_agents_allowed",
+            "Agents that the limits and the budgets of running plans allow",
+            sum(max(job.width, job.dispatched_agents) for job in plans),
         )
         yield GaugeMetricFamily(
             "convoy_campaign_problems",

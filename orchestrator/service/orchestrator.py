@@ -61,11 +61,13 @@ class Orchestrator(JobConsumer[JobState]):
         ceilings: Ceilings | None = None,
         max_priority: int = MAX_PRIORITY,
         pools: PoolMap = NO_POOLS,
+        free_roles: tuple[str, ...] = (),
     ) -> None:
         super().__init__(codec, topics)
         self._ceilings = ceilings or Ceilings()
         self._max_priority = max_priority
         self._pools = pools
+        self._free_roles = free_roles
 
     @override
     def empty(self, key: str) -> JobState:
@@ -153,7 +155,8 @@ class Orchestrator(JobConsumer[JobState]):
     def _follow_up(self, command: StartFollowUp, queued_at: int, now: int) -> Outgoing:
         job_id = command.job_id or ids.job_id(command.spec.retry.follow_up.encode(), 0, 0)
         pool = self._pools.pool_of(command.spec.repository)
-        fact = with_queue_time(submitted_job(job_id, command.spec, command.submission, now, pool), queued_at)
+        submitted = submitted_job(job_id, command.spec, command.submission, now, pool, self._free_roles)
+        fact = with_queue_time(submitted, queued_at)
         try:
             return Outgoing(self._topics.jobs, job_id, self._codec.encode(fact))
         except Unencodable as error:

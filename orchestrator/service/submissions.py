@@ -12,7 +12,7 @@ import msgspec
 
 from codeconvoy.orchestrator.job_file.goals import resolve_goals
 from codeconvoy.orchestrator.job_file.job_json import decode_submission
-from codeconvoy.orchestrator.job_file.loading import check, check_absolute, paid_roles
+from codeconvoy.orchestrator.job_file.loading import check, check_absolute, free_roles, paid_roles
 from codeconvoy.orchestrator.job_file.model_checks import check_choice
 from codeconvoy.orchestrator.job_file.plans import resolve_planner
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed, check_merge_allowed
@@ -63,7 +63,9 @@ def read_job(value: bytes, roles: Mapping[str, Role]) -> JobSpec:
     return with_ticket_workspace(spec)
 
 
-def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int, pool: str = "") -> JobFact:
+def submitted_job(
+    job_id: str, spec: JobSpec, submission: Submission, now: int, pool: str = "", free: tuple[str, ...] = ()
+) -> JobFact:
     """Return a job's first fact. Its flags switch on rules that the logs of older jobs are folded without."""
     submitted = JobSubmitted(
         spec=spec,
@@ -93,6 +95,7 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int, 
         judges_outcomes=True,
         shares_messages=True,
         continues_plans=True,
+        free_roles=free,
     )
     return _fact(job_id, submitted, now)
 
@@ -230,7 +233,8 @@ class Submissions(FoldConsumer[int]):
         if spec.ticket and not spec.issue and self._pruned.has(TICKETS, ticket_digest(spec)):
             reason = f"{spec.ticket!r} was finished, and `convoy prune` has deleted its jobs"
             raise BadInput("ticket", reason, "For new work, use another ticket or group")
-        return submitted_job(job_id, spec, submission, now, self._pools.pool_of(spec.repository))
+        pool = self._pools.pool_of(spec.repository)
+        return submitted_job(job_id, spec, submission, now, pool, free_roles(self._roles))
 
     def _submitted(self, submission: Submission, value: bytes, now: int) -> Outgoing:
         """Return the record that passes a job or a command on to the job's log."""

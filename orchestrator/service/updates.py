@@ -11,6 +11,7 @@ import msgspec
 
 from codeconvoy.orchestrator.views.jobs.goals import NOT_PUBLISHED, GoalView, ResultState, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.plan import has_plan
 from codeconvoy.orchestrator.views.needs_person.person_requests import (
     PersonRequest,
     request_of_pilot,
@@ -18,6 +19,7 @@ from codeconvoy.orchestrator.views.needs_person.person_requests import (
 )
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job.cost import job_cost
+from codeconvoy.schemas.job.scheduling.plan_steps import MAX_DETAIL_CHARS, steps_of
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.job_updates import (
@@ -26,8 +28,12 @@ from codeconvoy.schemas.job_updates import (
     JobEnded,
     JobUpdate,
     PersonNeeded,
+    PlanJudged,
+    PlanRevised,
     PullChanged,
     PullOutcome,
+    StepEnded,
+    StepPlanned,
 )
 from codeconvoy.schemas.parts.pull_records import PullReport
 
@@ -38,7 +44,7 @@ MAX_LINE_CHARS = 500
 
 
 def updates_between(before: JobState, after: JobState) -> Iterator[JobUpdate]:
-    """Yield the new requests to a person, the job's end, and then the changes of its pull request.
+    """Yield the changes of a plan, new requests to a person, the job's end, and changes of its pull request.
 
     A migrated job has no updates.
     """
@@ -47,6 +53,8 @@ def updates_between(before: JobState, after: JobState) -> Iterator[JobUpdate]:
     if before.ended:
         yield from _updates_of_pull_request(before.pull.report, after, after.spec)
         return
+    if has_plan(after):
+        yield from _updates_of_plan(before, after, after.spec)
     for request in _new_requests(before, after):
         yield PersonNeeded(
             **_common_fields(after, after.spec, request.key),
@@ -78,6 +86,27 @@ def _new_requests(before: JobState, after: JobState) -> Iterator[PersonRequest]:
             earlier = request_of_task(after, was) if was else None
             if earlier is None or earlier.key != request.key:
                 yield request
+
+
+def _updates_of_plan(before: JobState, job: JobState, spec: JobSpec) -> Iterator[JobUpdate]:
+    """Yield what one fact has changed. A step or a plan can end twice, so each id has the fact's number."""
+
+    def fields(subject: str) -> dict[str, Any]:
+        return _common_fields(job, spec, f"{subject}/{job.facts}")
+
+    for revision in job.planning.revisions[len(before.planning.revisions) :]:
+        yield PlanRevised(**fields(f"revision/{revision.number}"), revision=revision)
+    changed = job.tasks.changed_since(before.tasks)
+    known = {step.task_id: step for step in steps_of(before)} if changed else {}
+    for step in (step for step in (steps_of(job) if changed else ()) if step.task_id in changed):
+        was = known.get(step.task_id)
+        names: dict[str, Any] = {"goal_id": step.task.task.goal_id, "task_id": step.task_id}
+        if was is None or was.spec.goal != step.spec.goal or was.spec.needs != step.spec.needs:
+            yield StepPlanned(**fields(f"planned/{step.task_id}"), **names, step=step.describe())
+        if not step.state.is_open and (was is None or was.state is not step.state):
+            yield StepEnded(**fields(f"ended/{step.task_id}"), **names, step=step.describe(MAX_DETAIL_CHARS))
+    if (verdict := job.planning.verdict) is not None and before.planning.verdict is None:
+        yield PlanJudged(**fields("verdict"), verdict=verdict)
 
 
 def _updates_of_end(job: JobState, spec: JobSpec) -> Iterator[JobUpdate]:

@@ -87,6 +87,8 @@ def label_of(state: TaskState) -> str:
 
 def subject_of(task: Task) -> str:
     """Return what a task is about: its file, or the start of its goal. Empty for git and the check."""
+    if task.plan_scope and (progress := task.plan_scope.progress):
+        return "comparison with the request" if progress.is_final else "review of the plan"
     subjects = _SUBJECTS_WITH_PATH if task.path else _SUBJECTS
     subject = subjects.get(kind_of(task.work).label, "{path}")
     return subject.format(path=task.subject, goal=short_goal(title_of(task.goal)))

@@ -6,6 +6,7 @@ from typing import Any, override
 import msgspec
 
 from codeconvoy.schemas.parts.named_checks import ProjectCheck
+from codeconvoy.schemas.parts.project_setup import CheckCounts
 from codeconvoy.schemas.parts.reasons import FailedTests
 from codeconvoy.schemas.parts.services import ServiceSpec
 
@@ -130,6 +131,8 @@ class Stamp(_Record, frozen=True, kw_only=True):
     """In the last stamp of a batch that lands although it fails the check: the output of that run."""
     red_cause: str = ""
     """One line that explains `red_output`."""
+    red_counts: CheckCounts | None = None
+    """The tests in the report of that run, if it has one."""
 
     @property
     def is_green(self) -> bool:
@@ -178,6 +181,8 @@ class HeadChecked(_Record, frozen=True, kw_only=True, tag_field="-type", tag="co
     """One line that explains the failure. In old records it is the last line of `output`."""
     is_excused: bool = False
     """An update has found that the snapshot fails only as the user's branch does by itself."""
+    counts: CheckCounts | None = None
+    """The tests in the check's report, if it has one."""
 
 
 class CheckOutcome(StrEnum):

@@ -87,6 +87,10 @@ class UserMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """The job's planner has sent the message, and not the user."""
 
     @property
+    def sender(self) -> str:
+        return "the planner" if self.is_from_planner else self.by or "convoy"
+
+    @property
     def title_text(self) -> str:
         """The source of a title. It begins with the user's words, not with a label or a place."""
         if not self.comments:

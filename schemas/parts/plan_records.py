@@ -31,6 +31,15 @@ class StepState(StrEnum):
     """The user has removed the step from the plan, stopped it or dropped it."""
 
     @property
+    def is_open(self) -> bool:
+        return self in (StepState.WAITING, StepState.RUNNING, StepState.ASKING)
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether the step still belongs to the plan."""
+        return self not in (StepState.WITHDRAWN, StepState.DECLINED)
+
+    @property
     def can_be_rewritten(self) -> bool:
         return self in (StepState.WAITING, StepState.SKIPPED)
 

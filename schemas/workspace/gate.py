@@ -18,6 +18,7 @@ from codeconvoy.schemas.parts.gate_records import (
     HeadChecked,
     Stamp,
 )
+from codeconvoy.schemas.parts.project_setup import CheckCounts
 from codeconvoy.schemas.text.excerpts import MAX_REASON_CHARS, last_lines
 from codeconvoy.schemas.workspace.state import GateState, NextInBatch, QueueEntry, RunningCheck, Workspace
 
@@ -57,12 +58,19 @@ def after_landing(gate: GateState, stamp: Stamp, head: int) -> GateState:
     if stamp.is_green:
         return _on_pass(gate, head, stamp.is_fresh)
     if stamp.red_output:  # the next agent must not be shown failures that this batch has mended
-        return after_check(gate, head, stamp.red_output, stamp.red_cause, has_passed=False)
+        return after_check(gate, head, stamp.red_output, stamp.red_cause, stamp.red_counts, has_passed=False)
     return gate
 
 
 def after_check(
-    gate: GateState, head: int, output: str = "", cause: str = "", *, has_passed: bool, is_fresh: bool = False
+    gate: GateState,
+    head: int,
+    output: str = "",
+    cause: str = "",
+    counts: CheckCounts | None = None,
+    *,
+    has_passed: bool,
+    is_fresh: bool = False,
 ) -> GateState:
     if has_passed:
         return _on_pass(gate, head, is_fresh)
@@ -70,7 +78,8 @@ def after_check(
         return gate
     if head == gate.green and gate.is_warm_at(head):
         gate = replace(gate, distrusts_caches=True)
-    return replace(gate, red=head, red_output=last_lines(output, MAX_REASON_CHARS), red_cause=cause)
+    output = last_lines(output, MAX_REASON_CHARS)
+    return replace(gate, red=head, red_output=output, red_cause=cause, red_counts=counts)
 
 
 def on_record(workspace: Workspace, record: GateRecord, timestamp: int) -> Workspace:
@@ -83,7 +92,7 @@ def on_record(workspace: Workspace, record: GateRecord, timestamp: int) -> Works
     if base is None or base.gate is None:
         return workspace
     if isinstance(record, GateConfigured):
-        unchecked = replace(gate, red=None, red_output="", red_cause="")
+        unchecked = replace(gate, red=None, red_output="", red_cause="", red_counts=None)
         if not record.settings.fresh_check:  # no run from scratch would ever come
             unchecked = replace(unchecked, first_warm=None)
         return replace(workspace, base=replace(base, gate=record.settings), gate=unchecked)
@@ -109,7 +118,9 @@ def _on_check(gate: GateState, record: HeadChecked | CheckBegun | CheckEnded, ti
         case HeadChecked(head=head, passed=passed, output=output):
             if record.is_excused:
                 gate = replace(gate, excused=max(head, gate.excused))
-            return after_check(gate, head, output, record.cause, has_passed=passed, is_fresh=record.is_fresh)
+            return after_check(
+                gate, head, output, record.cause, record.counts, has_passed=passed, is_fresh=record.is_fresh
+            )
         case CheckBegun(run_id=run_id, head=head, tasks=tasks, step=step):
             # A worker that has died leaves its runs behind.
             others = (run for run in gate.running if run.step == step and run.run_id != run_id)
@@ -134,5 +145,5 @@ def _on_pass(gate: GateState, head: int, is_fresh: bool) -> GateState:
     if is_fresh:
         gate = replace(gate, fresh=max(head, gate.fresh or 0))
     if gate.red is not None and gate.red <= head:
-        gate = replace(gate, red=None, red_output="", red_cause="")
+        gate = replace(gate, red=None, red_output="", red_cause="", red_counts=None)
     return replace(gate, green=max(head, gate.green or 0))

@@ -9,6 +9,7 @@ from codeconvoy.schemas.parts.branch_identity import BranchIdentity
 from codeconvoy.schemas.parts.choices import NO_CHOICES, Choices
 from codeconvoy.schemas.parts.gate_records import GateSettings
 from codeconvoy.schemas.parts.named_checks import ProjectCheck
+from codeconvoy.schemas.parts.project_setup import CheckCounts
 from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.schemas.proposals import IN_GIT, NOT_QUEUED, ClaimKind, MergeTry, Terms, TreeListing
 from codeconvoy.schemas.results import Published
@@ -221,6 +222,8 @@ class GateState(_State, frozen=True, kw_only=True):
     """The first change that has landed after a run with caches, although verdicts are from scratch."""
     distrusts_caches: bool = False
     """A snapshot of the result has passed with caches, and has then failed."""
+    red_counts: CheckCounts | None = None
+    """The tests in the report of the run that has failed on `red`, if it has one."""
 
     @property
     def publishable(self) -> int | None:

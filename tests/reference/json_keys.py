@@ -17,7 +17,7 @@ from codeconvoy.orchestrator.admin.migration.record_plan import MigrationSummary
 from codeconvoy.orchestrator.admin.operations import findings as doctor_findings
 from codeconvoy.orchestrator.admin.operations import rebuild, rights
 from codeconvoy.orchestrator.views.groups.group import GroupView, TargetRow
-from codeconvoy.orchestrator.views.jobs import campaign, goals
+from codeconvoy.orchestrator.views.jobs import campaign, goals, plan
 from codeconvoy.orchestrator.views.needs_person import decisions
 from codeconvoy.orchestrator.views.needs_person.conflict_sides import Side
 from codeconvoy.orchestrator.views.pull_requests import pull_status
@@ -33,6 +33,7 @@ from codeconvoy.schemas.parts import (
     attachments,
     findings,
     messages,
+    plan_records,
     problems,
     project_setup,
     pull_records,
@@ -113,6 +114,7 @@ class Job(Shape):
     reports: list[GoalWithReport] = "The reports of its goals."
     answers: list[Answer] = "The final messages of agents that answered a goal or edited nothing."
     plan: list[PlannedTask] | None = "The tasks that the planner has made, if there is one."
+    planning: Plan | None = "The plan as it is now, also one that waits for you; null if the job has none."
     questions: list[OpenQuestion] = "The agents' questions that wait for `convoy answer`."
     decisions: list[Decision] = "The changes that wait for `convoy approve` or `convoy reject`."
     owner: str = "Whom the job is for; empty if it has no owner."
@@ -291,6 +293,40 @@ class PlannedTask(Shape, source=job_spec.TaskSpec, names_only=True):
     """A task with the [fields of a job file](job-file.md#tasks)."""
 
 
+class Plan(Shape, source=plan.PlanView):
+    """The plan of a planner, or the tasks of a job file that share its `goal` or a `contract`."""
+
+
+class PlanStep(Shape, source=plan_records.StepStatus):
+    """A step of a plan."""
+
+    id = "The step's `id` in the plan. A step without one has its number, as in `#3`."
+    title = "The start of the step's goal."
+    state = "The step's state."
+    needs = "The ids of the steps that must be done first."
+    together = "The name of the step's set; empty if it lands alone."
+    detail = "In the update `step_ended`, the agent's report or the reason for a failure. Otherwise empty."
+    is_earlier = "Whether the step has no task in this job: you have removed it, or an earlier job had it."
+
+
+class StepState(Shape, source=plan_records.StepState):
+    """The state of a step of a plan."""
+
+    RUNNING = "The step's agent works, or its change is being checked."
+    DONE = "The step has landed, or needed no change."
+    FAILED = "The step has failed, or has reached a limit."
+
+
+class PlanRevision(Shape, source=plan_records.PlanRevision):
+    added = "The new steps."
+    rewritten = "The steps that had not started, and have got another goal or other needs."
+    withdrawn = "The steps that the planner has given up."
+
+
+class PlanVerdict(Shape, source=plan_records.PlanVerdict):
+    """The planner's conclusion on the whole request."""
+
+
 class OpenQuestion(Shape, names_only=True):
     """A question that waits for `convoy answer`. `question` is its number within the task, from 1. With
     `is_blocker`, the agent is blocked, and the text explains why.
@@ -428,6 +464,7 @@ class Gate(Shape):
     running: list[RunningCheck] = "The checks that are running."
     green: int | None = "The number of the last change whose snapshot has passed the check."
     red: int | None = "The number of the last change whose snapshot has failed, unless one has passed since."
+    red_counts: CheckCounts | None = "The tests of that failed run, if the check writes a report."
     runs: int = "The number of finished runs of the check."
     flaky: int = "The number of times that the same files have failed and then passed."
     flaky_tests: list[str] = "The tests that failed the last such time, if the check writes a report."

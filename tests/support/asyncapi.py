@@ -20,6 +20,7 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.parts import (
     campaign_records,
     messages,
+    plan_records,
     project_setup,
     reports,
     services,
@@ -167,6 +168,7 @@ def _schemas() -> dict[str, Any]:
         answers,
         job_updates,
         job_facts,
+        plan_records,
         reports,
         ticket_records,
     )

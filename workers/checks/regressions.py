@@ -2,6 +2,7 @@
 
 import posixpath
 import re
+from collections import Counter
 from collections.abc import Collection
 from dataclasses import dataclass
 
@@ -60,7 +61,9 @@ def _may_be_old(new: frozenset[ReportedTest], head: JunitReport, report: JunitRe
     if head.failed <= report.failed:
         return excused
     before, after = (sum(1 for test in junit.failed if test.is_module) for junit in (head, report))
-    loads_as_much = after <= before and len(report.passed) >= len(head.passed)
+    # A module that is mended may bring more passing tests than another one loses by breaking.
+    passed_before, passed_after = (Counter(test.name for test in junit.passed) for junit in (head, report))
+    loads_as_much = after <= before and passed_before <= passed_after
     moved = {test.name for test in head.passed - report.passed}
     unseen = new - head.passed
     return excused | {

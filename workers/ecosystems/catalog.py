@@ -14,8 +14,8 @@ from codeconvoy.workers.ecosystems.native import NATIVE
 from codeconvoy.workers.ecosystems.node import NODE
 from codeconvoy.workers.ecosystems.others import OTHERS
 from codeconvoy.workers.ecosystems.php import PHP
-from codeconvoy.workers.ecosystems.project import ProjectFiles, ProjectKind, Rank
-from codeconvoy.workers.ecosystems.python import PYTHON
+from codeconvoy.workers.ecosystems.project import ProjectFiles, ProjectKind, Rank, Reporting
+from codeconvoy.workers.ecosystems.python import PYTHON, report_plain_pytest
 from codeconvoy.workers.ecosystems.ruby import RUBY
 from codeconvoy.workers.ecosystems.rust import RUST
 
@@ -90,6 +90,11 @@ def arguments_for_tests(check: str, names: list[str]) -> tuple[str, ...]:
         if re.fullmatch(pattern, last[1]):
             return tuple(word for name in dict.fromkeys(names) for word in (option, name))
     return ()
+
+
+def find_reporting(check: str) -> Reporting | None:
+    """Return the variant with a test report of a user's own check; None if none is known."""
+    return report_plain_pytest(check)
 
 
 def find_watcher(check: str, files: ProjectFiles) -> tuple[str, str] | None:

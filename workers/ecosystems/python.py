@@ -1,6 +1,7 @@
 """Python: pip, uv, Poetry, PDM, Hatch, Pipenv, tox, pytest, unittest, Django, and the linters."""
 
 import configparser
+import re
 from os.path import exists, isabs
 from typing import Any
 
@@ -19,7 +20,8 @@ from codeconvoy.workers.ecosystems.ecosystem import (
     VersionManager,
 )
 from codeconvoy.workers.ecosystems.mirrors import basic_login
-from codeconvoy.workers.ecosystems.python_projects import first_choice, second_choice
+from codeconvoy.workers.ecosystems.project import Reporting
+from codeconvoy.workers.ecosystems.python_projects import first_choice, report_pytest, second_choice
 from codeconvoy.workers.ecosystems.tool_settings import (
     ASSIGNMENT,
     ToolSettings,
@@ -158,6 +160,13 @@ _WHOLE_ANY = (
 
 In those places it is often the correct type.
 """
+
+
+def report_plain_pytest(check: str) -> Reporting | None:
+    """Return the variant with a test report of a check that only calls pytest, and asks for no report."""
+    is_plain = re.fullmatch(rf"{_RUN}{_PYTEST}(?: (?!--junit|--(?: |$))[\w./:=,+-]+)*", check.strip())
+    return report_pytest(check.strip()) if is_plain else None
+
 
 PYTHON = Ecosystem(
     programs=("python3", "uv", "poetry", "pdm", "hatch", "ruff"),

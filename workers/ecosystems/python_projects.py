@@ -117,7 +117,7 @@ def _detect_tox(files: ProjectFiles) -> ProjectKind | None:
     check = f"{tox} --skip-pkg-install"
     takes_options = re.search(r"(?m)\bpytest\b.*\{posargs\}", str(settings["commands"]))
     has_report = takes_options and not settings.keys() & {"changedir", "change_dir"}
-    reporting = _report_pytest(f"{check} --") if has_report else None
+    reporting = report_pytest(f"{check} --") if has_report else None
     kind = ProjectKind("Python with tox", prepare, check, reporting)
     return with_rebuild(kind, files, ".tox/py/bin/python")
 
@@ -288,10 +288,10 @@ def _packages_of_other_tools(files: ProjectFiles, *, wants_all: bool) -> list[st
 
 def _kind(files: ProjectFiles, name: str, prepare: str, python: str) -> ProjectKind:
     check = _check(files, python)
-    reporting = _report_pytest(check) if _uses_pytest(files) else None
+    reporting = report_pytest(check) if _uses_pytest(files) else None
     kind = ProjectKind(name, prepare, check, reporting)
     run = f"{python} -m pytest"
-    alone = ProjectKind(name, "", run, _report_pytest(run))
+    alone = ProjectKind(name, "", run, report_pytest(run))
     if parts := [replace(alone.after(f"cd {shlex.quote(path)}"), member=path) for path in _unreached(files)]:
         kind = replace(kind, parts=(kind, *parts))
     return with_rebuild(kind, files, python, _members(files))
@@ -399,7 +399,7 @@ def _check(files: ProjectFiles, python: str) -> str:
     return ""
 
 
-def _report_pytest(check: str) -> Reporting:
+def report_pytest(check: str) -> Reporting:
     # Otherwise one module that can't be imported hides the failures of all others.
     command = f"{check} --continue-on-collection-errors --junitxml={REPORT_FILE}"
     recheck = command

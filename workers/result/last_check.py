@@ -84,4 +84,5 @@ def _as_checked(outcome: CommandOutcome, snapshot: int) -> Checked:
         is_remembered=outcome.provenance.is_remembered,
         earlier_failure=outcome.earlier_failure,
         uncounted=outcome.uncounted,
+        counts=outcome.counts,
     )

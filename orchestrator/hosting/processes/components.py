@@ -26,6 +26,7 @@ from codeconvoy.orchestrator.fleet.pools import publish_pools
 from codeconvoy.orchestrator.fleet.reach import ReachChannel
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WORKER
 from codeconvoy.orchestrator.hosting.processes.redis_metrics import RedisMetrics
+from codeconvoy.orchestrator.job_file.loading import free_roles
 from codeconvoy.orchestrator.service.ceiling_watch import CeilingMetrics, CeilingWatch
 from codeconvoy.orchestrator.service.deleted_jobs import DeletedJobs
 from codeconvoy.orchestrator.service.expected_intakes import ExpectedIntakes
@@ -374,6 +375,7 @@ def folds_of(kind: str, fleet: Fleet) -> Mapping[str, FoldConsumer[Any]]:
             ceilings=fleet.settings.ceilings,
             max_priority=bounds.priority,
             pools=fleet.settings.pools,
+            free_roles=free_roles(fleet.roles),
         )
         return {kind: orchestrator, f"{kind}.{submissions.name}": submissions}
     if kind == "detector":

@@ -26,7 +26,9 @@ from codeconvoy.orchestrator.ui.board.highlighting import as_html, language_of, 
 from codeconvoy.orchestrator.ui.board.visit import PageView
 from codeconvoy.orchestrator.views import titles
 from codeconvoy.orchestrator.views.jobs.cost import budget_parts, cost_of
+from codeconvoy.orchestrator.views.jobs.gate import describe_passing
 from codeconvoy.orchestrator.views.jobs.goals import progress
+from codeconvoy.orchestrator.views.jobs.plan import describe_revision, plan_of
 from codeconvoy.orchestrator.views.results.read_first import count_points
 from codeconvoy.orchestrator.views.results.result_goals import most_urgent
 from codeconvoy.schemas.budget import dollars
@@ -146,7 +148,15 @@ class Renderer:
             *(counted, dollars, budget_parts, cost_of, short_form, describe_findings, kind_of),
             *(titles.first_line, title_of, titles.task_title, titles.job_title, last_cause),
             *(titles.repository_title, titles.quoted_titles, most_urgent, count_points),
-            *(gather_files, open_command, describe_step, plan_text),
+            *(
+                gather_files,
+                open_command,
+                describe_step,
+                plan_text,
+                describe_passing,
+                describe_revision,
+                plan_of,
+            ),
         )
         self._templates.globals |= {helper.__name__: helper for helper in helpers}
         self._templates.globals["count_goals"] = progress

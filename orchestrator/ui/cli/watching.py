@@ -163,7 +163,8 @@ async def show_to_end(
         await print_watched_job(fleet, ended)
     await notifier.finish()
     if output is Output.TEXT and not (has_own_summary and ended.status is JobStatus.SUCCEEDED):
-        await _print_summary(fleet, ended, live)
+        is_planned = bool(ended.planning.turn_count)
+        await _print_summary(fleet, ended, live, is_brief=live is not None or (is_planned and not is_verbose))
     return ended
 
 
@@ -185,13 +186,15 @@ async def _detach(job_id: str) -> NoReturn:
     raise typer.Exit
 
 
-async def _print_summary(fleet: Fleet, job: JobState, live: LiveView | None) -> None:
+async def _print_summary(
+    fleet: Fleet, job: JobState, live: LiveView | None, *, is_brief: bool = False
+) -> None:
     console = stdout()
     view = await terminal_control().read_through_outage(lambda: read_job_view(fleet, job))
     inbox = await read_ended_result(fleet, job, Path.cwd())
     view = replace(view, timeline=live.job.timeline if live and live.job else None)
     result = await with_diff_size(fleet, summarize_job(view, inbox, now_ms()), job)
-    if live is not None:
+    if is_brief:
         for line in printable(brief_summary(view, inbox, result, now_ms(), console), console):
             console.print(line)
         return

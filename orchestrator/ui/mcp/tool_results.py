@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.views.history.history import Causes
 from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, progress
 from codeconvoy.orchestrator.views.jobs.job_report import JobReport, OpenQuestion
+from codeconvoy.orchestrator.views.jobs.plan import PlanView, describe_revision
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
@@ -186,6 +187,7 @@ class ToolResults:
                 for decision in _first(report.decisions, "split votes", cut)
             ],
             "conflicts": [task_id[:SHORT_ID] for task_id in _first(report.conflicts, "conflicts", cut)],
+            "plan": report.plan and self._plan(report.plan, cut),
             "campaign": report.campaign and self._campaign(report.campaign, cut),
             "goals": [
                 {
@@ -307,6 +309,17 @@ class ToolResults:
         if any(len(text.encode(errors="replace")) > room // 2 for text in texts.values()):
             cut.append(f"a part of a question: call status with task={task}")
         return {"task": task} | {key: self._text(text, room // 2) for key, text in texts.items() if text}
+
+    def _plan(self, plan: PlanView, cut: list[str]) -> Json:
+        latest = _first(plan.revisions[::-1], "revisions of the plan, before those shown", cut)[::-1]
+        shown: Json = {
+            "progress": self._text(plan.activity or plan.progress, TEXT_BYTES),
+            "revisions": [self._text(describe_revision(revision), TEXT_BYTES) for revision in latest],
+        }
+        if (verdict := plan.verdict) is not None:
+            texts = {"missing": verdict.missing, "remarks": verdict.remarks}
+            shown["verdict"] = {key: self._text(text, 2 * TEXT_BYTES) for key, text in texts.items()}
+        return shown
 
     def _campaign(self, campaign: CampaignView, cut: list[str]) -> Json:
         return {

@@ -9,6 +9,7 @@ from codeconvoy.orchestrator.views.jobs.avoidable_cost import expired_caches_usd
 from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.plan import plan_of
 from codeconvoy.orchestrator.views.results.left_work import facts_of_ended
 from codeconvoy.orchestrator.views.results.undone import UndoneFiles
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
@@ -73,6 +74,7 @@ def job_json(view: JobView, now: int, inbox: BranchInbox | None = None) -> dict[
             if (report := goal.report)
         ],
         "plan": job.planned.tasks if job.planned else None,
+        "planning": plan_of(job),
         "questions": [
             {
                 "task_id": task_id,
@@ -216,6 +218,7 @@ def gate_json(gate: GateState | None) -> dict[str, Any] | None:
         "running": [{"head": run.head, "tasks": run.tasks, "since": run.since} for run in gate.running],
         "green": gate.green,
         "red": gate.red,
+        "red_counts": gate.red_counts,
         "runs": gate.runs,
         "flaky": gate.flaky,
         "flaky_tests": gate.flaky_tests,

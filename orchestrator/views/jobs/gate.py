@@ -79,6 +79,13 @@ def describe_run(job: JobState, run: RunningCheck) -> str:
     return f"checking {counted(len(names), 'change')} ({first_names(names, NAMES_SHOWN)})"
 
 
+def describe_passing(gate: GateState | None) -> str:
+    """Return a phrase such as `tests: 12 passed, 38 failed`; empty unless the result fails tests."""
+    if gate is None or (counts := gate.red_counts) is None or not counts.failed:
+        return ""
+    return f"tests: {counts.passed:,} passed, {counts.failed:,} failed"
+
+
 def describe_flaky(gate: GateState) -> str:
     tests = f": {plain(first_names(gate.flaky_tests, NAMES_SHOWN))}" if gate.flaky_tests else ""
     return f"{FLAKY_CHECK}, {counted(gate.flaky, 'time')}{tests}"

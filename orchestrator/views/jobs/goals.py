@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.plan import WITHDRAWN
 from codeconvoy.orchestrator.views.results.undone import PARTLY_UNDONE, UNDONE
 from codeconvoy.orchestrator.views.tasks.agent_phrases import describe_answer, describe_step
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
@@ -234,6 +235,11 @@ class GoalView:
         return bool(self.authors) and self.result is ResultState.STOPPED and not self.state.is_done
 
     @property
+    def is_withdrawn(self) -> bool:
+        """Whether the goal is a step that its planner has given up, and of which nothing has landed."""
+        return any(task.state.control.is_withdrawn and not task.state.changed for task in self.authors)
+
+    @property
     def is_carried(self) -> bool:
         """Whether its tasks only carry earlier work onto the user's branch."""
         return bool(self.authors) and self.authors[0].state.task.carried is not None
@@ -340,6 +346,8 @@ def goals_of(view: JobView, *, with_uncarried: bool = True) -> list[GoalView]:
         goal = _after_drop(_after_undo(_goal(unit, of_unit.get(unit_id, []))))
         if goal.is_carried and goal.state.is_done and not goal.authors[0].state.task.continues:
             continue  # a person's commit on the result branch
+        if goal.is_withdrawn and not goal.authors[0].state.task.continues:
+            continue  # only the plan lists it, unless it settles the goal of an earlier job
         key = goal.goal_id or unit_id
         goals[key] = _joined(goals[key], goal) if key in goals else goal
     uncarried = uncarried_goals(job, goals.keys())
@@ -407,7 +415,7 @@ def progress(goals: Sequence[GoalView], *, for_programs: bool = False) -> str:
 def _after_drop(goal: GoalView) -> GoalView:
     is_given_up = any(task.state.is_dropped for task in (*goal.authors, *goal.helpers))
     if is_given_up and goal.result in (ResultState.STOPPED, ResultState.DONE):
-        return goal.standing_as(ResultState.DROPPED)
+        return goal.standing_as(ResultState.DROPPED, WITHDRAWN if goal.is_withdrawn else "")
     return goal
 
 
@@ -514,6 +522,8 @@ def _waiting_standing(task: TaskView, wait: Wait) -> _Standing:
             )
         case WaitCause.MERGE:
             return _Standing(GoalState.LANDING, "being merged" if task.state.merge else "accepted")
+        case WaitCause.REVIEW if task.state.waits_for_set:
+            return _Standing(GoalState.LANDING, "waits for the other steps of its set")
         case WaitCause.REVIEW:
             return _Standing(GoalState.LANDING, "in review")
         case WaitCause.OUTAGE | WaitCause.MODEL:
@@ -526,6 +536,9 @@ def _waiting_standing(task: TaskView, wait: Wait) -> _Standing:
 
 
 def _final_standing(unit: Unit, authors: Sequence[TaskView]) -> _Standing:
+    if landed := {path for task in authors if task.state.control.is_withdrawn for path in task.state.changed}:
+        detail = f"{counted(len(landed), 'file')}; the rest was {WITHDRAWN}"
+        return _Standing(GoalState.LANDED, detail, ", ", landed)
     unfinished = next((task for task in authors if task.state.status is not TaskStatus.DONE), None)
     if unit.stage is not Stage.DONE and unfinished is not None:
         status = unfinished.state.status

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.plan import PlanView, describe_revision, plan_of
 from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
@@ -16,6 +17,7 @@ from codeconvoy.schemas.job.cost import shown_cost
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.next_step import NextStep
+from codeconvoy.schemas.parts.plan_records import PlanRevision
 from codeconvoy.schemas.parts.reports import AgentReport
 
 
@@ -89,6 +91,8 @@ class JobReport:
     """The ignored paths whose new or changed files were not kept. Most are caches and build output."""
     next_step: NextStep | None = None
     """The job's next step, and after its end that of the work applied with it. None in the list of `jobs`."""
+    plan: PlanView | None = None
+    """The plan's `steps`, `revisions` and `verdict`, as in `planning` of the JSON; None without a plan."""
 
     @property
     def has_succeeded(self) -> bool:
@@ -117,10 +121,14 @@ class JobEvent:
     job: JobReport
     goal: GoalReport | None = None
     """The goal that has changed; None if the event is about the whole job."""
+    revision: PlanRevision | None = None
+    """The planner's new revision of the plan, if the event is about one."""
 
     def __str__(self) -> str:
         if self.goal is not None:
             return f"{short_goal(self.goal.title)}: {self.goal.reason}"
+        if self.revision is not None:
+            return describe_revision(self.revision)
         job = self.job
         campaign = self.job.campaign
         count = f", {campaign.left} problems left" if campaign and campaign.is_counted else ""
@@ -159,11 +167,15 @@ def report_of(view: JobView, now: int, next_step: NextStep | None = None) -> Job
         ceiling=job.closing.ceiling,
         pull_status=view.pull_status,
         next_step=next_step,
+        plan=plan_of(job),
     )
 
 
 def events_between(before: JobReport | None, after: JobReport) -> Iterator[JobEvent]:
     """Yield what has changed between two reports of a job. The job's own event comes last."""
+    known_revisions = len(before.plan.revisions) if before and before.plan else 0
+    for revision in after.plan.revisions[known_revisions:] if after.plan else ():
+        yield JobEvent(after, revision=revision)
     known = set(before.goals if before else ())
     yield from (JobEvent(after, goal) for goal in after.goals if goal.task_id and goal not in known)
     if before is None or (str(JobEvent(before)), before.requests) != (str(JobEvent(after)), after.requests):

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.jobs.plan import plan_of
 from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.needs_person.decisions import judged_author, votes_on
 from codeconvoy.orchestrator.views.titles import reply_command, subject_of
@@ -56,7 +57,7 @@ def request_of_task(job: JobState, state: TaskState) -> PersonRequest | None:
             key=f"{task.task_id}/question/{question.number}",
             kind=RequestKind.QUESTION,
             summary=question.text,
-            details=(question.preamble,),
+            details=(question.preamble, *(_describe_plan(job) if state.waiting_plan else ())),
             goal_id=task.goal_id,
             replies=(AnswerCommand(**address, question=question.number, text="", attachments=()),),
             commands=(reply_command(state),),
@@ -83,3 +84,10 @@ def request_of_task(job: JobState, state: TaskState) -> PersonRequest | None:
             commands=("convoy conflicts list",),
         )
     return None
+
+
+def _describe_plan(job: JobState) -> tuple[str, ...]:
+    if (plan := plan_of(job)) is None:
+        return ()
+    steps = "\n".join(f"{step.id}: {step.title}" for step in plan.steps)
+    return steps, "\n".join(plan.order), plan.contract and f"Every step gets this contract:\n{plan.contract}"

@@ -34,6 +34,7 @@ UNGROUPED_PATHS = 2
 class PointKind(StrEnum):
     """What a point is about, in the order of urgency. The value labels its line."""
 
+    NOT_MET = "not met"
     BLOCKED = "blocked"
     QUESTION = "question"
     RED = "red"
@@ -53,6 +54,7 @@ class PointKind(StrEnum):
     FLAKY = "flaky"
     WARNING = "warning"
     CAVEAT = "caveat"
+    PLANNER = "planner"
     NETWORK = "network"
     REPORT = "report"
     CONFLICT = "conflict"
@@ -72,9 +74,14 @@ class PointKind(StrEnum):
         return self in (*unfinished, PointKind.INCOMPLETE, PointKind.DROPPED)
 
     @property
+    def is_verdict(self) -> bool:
+        """Whether the point is a planner's conclusion on the whole request."""
+        return self in (PointKind.NOT_MET, PointKind.PLANNER)
+
+    @property
     def is_quote(self) -> bool:
         """Whether the text is an agent's Markdown."""
-        return self in (PointKind.CAVEAT, PointKind.REPORT)
+        return self in (PointKind.CAVEAT, PointKind.REPORT, PointKind.PLANNER)
 
 
 _URGENCY = {kind: rank for rank, kind in enumerate(PointKind)}
@@ -102,6 +109,7 @@ def rank_points(points: Iterable[Point]) -> list[Point]:
     4. The second caveat of each goal, then the third, and so on.
     5. What the sandbox has refused, such as a download. If that has mattered, its agent has a caveat.
 
+    A planner's verdict comes before all of them.
     Equal points keep their order, and those of a goal that is applied already come after all others.
     """
     seen = Counter[object]()
@@ -116,7 +124,8 @@ def rank_points(points: Iterable[Point]) -> list[Point]:
         place = seen[series]
         seen[series] += 1
         is_refusal = kind is PointKind.NETWORK
-        ranks[identity] = (is_applied, not kind.is_warning, is_refusal, place, _URGENCY[kind]), point
+        rank = (not kind.is_verdict, is_applied, not kind.is_warning, is_refusal, place, _URGENCY[kind])
+        ranks[identity] = rank, point
     return [point for _, point in sorted(ranks.values(), key=lambda ranked: ranked[0])]
 
 
@@ -153,7 +162,8 @@ def list_goal_points(goal: GoalView) -> Iterator[Point]:
         yield Point(PointKind.DROPPED, "partly dropped since it was described", goal)
     yield from (Point(PointKind.CAVEAT, caveat, goal) for caveat in goal.caveats)
     is_counted = any(state.task.terms.quota for state in states)  # a finder shows what is left
-    if goal.report and goal.result is not ResultState.APPLIED and not is_counted:
+    is_summed_up = any(task.job.planning.verdict and task.job.planning.turn_count for task in goal.authors)
+    if goal.report and goal.result is not ResultState.APPLIED and not (is_counted or is_summed_up):
         yield from (Point(PointKind.REPORT, note, goal) for note in goal.report.notes)
 
 
@@ -257,6 +267,16 @@ def list_job_points(view: JobView) -> Iterator[Point]:
         if paths := group_paths(notable, UNGROUPED_PATHS):
             text = f"ignored files: {first_names(paths, NAMES_SHOWN)}"
             yield Point(PointKind.NOT_KEPT, text, public_text="files that git ignores")
+
+
+def list_verdict_points(views: Sequence[JobView], later: Sequence[JobView]) -> Iterator[Point]:
+    """Yield the verdicts on the jobs' plans, except for plans that these or `later` jobs have continued."""
+    specs = (view.job.spec for view in (*views, *later))
+    continued = {spec.retry.job for spec in specs if spec and spec.retry.plan}
+    for view in views:
+        if (verdict := view.job.planning.verdict) is not None and view.job.job_id not in continued:
+            texts = {PointKind.NOT_MET: verdict.missing, PointKind.PLANNER: verdict.remarks}
+            yield from (Point(kind, text) for kind, text in texts.items() if text)
 
 
 def list_branch_points(view: JobView) -> Iterator[Point]:

@@ -199,6 +199,7 @@ def summarize(
     job_ids = {task.job.job_id for goal in kept for task in goal.authors}
     for view in (*(view for view in views if view.job.job_id in job_ids), *latest):
         points += read_first.list_job_points(view)
+    points += read_first.list_verdict_points(views, others)
     for view in latest:
         points += (*read_first.list_branch_points(view), *read_first.list_check_points(view))
     verdicts = {verdict for view in latest if (verdict := _judge_check(view, views))}

@@ -126,6 +126,8 @@ class TaskView:
             return Phase.WORKING, self.activity.step if self.activity else ""
         if self.undone_status:
             return self.undone_status, ""
+        if state.control.is_withdrawn:
+            return "withdrawn", "the planner no longer needs it"
         if state.status is not TaskStatus.DONE:
             return state.status, state.reason or self.trouble
         match state.result:

@@ -67,6 +67,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
             judges_outcomes=fact.judges_outcomes,
             shares_messages=fact.shares_messages,
             continues_plans=fact.continues_plans,
+            free_roles=fact.free_roles,
         ),
         notes=spec.retry.notes,
         gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),

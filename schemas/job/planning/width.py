@@ -14,7 +14,9 @@ def width_of(job: JobState, worker_slots: int) -> int:
     assert job.spec is not None, "only a submitted job is planned"
     limits = [limit for limit in (job.spec.parallel, worker_slots) if limit]
     width = min(limits, default=agents_of(job.spec))
-    if job.switches.paces_goals:
+    roles = {task.role for task in job.listed_tasks} or set(job.spec.pipeline.generate)
+    is_free = roles <= set(job.switches.free_roles)
+    if job.switches.paces_goals and not is_free:
         rest = cap_of(job.spec.budget).nano_usd - job.ledger.spent.nano_usd
         width = goals_to_run(rest, job.slots.costs.updated(open={}), working=(), waiting=[0] * width)
     return max(1, width)

@@ -59,7 +59,7 @@ def limit_agents(step: Step) -> None:
     starting = [task_id for task_id in head if task_id not in unpaid][:free]
     for task_id in starting:
         step.resume(step.tasks[task_id])
-        if is_paced:
+        if is_paced and not _is_free(step, task_id):
             _add_cost(step, step.tasks[task_id], 0)
     slots = step.job.slots.updated(
         queue=(*(task_id for task_id in head if step.tasks[task_id].status is TaskStatus.WAITING), *queue),
@@ -170,7 +170,14 @@ def _is_landing(step: Step, unit_id: str) -> bool:
 
 def _goals(step: Step, task_ids: Sequence[str]) -> list[str]:
     """Return the authors of goals. Reviewers and testers never wait for money: they finish paid work."""
-    return [task_id for task_id in task_ids if _starts_goal(step.tasks[task_id].task)]
+    authors = (task_id for task_id in task_ids if _starts_goal(step.tasks[task_id].task))
+    return [task_id for task_id in authors if not _is_free(step, task_id)]
+
+
+def _is_free(step: Step, task_id: str) -> bool:
+    """Return whether a task calls no model. A cost shows that its worker has another roles file."""
+    state = step.tasks[task_id]
+    return state.task.role in step.job.switches.free_roles and not state.cost.usd
 
 
 def _without_ended(step: Step, costs: GoalCosts) -> GoalCosts:

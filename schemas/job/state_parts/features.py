@@ -86,6 +86,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """A user's message to one step of a plan reaches the other open steps."""
     continues_plans: bool = False
     """A coding agent that has planned the job gets further turns, until the request is met."""
+    free_roles: tuple[str, ...] = ()
+    """The coding agents that call no model. Their goals reserve no money."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):

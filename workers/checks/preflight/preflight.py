@@ -9,7 +9,6 @@ import msgspec
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.parts.named_checks import check_commands, shell_line
-from codeconvoy.schemas.parts.project_setup import CheckCounts
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.diagnosis import declared_packages, diagnose_check, remedy_for_prepare
@@ -100,7 +99,7 @@ async def explain_preflight(
         f"\nWarning: {problem}" for problem in commands.preparations.policy.toolchains.problems
     )
     checked = msgspec.structs.replace(
-        verdict, reason=verdict.reason + warnings, remedy=remedy, counts=_count_tests(outcome)
+        verdict, reason=verdict.reason + warnings, remedy=remedy, counts=outcome.counts
     )
     return await asyncio.to_thread(name_ignored_files, checked, outcome, commands, tree)
 
@@ -125,12 +124,6 @@ def after_earlier_pass(checked: Checked) -> Checked:
     warning = "Warning: the branch has passed before, so only changes that make the check pass can land"
     reason = f"{_describe_red(checked.exit_code, checked.cause)}\n{warning}"
     return msgspec.structs.replace(checked, reason=reason, checks_nothing=False)
-
-
-def _count_tests(outcome: CommandOutcome) -> CheckCounts | None:
-    if (report := outcome.junit) is None or report.problem:
-        return None
-    return CheckCounts(passed=len(report.passed), failed=len(report.failed), skipped=len(report.skipped))
 
 
 def _describe_red(exit_code: int, cause: str) -> str:

@@ -25,6 +25,8 @@ _COULD_NOT_RUN = re.compile(
     "Unable to find|Required Files Missing|Fixture dependency failed|Missing Configuration|Failed to"
 )
 """Matches the messages of tests that CTest counts as failed, but reports as `skipped`."""
+_SCRIPT_FILE = re.compile(r"\S+\.[cm]?[jt]s")
+"""Matches the name under which `node --test` reports a file that it can't load."""
 _COMMAND = "command"
 _ONE_CASE_A_TEST = ("pytest", "jest", "vitest")
 """Tools that write no `testcase` for a retry. Two cases of one name are two tests."""
@@ -64,7 +66,8 @@ class ReportedTest:
                 return self.group == self.name
             case "gotestsum":
                 return self.name == "TestMain"
-        return self.name in ("", "initializationError")  # JUnit
+        is_node_file = self.group == "test" and _SCRIPT_FILE.fullmatch(self.name) is not None
+        return is_node_file or self.name in ("", "initializationError")  # JUnit
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ from typing import Self
 
 from codeconvoy.schemas.errors import ServiceFailed, Unavailable
 from codeconvoy.schemas.parts.gate_records import CheckOutcome, UncountedCheck
-from codeconvoy.schemas.parts.project_setup import CheckWrites
+from codeconvoy.schemas.parts.project_setup import CheckCounts, CheckWrites
 from codeconvoy.schemas.text.excerpts import last_lines
 from codeconvoy.workers.checks.runs.causes import digest_of, find_failed_tests
 from codeconvoy.workers.checks.runs.failures import ShownFailure, describe_failures, explain_output
@@ -142,6 +142,13 @@ class CommandOutcome:
     @property
     def timed_out(self) -> bool:
         return self.status is CheckOutcome.TIMED_OUT
+
+    @property
+    def counts(self) -> CheckCounts | None:
+        """The tests in the command's report; None if it has no usable one."""
+        if (report := self.junit) is None or report.problem:
+            return None
+        return CheckCounts(passed=len(report.passed), failed=len(report.failed), skipped=len(report.skipped))
 
     @property
     def has_ended_in_tests(self) -> bool:

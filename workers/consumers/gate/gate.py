@@ -33,6 +33,7 @@ from codeconvoy.schemas.parts.gate_records import (
     GateSettings,
     HeadChecked,
 )
+from codeconvoy.schemas.parts.project_setup import CheckCounts
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.results import Checked, Effect
 from codeconvoy.schemas.tasks import CheckWork, Task
@@ -397,9 +398,16 @@ class Gate:
         clean = self.checks.clean
         status = CheckOutcome.PASSED if checked.passed else CheckOutcome.FAILED
         run = CheckRun(status, clean(checked.detail), cause=clean(checked.cause))
-        await self._record_head(head, run)
+        await self._record_head(head, run, counts=checked.counts)
 
-    async def _record_head(self, head: WorkspaceView, run: CheckRun, *, is_excused: bool = False) -> None:
+    async def _record_head(
+        self,
+        head: WorkspaceView,
+        run: CheckRun,
+        *,
+        is_excused: bool = False,
+        counts: CheckCounts | None = None,
+    ) -> None:
         gate = head.gate
         is_fresh = run.provenance.is_fresh and run.has_passed
         is_known = gate.is_green_at(head.changes) if run.has_passed else gate.red == head.changes
@@ -412,6 +420,7 @@ class Gate:
                 is_fresh=is_fresh,
                 cause=run.cause,
                 is_excused=is_excused,
+                counts=counts or run.counts,
             )
             await self.checks.write(head.name, checked)
 
@@ -511,9 +520,9 @@ class Gate:
             if size == 1:  # in a batch, another change may have added the program
                 note_success(_change_step(stack))
         elif verdicts := [run for run in memory.runs_on(size) if run.is_verdict]:
-            stack = replace(
-                stack, red_output=self.checks.quote_failure(verdicts[-1]), red_cause=verdicts[-1].cause
-            )
+            run = verdicts[-1]
+            output = self.checks.quote_failure(run)
+            stack = replace(stack, red_output=output, red_cause=run.cause, red_counts=run.counts)
         records = stack.batch(size, basis)
         is_current = partial(self._is_current, stack, size)
         if self.snapshots is not None:

@@ -14,6 +14,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.parts.gate_records import Basis, Stamp
+from codeconvoy.schemas.parts.project_setup import CheckCounts
 from codeconvoy.schemas.proposals import IN_GIT, NOT_QUEUED, ProposalRecord, Proposed
 from codeconvoy.schemas.workspace.landing import Changed, RequiredKeys, fold, required_keys
 from codeconvoy.schemas.workspace.state import QueueEntry, Round, Workspace
@@ -67,6 +68,7 @@ class Stack(WorkspaceFiles):
     red_output: str = ""
     """See `Stamp.red_output`."""
     red_cause: str = ""
+    red_counts: CheckCounts | None = None
 
     @classmethod
     def on(cls, below: WorkspaceFiles, head: WorkspaceView) -> Stack:
@@ -125,6 +127,7 @@ class Stack(WorkspaceFiles):
                     is_warm=self.is_warm,
                     red_output=self.red_output if n == size else "",
                     red_cause=self.red_cause if n == size else "",
+                    red_counts=self.red_counts if n == size else None,
                 )
             )
             for n, item in enumerate(items, 1)

@@ -72,7 +72,13 @@ def lanes_of(view: JobView, page_size: int, result: BranchResult | None = None) 
     first, last = (
         [TimelineLane(task) for task in own if _is_first(task.state) is wanted] for wanted in (True, False)
     )
-    return [*first, *of_goals, *last]
+    shown = {goal.task_id for goal in goals}
+    withdrawn = [
+        TimelineLane(task)
+        for task in view.tasks
+        if task.state.control.is_withdrawn and task.state.task.task_id not in shown
+    ]
+    return [*first, *of_goals, *withdrawn, *last]
 
 
 def _as_in_result(goal: GoalView, result: BranchResult | None) -> GoalView:

@@ -127,7 +127,8 @@ def conversation_of(
 def _entry_of(message: UserMessage, *, is_unread: bool = False) -> tuple[str, str, str]:
     """Show a review as its author wrote it, without the instructions for the agent."""
     comments = [f"**Comment {one.number}**\n{one}" for one in message.comments if one.text]
-    return "user", "pending" if is_unread else message.by or "convoy", "\n\n".join(comments) or message.text
+    kind = "agent" if message.is_from_planner else "user"
+    return kind, "pending" if is_unread else message.sender, "\n\n".join(comments) or message.text
 
 
 def _is_about(job: JobState, decision: OpenDecision, state: TaskState) -> bool:

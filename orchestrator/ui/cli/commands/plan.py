@@ -22,6 +22,8 @@ from codeconvoy.orchestrator.ui.cli.options.job_flags import JobFlags
 from codeconvoy.orchestrator.ui.cli.run.arguments import spec_of_arguments
 from codeconvoy.orchestrator.ui.cli.run.job import run_spec
 from codeconvoy.orchestrator.ui.cli.run.options import RunOptions
+from codeconvoy.orchestrator.ui.cli.terminal.plans import overview_lines
+from codeconvoy.orchestrator.views.jobs.plan import plan_of
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
@@ -88,6 +90,8 @@ def _write(job: JobState, path: Path, output: Output) -> None:
     if output is Output.JSON:
         print_json({"job_id": job.job_id, "file": str(path.absolute()), "plan": spec.tasks})
     else:
+        for line in overview_lines(shown, str(path)) if (shown := plan_of(job)) else ():
+            stdout().print(line, soft_wrap=True)
         if job.planned and job.planned.summary:
             stdout().print(f"The planner writes:\n{plain(job.planned.summary)}", soft_wrap=True)
         name = plain(shlex.quote(str(path)))

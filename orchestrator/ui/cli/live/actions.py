@@ -28,6 +28,7 @@ from codeconvoy.orchestrator.ui.cli.live.goal_pages import plan_texts
 from codeconvoy.orchestrator.ui.cli.live.prompts import TEXT, Dialog, Values
 from codeconvoy.orchestrator.ui.cli.live.view import LiveView
 from codeconvoy.orchestrator.ui.cli.terminal.cells import one_line
+from codeconvoy.orchestrator.views.jobs.plan import PlanView, plan_of
 from codeconvoy.orchestrator.views.results.branch_result import GoalAction
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
@@ -63,9 +64,20 @@ class Actions:
     @property
     def planner(self) -> TaskState | None:
         """The task whose plan waits: that of the watched job, or else of another job of the branch."""
+        job = self._job_with_waiting_plan
+        return job.waiting_planner if job else None
+
+    @property
+    def _waiting_plan(self) -> PlanView | None:
+        job = self._job_with_waiting_plan
+        return plan_of(job) if job else None
+
+    @property
+    def _job_with_waiting_plan(self) -> JobState | None:
         views = (self.view.job, *(self.view.inbox.open_views if self.view.inbox else ()))
-        planners = (view.job.waiting_planner for view in views if view and self.view.fleet)
-        return next(filter(None, planners), None)
+        return next(
+            (view.job for view in views if view and self.view.fleet and view.job.waiting_planner), None
+        )
 
     def offers(self, *actions: GoalAction) -> bool:
         if self.view.chosen is None or self.view.inbox is None:  # a job's goals are read before its branch
@@ -104,7 +116,7 @@ class Actions:
 
         if state.waiting_plan:
             agent = "planner"
-            self.view.open_text("The plan", plan_texts(state.waiting_plan))
+            self.view.open_text("The plan", plan_texts(state.waiting_plan, self._waiting_plan))
         else:
             agent = f"agent of “{one_line(subject_of(state.task))}”"
             texts = (Text(plain(text)) for text in (question.preamble, question.text) if text)
@@ -171,7 +183,9 @@ class Actions:
             self.view.form.unsent.pop(_name_edit(state), None)
             return "The plan has started"
 
-        texts = plan_texts(state.waiting_plan) if edited is None else [Text(plain(edited))]
+        texts = (
+            plan_texts(state.waiting_plan, self._waiting_plan) if edited is None else [Text(plain(edited))]
+        )
         self.view.open_text("The plan" if edited is None else "Your edited plan", texts)
         self._confirm("Start this plan?", act)
 

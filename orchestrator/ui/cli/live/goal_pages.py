@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
 from codeconvoy.orchestrator.ui.cli.terminal.result_summary import describe_point
 from codeconvoy.orchestrator.views.history.conversations import follow_transcript
 from codeconvoy.orchestrator.views.jobs.goals import ResultState
+from codeconvoy.orchestrator.views.jobs.plan import PlanView
 from codeconvoy.orchestrator.views.results.read_first import Point
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
@@ -60,15 +61,19 @@ async def transcript_texts(fleet: Fleet, goal: InboxGoal, *, folds: bool) -> Asy
                 step = entry.text
 
 
-def plan_texts(plan: Planned) -> Iterator[Text]:
+def plan_texts(plan: Planned, shown: PlanView | None) -> Iterator[Text]:
     yield Text(plain(plan.summary), "yellow")
+    yield from (Text(plain(sentence)) for sentence in (shown.order if shown else ()))
+    if shown and shown.contract:
+        yield Text("\nThe contract, which every step gets", "bold")
+        yield Text(plain(shown.contract))
     for number, task in enumerate(plan.tasks, 1):
         yield Text(plain(f"\n{describe_step(number, task)}"), "bold")
         yield Text(plain(task.goal))
 
 
 def _request_of(task: Task) -> str:
-    own = [message for message in task.messages if not message.is_relayed]
+    own = [message for message in task.messages if not (message.is_relayed or message.is_from_planner)]
     return own[-1].text if task.continues and own else task.goal
 
 

@@ -17,19 +17,22 @@ from codeconvoy.orchestrator.ui.cli.terminal.screen import status_text
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.goals import GoalView
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.plan import has_plan
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.summary import Summary
 from codeconvoy.schemas.job.state import JobState
 
 _RESERVED_LINES = 2
 """For the offer of a review, and the shell's prompt."""
+_PLAN_LINES = 24
+"""The most lines of a plan's summary, also on a taller screen."""
 _IF_ROOM = ("moved", "merged", "branch", "open")
 _ROUTINE = frozenset(
     (
         *("job", "spent", "problems"),  # the verdict has them
         *("answer", "question", "diff", "tasks", *_IF_ROOM),  # shown in another way
         *("refused", "next", "then", "for", "drop"),  # always shown, as the last rows
-        *("changed", "new", "sent back", "reviews", "adapted", "prepare", "draft"),
+        *("changed", "new", "sent back", "reviews", "adapted", "prepare", "draft", "revised"),
     )
 )
 """The rows of the whole summary that call for no decision. All others are shown as far as they fit."""
@@ -50,10 +53,13 @@ def brief_summary(
 ) -> list[Text]:
     """Return the lines that stay in the scrollback. `result` is the summary of the job's goals."""
     width, height = console.size
+    has_steps = has_plan(view.job) and len(result.rows) > 1
+    if has_steps:
+        height = min(height, _PLAN_LINES)
     goals = [row.goal for row in result.rows]
     whole = list(summary(view, now, inbox=inbox))
     advice = _last_rows(view, inbox, goals)
-    answers = [named_row(name, value) for name, value in whole if name == "answer"]
+    answers = [named_row(name, value) for name, value in whole if name == "answer" and not has_steps]
     last = [line for name, value in advice for line in named_row(name, value).wrap(console, width)]
     if any(goal.authors for goal in goals) and "setup" not in dict(whole):  # else the trial run has the cause
         whole = [row for row in whole if row[0] != "output"]

@@ -9,8 +9,10 @@ from codeconvoy.orchestrator.ui.cli.terminal.cells import one_line
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_changes
 from codeconvoy.orchestrator.ui.cli.terminal.goal_table import ID_CHARS
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import requests_of
+from codeconvoy.orchestrator.ui.cli.terminal.plans import plan_notices
 from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_progress
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
+from codeconvoy.orchestrator.views.jobs.gate import describe_passing
 from codeconvoy.orchestrator.views.jobs.goals import (
     BEING_UPDATED,
     GoalState,
@@ -59,8 +61,12 @@ def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
     yield from _left_out(before, after)
     for task_id, state in after.tasks.items():
         yield from _preflight_changes(before.tasks.get(task_id) if before else None, state)
+    yield from plan_notices(before, after, with_activity=True)
     yield from _prepare_runs(before, after)
     yield from _pauses(before, after)
+    passing = describe_passing(view.observed.gate)
+    if passing and passing != describe_passing(earlier.observed.gate if earlier else None):
+        yield passing
     is_recounted = after.campaign.curve[-1:] != (before.campaign.curve[-1:] if before else ())
     if is_recounted and (campaign := view.campaign) is not None:
         yield ", ".join((count_line(campaign), *outlook(campaign)))
@@ -77,6 +83,7 @@ def lasting_notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
         yield from _preflight_warnings(before.tasks.get(task_id) if before else None, state)
     yield from _move(before, after)
     yield from _left_out(before, after)
+    yield from plan_notices(before, after, with_activity=False)
     yield from _assumptions(before, after)
 
 

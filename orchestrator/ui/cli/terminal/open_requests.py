@@ -10,7 +10,9 @@ from rich.text import Text
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line, outlook
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
+from codeconvoy.orchestrator.ui.cli.terminal.plans import overview_lines
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.plan import plan_of
 from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision
 from codeconvoy.orchestrator.views.titles import reply_command, short_goal, subject_of
@@ -50,11 +52,12 @@ def requests_of(view: JobView) -> list[Request]:
         commands = (f'{diff}, and convoy tell {job} "RULE"', f"convoy approve {job}, or convoy cancel {job}")
         requests.append(Request("The pilot is done, and the campaign waits for you", (status,), commands))
     for state in view.job.tasks.values():
-        if plan := state.waiting_plan:
+        if (plan := state.waiting_plan) and (shown := plan_of(view.job)):
             steps = (describe_step(number, task) for number, task in enumerate(plan.tasks, 1))
             replies = (f"convoy approve {view.job.job_id[:SHORT_ID]}, or {reply_command(state)}",)
             keys = "Press y to accept, e to edit, a to answer"
-            requests.append(Request("The plan waits for you", (*steps, plan.summary), replies, keys))
+            paragraphs = (*steps, *overview_lines(shown, "convoy board"), plan.summary)
+            requests.append(Request("The plan waits for you", paragraphs, replies, keys))
         elif state.status is TaskStatus.ASKING and state.question is not None:
             requests.append(request_of_question(state))
         elif awaits_resolution(state):

@@ -24,6 +24,8 @@ _GOALS_THAT_FIT = 10
 _LEAST_GOAL_LINES = 6
 _MOST_POINT_LINES = 10
 """A terminal with room to spare wraps the points of "Read first" onto so many lines in all."""
+_VERDICT_LINES = 5
+"""The lines for what a plan lacks and for the planner's remarks. The goals give way to them."""
 _CHECK_STYLES = {"passed": "green", "failed": "red", "waiting": "yellow"}
 
 _Row = tuple[str, str]
@@ -69,8 +71,12 @@ def summary_lines(
     hint = [named_row("more", ": ".join(filter(None, (count_points(summary.rest), more))))]
     room = height - len(verdict) - len(heading) - sum(map(len, shown_below))
     room -= count_rows(hint, width) if points or shown_below != below else 0
-    table = summary_table(summary, width, max(_LEAST_GOAL_LINES, room - len(points)))
-    shown = _shorten(points, min(room - len(table), _MOST_POINT_LINES))
+    verdict_count = sum(point.kind.is_verdict for point in summary.read_first)
+    leading = _shorten(points[:verdict_count], _VERDICT_LINES)
+    others = points[verdict_count:]
+    room -= sum(map(len, leading))
+    table = summary_table(summary, width, max(_LEAST_GOAL_LINES, room - len(others)))
+    shown = leading + _shorten(others, min(room - len(table), _MOST_POINT_LINES))
     is_cut = summary.rest or (shown, shown_below) != (points, below)
     return [*verdict, *table, *heading, *chain(*shown, *shown_below), *(hint if is_cut else ())]
 

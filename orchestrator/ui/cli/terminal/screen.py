@@ -13,9 +13,10 @@ from codeconvoy.orchestrator.ui.cli.terminal.goal_table import row_lines
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_lines, requests_of
 from codeconvoy.orchestrator.ui.cli.terminal.result_summary import verdict_line
 from codeconvoy.orchestrator.views.jobs.cost import spending
-from codeconvoy.orchestrator.views.jobs.gate import describe_flaky
+from codeconvoy.orchestrator.views.jobs.gate import describe_flaky, describe_passing
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, ResultState, progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.plan import describe_revision, plan_of
 from codeconvoy.orchestrator.views.pull_requests.pull_status import asks_for_ci
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.summary import GoalRow, Summary
@@ -96,7 +97,7 @@ def headline(view: JobView, goals: Sequence[GoalView], now: int, width: int, bra
     # The result passes without the work that has failed. Next to a failure, that reads as a contradiction.
     is_going_well = not failed and job.ends_as in (None, JobStatus.SUCCEEDED)
     if gate is not None and gate.red is not None:
-        parts.append(Text("check fails", "red"))
+        parts.append(Text(describe_passing(gate) or "check fails", "red"))
     elif gate is not None and gate.green is not None and is_going_well:
         passes = "local check passes" if asks_for_ci(job) else "check passes"
         is_warm = gate.is_warm_at(gate.green)
@@ -122,10 +123,20 @@ def _job_lines(view: JobView, now: int) -> Iterator[Text]:
         yield Text(f"  {' · '.join(parts)}")
     if view.job.ended:
         return
+    plan = plan_of(view.job)
+    if plan and not view.job.waiting_planner and (plan.steps[1:] or plan.revisions):
+        yield Text(f"  {one_line(plan.progress)}", "dim")
+        yield from (Text(f"  {one_line(describe_revision(last))}", "dim") for last in plan.revisions[-1:])
     for state in view.job.tasks.values():
         if state.unit or state.waiting_plan or not state.status.is_open:
             continue
         step = _JOB_STEPS.get(kind_of(state.task.work).label)
+        if (
+            plan
+            and plan.activity
+            and (state.task.plan_scope or state.task.task_id == view.job.planning.check)
+        ):
+            step = plan.activity
         task = view.task(state)
         if step and task.activity and task.activity.step and not kind_of(state.task.work).role:
             step += f" · {one_line(task.activity.step)}"

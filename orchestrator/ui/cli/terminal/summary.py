@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.views.jobs.avoidable_cost import avoidable_line
 from codeconvoy.orchestrator.views.jobs.cost import cost_line
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, ResultState
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.plan import describe_revision
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
 from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
 from codeconvoy.orchestrator.views.tasks.waiting import further_troubles
@@ -55,6 +56,7 @@ def summary(
     yield "job", job.job_id
     if reason := _reason(job, goals_now(view, inbox)):
         yield "reason", reason
+    yield from (("revised", plain(describe_revision(revision))) for revision in job.planning.revisions)
     yield from _commands(job)
     yield from _product(view, moves)
     if (campaign := view.campaign) is not None:

@@ -96,6 +96,6 @@ def _input_lines(task: Task, pending: Sequence[UserMessage]) -> Iterator[str]:
     for message in task.messages:
         label = "rule" if message.is_rule else "message"
         label = "relayed" if message.is_relayed else label
-        yield f"{'pending' if message in pending else label:<8}{message.by or 'convoy'}: {message.text}"
+        yield f"{'pending' if message in pending else label:<8}{message.sender}: {message.text}"
         for file in message.attachments:
             yield f"        with {file.name}"

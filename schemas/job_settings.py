@@ -11,6 +11,7 @@ from codeconvoy.schemas.parts.agent_choice import PARTS, AgentWish
 from codeconvoy.schemas.parts.named_checks import ProjectCheck
 from codeconvoy.schemas.parts.services import ServiceSpec
 
+SETTINGS_FILE = "convoy.toml"
 UNKNOWN_ROLE = ""
 """Stands for the agents of a job's `goals` until its settings have been read."""
 

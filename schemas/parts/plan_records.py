@@ -130,6 +130,11 @@ class PlanVerdict(_Record, frozen=True, kw_only=True):
     remarks: str = ""
     """The planner's last message to the user, such as ideas that the request did not ask for."""
 
+    @property
+    def gap(self) -> str:
+        """The part of the job's reason that names what is missing."""
+        return f"the request is not met: {self.missing}"
+
 
 class EarlierPlan(_Record, frozen=True, kw_only=True):
     """The planner of the job that a retry continues."""

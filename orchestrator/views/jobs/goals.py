@@ -10,7 +10,7 @@ from enum import StrEnum
 from functools import reduce
 from typing import NamedTuple
 
-from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.jobs.plan import WITHDRAWN
 from codeconvoy.orchestrator.views.results.undone import PARTLY_UNDONE, UNDONE
@@ -82,6 +82,8 @@ class ResultState(StrEnum):
     """It has failed, was stopped, or is kept off the result branch."""
     WORKING = "working"
     """Its agent is at work or still to start, or its change is being checked."""
+    INCOMPLETE = "incomplete"
+    """Its agent has declared a part as missing. Its changes, if any, are in the result."""
     READY = "ready"
     """Its changes are in the result, and the user's branch lacks them."""
     APPLIED = "applied"
@@ -203,8 +205,9 @@ class GoalView:
         return self.is_incomplete and self.result is not ResultState.APPLIED
 
     @property
-    def state_for_programs(self) -> str:
-        return INCOMPLETE if self.awaits_rest else self.result
+    def state_for_programs(self) -> ResultState:
+        """The state in JSON and events. `result` calls incomplete work ready, since it can be applied."""
+        return ResultState.INCOMPLETE if self.awaits_rest else self.result
 
     @property
     def label(self) -> str:
@@ -262,6 +265,13 @@ class GoalView:
         """The id that is printed, and that stays the same in later jobs; empty if there is no task yet."""
         if self.authors:
             return self.authors[0].state.task.goal_id
+        return ""
+
+    @property
+    def landed_in(self) -> str:
+        """The id of the goal whose change has all of this goal's work; empty if there is none."""
+        if self.authors and self.state is GoalState.DONE:
+            return self.authors[0].state.joint.landed_in
         return ""
 
     @property
@@ -396,7 +406,8 @@ def progress(goals: Sequence[GoalView], *, for_programs: bool = False) -> str:
 
     Next to `ready`, people take `done` for a later state, so only programs get that name there.
     """
-    counts = Counter(goal.result for goal in goals)
+    results = {goal.goal_id: goal.result for goal in goals if goal.goal_id}
+    counts = Counter(results.get(goal.landed_in, goal.result) for goal in goals)
     dropped = counts.pop(ResultState.DROPPED, 0)
     if not counts:
         if dropped:
@@ -520,10 +531,11 @@ def _waiting_standing(task: TaskView, wait: Wait) -> _Standing:
             return _Standing(
                 GoalState.LANDING, short_form(task.state.wait.gate_delay) or "waits for the check"
             )
+        case WaitCause.SET:
+            return _Standing(GoalState.LANDING, wait.reason)
         case WaitCause.MERGE:
-            return _Standing(GoalState.LANDING, "being merged" if task.state.merge else "accepted")
-        case WaitCause.REVIEW if task.state.waits_for_set:
-            return _Standing(GoalState.LANDING, "waits for the other steps of its set")
+            is_accepted = not (task.state.merge or task.state.joint.work)
+            return _Standing(GoalState.LANDING, "accepted" if is_accepted else "being merged")
         case WaitCause.REVIEW:
             return _Standing(GoalState.LANDING, "in review")
         case WaitCause.OUTAGE | WaitCause.MODEL:
@@ -559,6 +571,8 @@ def _final_standing(unit: Unit, authors: Sequence[TaskView]) -> _Standing:
     if not (changed := {path for task in authors for path in task.state.changed}):
         answer = next((describe_answer(task.answer) for task in authors if task.answer), "")
         phrase = f"answered: {answer}" if answer else "nothing to change"
+        if carrier := authors[0].state.joint.landed_in if authors else "":
+            phrase = f"landed as a part of {carrier[:SHORT_ID]}"
         return _Standing(GoalState.DONE, phrase)
     files = counted(len(changed), "file")
     if any(_follows_earlier_job(author) for author in authors):

@@ -91,7 +91,10 @@ def _reason(job: JobState, goals: Sequence[GoalView]) -> str:
     is_listed = [goal.result in listed for goal in goals if not goal.state.is_done]
     if is_listed and all(is_listed) and job.closing.remarks == ():
         return ""
-    return plain(reason_of(job, count=""))
+    reason = reason_of(job, count="")
+    if (verdict := job.planning.verdict) and verdict.missing:  # that is the first point
+        reason = reason.replace(f"; {verdict.gap}", "").removeprefix(verdict.gap).lstrip("; ")
+    return plain(reason)
 
 
 def _words_of_agents(view: JobView) -> Iterator[tuple[str, str]]:

@@ -46,8 +46,8 @@ def test_a_bad_submission_is_refused(fields, field):
 @pytest.mark.parametrize(
     ("tasks", "message"),
     [
-        ([], "0 tasks"),
-        ([{"goal": "g"}] * 201, "201 tasks"),
+        ([], "0 steps"),
+        ([{"goal": "g"}] * 201, "201 steps"),
         ([{"goal": "g" * 250_000}], "Shorten"),
         ([{"goal": " "}], "empty"),
         ([{"goal": "a\0"}], "zero byte"),
@@ -71,7 +71,7 @@ def test_a_job_file_holds_exactly_the_job(goal):
     )
     job = JobSpec(repository="/r", goal=goal, tasks=tasks, budget=Budget(usd=1e-7), on_move=OnMove.IGNORE)
     text = job_file_text(job)
-    assert parse(text.encode()) == job
+    assert msgspec.structs.replace(parse(text.encode()), given=None) == job
     assert "max_rounds" not in text
     assert text.index("\ngoal:") < text.index("\ntasks:") < text.index("\nrepository:")
 

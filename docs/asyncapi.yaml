@@ -87,6 +87,10 @@ channels:
           - $ref: '#/components/schemas/GoalsListed'
           - $ref: '#/components/schemas/JobEnded'
           - $ref: '#/components/schemas/PullChanged'
+          - $ref: '#/components/schemas/StepPlanned'
+          - $ref: '#/components/schemas/StepEnded'
+          - $ref: '#/components/schemas/PlanRevised'
+          - $ref: '#/components/schemas/PlanJudged'
         bindings:
           kafka:
             key:
@@ -551,6 +555,12 @@ components:
           additionalProperties:
             type: string
           default: {}
+        further_work:
+          description: Work that the plan's goal needs and that no step covers, as found by the agent of a step.
+          type: array
+          items:
+            type: string
+          default: []
       required: []
       additionalProperties: false
     AnswerCommand:
@@ -843,6 +853,34 @@ components:
           type: string
           default: ''
       required: []
+    EarlierPlan:
+      title: EarlierPlan
+      description: The planner of the job that a retry continues.
+      type: object
+      properties:
+        planner:
+          type: string
+        continues:
+          description: The planner's tasks in earlier jobs, the latest first.
+          type: array
+          items:
+            type: string
+          default: []
+        steps:
+          description: The steps that the retry does not run.
+          type: array
+          items:
+            $ref: '#/components/schemas/StepStatus'
+          default: []
+        written:
+          description: See `Planning.written`.
+          type: array
+          items:
+            type: string
+          default: []
+      required:
+      - planner
+      additionalProperties: false
     Example:
       title: Example
       description: 'The changes that a campaign''s agents are shown: those of its groundwork, or else of its pilot.'
@@ -1439,6 +1477,9 @@ components:
             resumes_target: false
             pulled_settings: []
             planner: null
+            notes:
+              entries: []
+            plan: null
         directory:
           description: 'The folder of the repository in which coding agents, `prepare` and the check start; empty:
             the top.'
@@ -1800,9 +1841,120 @@ components:
           default: merger
       required: []
       additionalProperties: false
+    PlanJudged:
+      title: PlanJudged
+      description: The plan has ended. If a message reopens it before the job ends, another verdict follows.
+      type: object
+      properties:
+        event:
+          enum:
+          - verdict
+        id:
+          type: string
+        job_id:
+          type: string
+        owner:
+          type: string
+        labels:
+          type: object
+          additionalProperties:
+            type: string
+        timestamp:
+          type: integer
+        verdict:
+          $ref: '#/components/schemas/PlanVerdict'
+      required:
+      - event
+      - id
+      - job_id
+      - owner
+      - labels
+      - timestamp
+      - verdict
+    PlanRevised:
+      title: PlanRevised
+      description: The planner has changed the running plan. The updates on the changed steps follow.
+      type: object
+      properties:
+        event:
+          enum:
+          - revision
+        id:
+          type: string
+        job_id:
+          type: string
+        owner:
+          type: string
+        labels:
+          type: object
+          additionalProperties:
+            type: string
+        timestamp:
+          type: integer
+        revision:
+          $ref: '#/components/schemas/PlanRevision'
+      required:
+      - event
+      - id
+      - job_id
+      - owner
+      - labels
+      - timestamp
+      - revision
+    PlanRevision:
+      title: PlanRevision
+      description: One change of a running plan. Steps are named by their ids.
+      type: object
+      properties:
+        number:
+          description: Counts the job's revisions from 1.
+          type: integer
+        reason:
+          description: The planner's own words.
+          type: string
+        added:
+          type: array
+          items:
+            type: string
+          default: []
+        rewritten:
+          type: array
+          items:
+            type: string
+          default: []
+        withdrawn:
+          type: array
+          items:
+            type: string
+          default: []
+        messaged:
+          description: The steps whose agents have got a message from the planner.
+          type: array
+          items:
+            type: string
+          default: []
+      required:
+      - number
+      - reason
+      additionalProperties: false
+    PlanVerdict:
+      title: PlanVerdict
+      description: The end of a plan.
+      type: object
+      properties:
+        missing:
+          description: Why the request is not met; empty if it is.
+          type: string
+          default: ''
+        remarks:
+          description: The planner's last message to the user, such as ideas that the request did not ask for.
+          type: string
+          default: ''
+      required: []
+      additionalProperties: false
     ProceedCommand:
       title: ProceedCommand
-      description: Let a campaign go on after its pilot, or accept a plan. `goal` and `tasks` replace the plan's.
+      description: Let a campaign go on after its pilot, or accept a plan. The last three fields replace the plan's.
       type: object
       properties:
         command:
@@ -1828,6 +1980,8 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/TaskSpec'
+        contract:
+          type: string
       required:
       - command
       - job_id
@@ -2206,6 +2360,17 @@ components:
           - $ref: '#/components/schemas/RetriedTask'
           - type: 'null'
           default: null
+        notes:
+          description: What the steps of the earlier jobs have shared.
+          $ref: '#/components/schemas/StepNotes'
+          default:
+            entries: []
+        plan:
+          description: The plan of which the job's tasks are the unfinished steps. Its planner gets further turns.
+          anyOf:
+          - $ref: '#/components/schemas/EarlierPlan'
+          - type: 'null'
+          default: null
       required: []
       additionalProperties: false
     RetryCommand:
@@ -2389,6 +2554,165 @@ components:
           type: string
           default: ''
       required: []
+      additionalProperties: false
+    StepEnded:
+      title: StepEnded
+      description: A step has ended. It ends again if it is continued, withdrawn or dropped later.
+      type: object
+      properties:
+        event:
+          enum:
+          - step_ended
+        id:
+          type: string
+        job_id:
+          type: string
+        owner:
+          type: string
+        labels:
+          type: object
+          additionalProperties:
+            type: string
+        timestamp:
+          type: integer
+        step:
+          $ref: '#/components/schemas/StepStatus'
+        goal_id:
+          type: string
+        task_id:
+          type: string
+      required:
+      - event
+      - id
+      - job_id
+      - owner
+      - labels
+      - timestamp
+      - step
+      - goal_id
+      - task_id
+    StepNote:
+      title: StepNote
+      description: A user's message to one step, or a note of that step's agent, as the other steps get it.
+      type: object
+      properties:
+        goal_id:
+          description: The step's `Task.goal_id`.
+          type: string
+        step:
+          description: The step's name in the plan.
+          type: string
+        text:
+          type: string
+        question:
+          description: The agent's question, if a user has answered one.
+          type: string
+          default: ''
+        by:
+          description: The user who has sent the message.
+          type: string
+          default: ''
+        is_by_agent:
+          type: boolean
+          default: false
+      required:
+      - goal_id
+      - step
+      - text
+      additionalProperties: false
+    StepNotes:
+      title: StepNotes
+      description: All that the steps of one job have shared.
+      type: object
+      properties:
+        entries:
+          description: The oldest first.
+          type: array
+          items:
+            $ref: '#/components/schemas/StepNote'
+          default: []
+      required: []
+      additionalProperties: false
+    StepPlanned:
+      title: StepPlanned
+      description: A plan has got a step, or the planner has rewritten one.
+      type: object
+      properties:
+        event:
+          enum:
+          - step_planned
+        id:
+          type: string
+        job_id:
+          type: string
+        owner:
+          type: string
+        labels:
+          type: object
+          additionalProperties:
+            type: string
+        timestamp:
+          type: integer
+        step:
+          $ref: '#/components/schemas/StepStatus'
+        goal_id:
+          type: string
+        task_id:
+          type: string
+      required:
+      - event
+      - id
+      - job_id
+      - owner
+      - labels
+      - timestamp
+      - step
+      - goal_id
+      - task_id
+    StepState:
+      title: StepState
+      description: The state of a step, as its planner sees it.
+      enum:
+      - asking
+      - declined
+      - done
+      - failed
+      - incomplete
+      - running
+      - skipped
+      - waiting
+      - withdrawn
+    StepStatus:
+      title: StepStatus
+      description: One step of a plan, at the start of a planner's turn.
+      type: object
+      properties:
+        id:
+          type: string
+        title:
+          type: string
+        state:
+          $ref: '#/components/schemas/StepState'
+        needs:
+          type: array
+          items:
+            type: string
+          default: []
+        together:
+          type: string
+          default: ''
+        detail:
+          description: The agent's report, or the reason for a failure. Empty if the planner has seen that before.
+          type: string
+          default: ''
+        is_earlier:
+          description: The step is not one of this job's, so the planner can't change it.
+          type: boolean
+          default: false
+      required:
+      - id
+      - title
+      - state
       additionalProperties: false
     Strategy:
       title: Strategy
@@ -2734,6 +3058,14 @@ components:
           default: []
         interrupts:
           description: A running agent is stopped for the message, also in the middle of a command or a reply.
+          type: boolean
+          default: false
+        is_relayed:
+          description: The message went to another step of the plan, which its text names. It counts as a rule.
+          type: boolean
+          default: false
+        is_from_planner:
+          description: The job's planner has sent the message, and not the user.
           type: boolean
           default: false
       required:

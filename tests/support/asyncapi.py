@@ -24,6 +24,7 @@ from codeconvoy.schemas.parts import (
     project_setup,
     reports,
     services,
+    step_notes,
     ticket_records,
 )
 from codeconvoy.schemas.submissions import SubmissionAnswer
@@ -170,6 +171,7 @@ def _schemas() -> dict[str, Any]:
         job_facts,
         plan_records,
         reports,
+        step_notes,
         ticket_records,
     )
     for name, schema in found.items():

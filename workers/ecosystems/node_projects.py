@@ -319,9 +319,9 @@ def _reporter(files: ProjectFiles, manifest: str) -> _Reporter | None:
         return _VITEST
     if "jest" in last and any("jest-junit" in table for table in tables):
         return _JEST
-    # The names in Node's report lack their files, so it serves only to keep a workspace's members apart.
+    # The names in Node's report lack their files, so tests of one name count as one, and none is run alone.
     is_node = "--test" in last and not any(word.startswith("--test-reporter") for word in last)
-    if is_node and manifest != _PACKAGE:
+    if is_node:
         return _NODE_TEST
     return None
 

@@ -9,7 +9,7 @@ from codeconvoy.orchestrator.actions.delegation import delegated_job
 from codeconvoy.orchestrator.actions.submit import preview
 from codeconvoy.orchestrator.client.options import make_job
 from codeconvoy.orchestrator.fleet.announcing import assumed_prices
-from codeconvoy.orchestrator.job_file.loading import paid_roles
+from codeconvoy.orchestrator.job_file.loading import free_roles, paid_roles
 from codeconvoy.orchestrator.service.submissions import read_job
 from codeconvoy.schemas.budget import Ceilings
 from codeconvoy.schemas.default_budget import with_default_budget
@@ -112,3 +112,8 @@ def test_an_agent_that_delegates_can_only_lower_the_default():
 )
 def test_an_assumed_price_is_known_before_the_first_call(role, model, is_assumed):
     assert bool(assumed_prices(ROLES[role], model)) == is_assumed
+
+
+def test_only_a_program_without_a_model_is_free():
+    proxied = Role("proxied", RoleKind.EDIT, "", CODING_AGENT, options={"argv": "true", "key": "KEY"})
+    assert free_roles({**ROLES, "proxied": proxied}) == ("script",)

@@ -17,6 +17,7 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork
 from tests.support.worlds.campaign_world import CampaignWorld, problems_in
 from tests.support.worlds.job_world import EDITS_ONLY, JOB, JobWorld, spec
+from tests.support.worlds.plan_world import planned, step
 
 PARTITION = 3
 
@@ -208,3 +209,13 @@ def test_a_job_that_can_not_begin_has_failed_only_if_it_was_accepted(group, fail
     of.store()
     assert of("job_seconds_count", status="failed") == failed
     assert of("owner_jobs_total", owner=owner_metrics.NO_OWNER, status="failed") == failed
+
+
+def test_the_agents_at_work_for_a_plan_are_compared_with_those_allowed() -> None:
+    world = planned(step("a"), step("b"), step("c", "a"), parallel=5, check="true")
+    of = Watched(world)
+    of.store()
+    assert (of("plan_agents_working"), of("plan_agents_allowed")) == (2, 5)
+    world.lands("a", "b", "c")
+    of.store()
+    assert (of("plan_agents_working"), of("plan_agents_allowed")) == (0, 5)

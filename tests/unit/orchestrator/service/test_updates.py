@@ -3,6 +3,7 @@
 import json
 
 import pytest
+from msgspec.structs import replace
 
 from codeconvoy.orchestrator.job_file.task_commands import read_command
 from codeconvoy.orchestrator.service.orchestrator import Orchestrator
@@ -32,6 +33,7 @@ from codeconvoy.workers.runtime.bus.protocol import Record
 from tests.support.samples.submitted import submitted
 from tests.support.worlds.campaign_world import CampaignWorld, problems_in
 from tests.support.worlds.job_world import EDITS_ONLY, JOB, JobWorld, cast, spec
+from tests.support.worlds.plan_world import given_up, planned, step
 
 CODEC = Codec.create()
 TOPICS = Topics()
@@ -225,3 +227,38 @@ def test_a_submitter_cancels_the_upkeep_after_the_end_of_its_job():
     assert PullRecord([pull_job_of(world.state)]).upkeep
     send(world, {"command": "cancel", "job_id": JOB, "by": "ann"})
     assert PullRecord([pull_job_of(world.state)]).upkeep is None
+
+
+def test_each_change_of_a_plan_is_reported_once_and_alike_after_a_crash():
+    world = given_up()
+    world.ends(JobStatus.PARTIAL)
+    updates = read(world)
+    steps = [
+        (one["event"], *(one["step"][key] for key in ("id", "state") if "step" in one)) for one in updates
+    ]
+    assert steps == [
+        ("step_planned", "a", "running"),
+        ("step_planned", "b", "running"),
+        ("step_ended", "b", "failed"),
+        ("revision",),
+        ("step_ended", "b", "withdrawn"),
+        ("step_planned", "c", "running"),
+        ("step_ended", "a", "done"),
+        ("step_ended", "c", "done"),
+        ("verdict",),
+        ("ended",),
+    ]
+    assert (updates[2]["step"]["detail"], updates[3]["revision"]["reason"]) == ("it has crashed", "my reason")
+    assert (updates[-2]["verdict"]["missing"], updates[-1]["goal_count"]) == ("no refunds", 2)
+    assert len({one["id"] for one in updates}) == len(updates)
+    assert read(world) == updates
+
+
+def test_a_step_that_is_rewritten_or_ends_again_gets_another_update():
+    world = planned(step("a"), step("b"), step("c", "b"), max_rounds=1)
+    world.fails("b")
+    world.revises(replace(step("c", "b"), goal="Other"), messages={"b": "Again"})
+    world.fails("b")
+    updates = [one for one in read(world) if one.get("step", {}).get("id") == "c"]
+    assert [one["event"] for one in updates] == ["step_planned", "step_ended"] * 2
+    assert len({one["id"] for one in updates}) == 4

@@ -30,10 +30,20 @@ def report(results):
         pytest.param("-a::x +b::y", "-b", "b", id="a module stops loading"),
         pytest.param("-a::x", "-a", "a", id="a failing module stops loading"),
         pytest.param("-a +b::y +b::z", "+a::x -b", "b", id="one module is mended and one broken"),
+        pytest.param("-a +b::y", "+a::x +a::z -b", "b", id="the mended module has more tests"),
+        pytest.param("-a +b::y", "+a::x +c::y -d", "", id="a test moves, and a module is revealed"),
     ],
 )
 def test_only_what_was_better_on_the_head_counts(head, change, blamed):
     assert find_regressions(report(head), report(change), (), may_reveal=True).names == set(blamed.split())
+
+
+def test_a_file_that_node_no_longer_loads_is_not_excused():
+    def of_node(passed, failed):
+        return JunitReport(*(frozenset({ReportedTest("test", name)}) for name in (passed, failed)))
+
+    found = find_regressions(of_node("adds", "a.test.js"), of_node("sorts", "b.test.js"), (), may_reveal=True)
+    assert found.names == {"test::b.test.js"}
 
 
 def surefire(module, name):

@@ -1,9 +1,11 @@
 """The estimate of what goals cost, and how many of them a budget lets work."""
 
 import pytest
+from msgspec.structs import replace
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import NANO
+from codeconvoy.schemas.job.planning.width import width_of
 from codeconvoy.schemas.job.scheduling.pacing import (
     FIRST_GUESS,
     affordable_goals,
@@ -14,7 +16,8 @@ from codeconvoy.schemas.job.scheduling.parallel import waits_for_money
 from codeconvoy.schemas.job.state_parts.features import AgentSlots, GoalCosts
 from codeconvoy.schemas.job_spec import AcceptSpec, Budget
 from codeconvoy.schemas.tasks import ReviewWork
-from tests.support.samples.submitted import old_log
+from tests.support.samples.submitted import old_log, submitted
+from tests.support.worlds.plan_world import planned, step
 from tests.support.worlds.steered_job import SteeredJob, goal
 
 
@@ -146,3 +149,25 @@ def test_the_first_goals_need_a_margin_if_more_wait_than_there_are_agents():
         SteeredJob(*map(goal, "abc"), parallel=2, budget=Budget(usd=4)).statuses
         == "dispatched waiting waiting"
     )
+
+
+@pytest.mark.parametrize(("free_roles", "width"), [(("codex",), 12), (("other",), 3), ((), 3)])
+def test_a_role_that_calls_no_model_reserves_no_money(free_roles, width):
+    def submit(job):
+        return replace(submitted(job), free_roles=free_roles)
+
+    steps = (step(f"s{number}") for number in range(12))
+    world = planned(*steps, submit=submit, parallel=12, budget=Budget(usd=20))
+    assert (len(world.state.slots.working), width_of(world.state, 0)) == (width, width)
+
+
+def test_free_goals_do_not_lower_the_estimate_unless_they_turn_out_to_cost_money():
+    def submit(job):
+        return replace(submitted(job), free_roles=("codex",))
+
+    world = planned(*(step(f"s{number}") for number in range(12)), submit=submit, budget=Budget(usd=20))
+    world.lands("s0")
+    assert world.state.slots.costs == GoalCosts()
+    for name in ("s1", "s2"):
+        world.pays(world.task(name), 9)
+    assert len(world.state.slots.unpaid_rounds) == 1

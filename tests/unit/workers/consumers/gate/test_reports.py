@@ -73,6 +73,7 @@ def test_on_a_red_head_the_new_failure_alone_finds_its_cause(tmp_path):
     assert answer.failed_tests.names == ("tests.test_it::test_new",)
     world.publish()
     assert git(tmp_path / "repo", "log", "--format=%s", "main..out").split() == ["fix", "other"]
+    assert [change.stamp.is_green for change in world.log.landed] == [False, True]
 
 
 @pytest.mark.extended
@@ -80,8 +81,8 @@ def test_after_a_landing_on_a_red_head_only_the_remaining_failures_are_quoted(tm
     world = serve(tmp_path, {"tests/test_it.py": TESTS, "bug": b"x"}, {"fix": {"fix": b"x"}})
     gate = world.log.workspace.gate
     assert (gate.red, gate.red_cause) == (1, "tests.test_it::test_new failed")
+    assert (gate.red_counts.passed, gate.red_counts.failed) == (1, 1)
     assert ("test_new" in gate.red_output, "test_old" in gate.red_output) == (True, False)
-    assert [change.stamp.is_green for change in world.log.landed] == [False, True]
 
 
 @pytest.mark.extended

@@ -31,6 +31,15 @@ class StepState(StrEnum):
     """The user has removed the step from the plan, stopped it or dropped it."""
 
     @property
+    def is_open(self) -> bool:
+        return self in (StepState.WAITING, StepState.RUNNING, StepState.ASKING)
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether the step still belongs to the plan."""
+        return self not in (StepState.WITHDRAWN, StepState.DECLINED)
+
+    @property
     def can_be_rewritten(self) -> bool:
         return self in (StepState.WAITING, StepState.SKIPPED)
 
@@ -120,6 +129,11 @@ class PlanVerdict(_Record, frozen=True, kw_only=True):
     """Why the request is not met; empty if it is."""
     remarks: str = ""
     """The planner's last message to the user, such as ideas that the request did not ask for."""
+
+    @property
+    def gap(self) -> str:
+        """The part of the job's reason that names what is missing."""
+        return f"the request is not met: {self.missing}"
 
 
 class EarlierPlan(_Record, frozen=True, kw_only=True):

@@ -169,8 +169,8 @@ def _schemas() -> dict[str, Any]:
         answers,
         job_updates,
         job_facts,
-        reports,
         plan_records,
+        reports,
         step_notes,
         ticket_records,
     )

@@ -74,7 +74,7 @@ def list_gaps(step: Step) -> list[str]:
     gaps = [str(check) for check in (checked.uncounted if checked else ()) if not check.has_started]
     gaps += step.job.imported.unusable_checks if step.job.imported else ()
     if (verdict := step.job.planning.verdict) is not None and verdict.missing:
-        gaps.append(f"the request is not met: {verdict.missing}")
+        gaps.append(verdict.gap)
     for state in carried_tasks(step):
         before = state.task.carried.report if state.task.carried else None
         if state.is_incomplete and not (before and before.is_incomplete):

@@ -203,7 +203,9 @@ class GateJob(GateWorld):
         statuses |= dict.fromkeys(self._working, TaskStatus.DISPATCHED)
         tasks = {
             goal.path: SimpleNamespace(
-                status=statuses[goal.path], task=a_task(EditWork(messages=tuple(self._messages_for(goal))))
+                status=statuses[goal.path],
+                task=a_task(EditWork(messages=tuple(self._messages_for(goal)))),
+                waits_for_set=False,
             )
             for goal in self.goals
             if goal.path in statuses

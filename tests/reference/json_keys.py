@@ -299,7 +299,7 @@ class PlannedTask(Shape, source=job_spec.TaskSpec, names_only=True):
 
 
 class Plan(Shape, source=plan.PlanView):
-    """The plan of a planner, or the tasks of a job file that share its `goal` or a `contract`."""
+    """The plan of a planner, or the tasks of a job file that share a `contract`."""
 
 
 class PlanStep(Shape, source=plan_records.StepStatus):

@@ -40,7 +40,7 @@ class PlanView:
     revisions: tuple[PlanRevision, ...]
     """The planner's changes of the running plan, the oldest first."""
     verdict: PlanVerdict | None
-    """The planner's conclusion; None until the plan has ended, and if the job has no planner."""
+    """The planner's conclusion; absent until the plan has ended, and if the job has no planner."""
 
     @property
     def order(self) -> list[str]:
@@ -65,11 +65,11 @@ class PlanView:
 
 
 def has_plan(job: JobState) -> bool:
-    """Return whether a job's tasks are the steps of one request: a planner's, or those of a job file."""
+    """Return whether a job's tasks are the steps of one request: a planner's, or those of a `contract`."""
     if job.spec is None or job.spec.setup:
         return False
-    has_outline = job.spec.outline not in ((), UNLISTED) and not job.purpose.is_continuation
-    return bool(job.planner or job.spec.plan_only or has_outline)
+    is_from_file = job.spec.contract and job.spec.outline != UNLISTED and not job.purpose.is_continuation
+    return bool(job.planner or job.spec.plan_only or is_from_file)
 
 
 def plan_of(job: JobState) -> PlanView | None:

@@ -41,6 +41,7 @@ from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.parts.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.parts.meetings import Meeting
 from codeconvoy.schemas.parts.messages import AgentQuestion, UserMessage
+from codeconvoy.schemas.parts.plan_records import PlanVerdict
 from codeconvoy.schemas.parts.reports import AgentReport
 from codeconvoy.schemas.parts.ticket_records import IssueProgress, IssueReading, TicketIssue
 from codeconvoy.schemas.persistent_map import PersistentMap
@@ -286,7 +287,8 @@ def with_every_warning(job):
         if isinstance(state.result, Checked):
             tasks[task_id] = replace(state, result=replace(state.result, is_remembered=True))
     imported = replace(job.imported, skipped=(SkippedFile(path="SECRET.bin", reason="too large"),))
-    return replace(job, tasks=PersistentMap(tasks), imported=imported)
+    planning = job.planning.updated(verdict=PlanVerdict(missing="<b> is missing", remarks="Polish <b>"))
+    return replace(job, tasks=PersistentMap(tasks), imported=imported, planning=planning)
 
 
 @pytest.mark.extended

@@ -167,7 +167,7 @@ class JobStatus(Shape, source=job_facts.JobStatus):
 class UndoneWork(Shape):
     """The changes of a job that `convoy undo` has taken back."""
 
-    status: Undone = "Whether all of the job's changes were taken back."
+    status: Undone = "Whether all changes were taken back, and no unfinished goal is left."
     files: list[str] = "The files in which changes were taken back."
     left: list[str] = "The files that still have changes of the job."
     tasks: dict[str, Undone] = "The same status for each affected task, by its id."
@@ -758,7 +758,7 @@ class Message(Shape, source=messages.UserMessage):
     text = "The message."
     by = "The sender."
     is_follow_up = "Whether the task was already done when the message arrived."
-    is_rule = "Whether the message went to all agents of the job."
+    is_rule = "Whether the message went to all agents of the job, or is relayed."
 
 
 class ModelCall(Shape, source=prompt_store.KeptCall):

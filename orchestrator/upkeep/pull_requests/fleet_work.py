@@ -21,7 +21,6 @@ from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.orchestrator.actions.tickets.news import NewsSource
 from codeconvoy.orchestrator.actions.tickets.reading import read_issue_hold
 from codeconvoy.orchestrator.fleet.fleet import Fleet, JobLogClient
-from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
 from codeconvoy.orchestrator.fleet.pools import current_pool, workspace_pool
 from codeconvoy.orchestrator.fleet.presence import running_workers
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
@@ -42,6 +41,7 @@ from codeconvoy.workers.forge.connect import open_forge, require_host
 from codeconvoy.workers.forge.protocol import Forge, PullRequest
 from codeconvoy.workers.git.remote.pull_heads import diff_since, merge_in_order
 from codeconvoy.workers.git.source import open_commits
+from codeconvoy.workers.meetings.pull_requests import name_meetings
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.runtime.projection.protocol import Workspaces
 
@@ -60,10 +60,6 @@ class FleetPullWork(JobLogClient, PolledFleet):
     @cached_property
     def _workspaces(self) -> Workspaces:
         return self._fleet.workspaces()
-
-    @cached_property
-    def _log(self) -> LogReader:
-        return reader_of(self._fleet)
 
     @property
     @override
@@ -130,6 +126,13 @@ class FleetPullWork(JobLogClient, PolledFleet):
         return await asyncio.to_thread(diff_since, repo, earlier, head, base)
 
     @override
+    async def meetings_since(self, record: PullRecord, earlier: str, head: str, base: str) -> str:
+        repo = await self._open_repository(record, base)
+        if earlier not in repo or (taken := repo.merge_base(head, base)) is None:
+            return ""
+        return await asyncio.to_thread(name_meetings, repo, earlier, str(taken))
+
+    @override
     async def find_ci_evidence(self, forge: Forge, record: PullRecord, base: str) -> CiEvidence:
         repo = await self._open_repository(record, base)
         return await find_ci_evidence(forge, repo, record.link.settings.base, base)
@@ -160,7 +163,7 @@ class FleetPullWork(JobLogClient, PolledFleet):
                 _, target = await find_job_target(self._fleet, ticket)
                 forge = await stack.enter_async_context(self.forge_of(record))
                 source = NewsSource(forge, await TrustedUsers.of(forge, record.upkeep.trust), target)
-            spec = await plan_fix(self._fleet, self._log, work, items, by, usd, source)
+            spec = await plan_fix(self._fleet, work, items, by, usd, source)
         await self._start(record, spec)
 
     @override

@@ -257,7 +257,8 @@ def _group_troubles(states: Iterable[TaskState]) -> list[RoleTrouble]:
     counts = Counter[tuple[str, TaskStatus, str]]()
     reasons = dict[tuple[str, TaskStatus, str], str]()
     for state in states:
-        if state.status is not TaskStatus.DONE and (reason := trouble_of(state)):
+        is_settled = state.status is TaskStatus.DONE or state.control.is_withdrawn
+        if not is_settled and (reason := trouble_of(state)):
             key = state.task.role, state.status, cause_of(reason)
             counts[key] += 1
             reasons[key] = reason

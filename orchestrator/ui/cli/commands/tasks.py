@@ -105,7 +105,7 @@ def _row(view: TaskView, id_length: int) -> tuple[str, ...]:
         task.role,
         plain(label_of(state)),
         str(view.agent_round),
-        DROP_LABELS.get(view.undone_status, str(state.status)),
+        view.status if state.control.is_withdrawn else DROP_LABELS.get(view.undone_status, str(state.status)),
         why,
     )
 

@@ -125,6 +125,7 @@ def test_a_withdrawn_step_is_no_goal_but_keeps_its_lane():
     assert [goal.title for goal in goals_of(view)] == ["Add a", "Add c"]
     lanes = [(lane.task.state.name, lane.status) for lane in lanes_of(view, 100) if lane.task.state.name]
     assert lanes[2:] == [("b", "withdrawn")]
+    assert view.troubles == []
 
 
 def test_what_a_withdrawn_step_has_landed_stays_a_goal():

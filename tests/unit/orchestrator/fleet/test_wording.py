@@ -22,3 +22,4 @@ def test_joiners_in_persian_words_and_in_emoji_are_ordinary_text(text):
 def test_a_joiner_that_shapes_nothing_is_still_exposed():
     assert plain("\u200cad\u200d\u200cmin é") == r"\x200cad\x200d\x200cmin é"
     assert visible_text("ad\u200dmin") == "admin"
+    assert visible_text("é ad\u200dmin") == "é admin"

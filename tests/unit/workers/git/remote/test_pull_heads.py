@@ -75,3 +75,9 @@ def test_a_clean_merge_is_other_work_if_both_sides_have_changed_one_function(his
     assert name_meetings(history.repo, head, history.base) == (f"price in {path}" if has_met else "")
     assert history.same_work(merged) == history.same_work(merged, merged) == ([] if has_met else [head])
     assert name_meetings(history.repo, merged, history.base) == ""
+
+
+def test_a_deleted_file_is_no_meeting(history):
+    start = history.commit(**{"a.py": PRICE})
+    base = history.commit(start, **{"a.py": PRICE, "b.py": PRICE})
+    assert name_meetings(history.repo, history.commit(start, log=""), base) == ""

@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, Mer
 from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.upkeep.pull_requests.polls import HostPolls
+from codeconvoy.orchestrator.views.jobs.job_view import read_job_view
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
@@ -389,6 +390,7 @@ def test_a_pull_request_that_meets_its_base_waits_for_its_agent(
     succeeded(jobs.update(job))
     assert len(jobs.rounds) == 2
     assert "both sides changed price in a.py" in jobs.rounds[-1].feedback[-1]
+    assert not jobs.wait(read_job_view(jobs.fleet, job)).meetings
     assert {"first(3)", "last(4)"} < {*texts_of(server, job.published.branch)["a.py"].split()}
     push_as_a_colleague(server, {"b.py": b"other = 1\n"})
     succeeded(jobs.update(job))

@@ -45,6 +45,7 @@ from codeconvoy.schemas.parts.messages import AgentQuestion
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.queues import split_queue
 from codeconvoy.schemas.results import Overlap, Published, PullRequestLink, Worked
+from codeconvoy.workers.result.resets import is_reset
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.undoes import is_undo
@@ -317,7 +318,12 @@ async def read_job_view(fleet: Fleet, job: JobState, timeline: Timeline | None =
 
 def view_with_changes(job: JobState, changes: Sequence[Change], restored: Collection[int] = ()) -> JobView:
     """Return a job with what the changes of its workspace tell of it."""
-    meetings = [one for change in changes for one in change.meetings if one.task_id in job.tasks]
+    kept = changes
+    if job.spec and job.spec.pull_request:
+        # An update takes back a merge with meetings at once, and shows those functions to their agents.
+        redone = {(reset.snapshot, reset.commit) for reset in filter(is_reset, changes)}
+        kept = [change for change in changes if (change.number, change.commit) not in redone]
+    meetings = [one for change in kept for one in change.meetings if one.task_id in job.tasks]
     return JobView(job, undone=undone_files(job, changes, restored), meetings=meetings)
 
 

@@ -133,7 +133,7 @@ def has_news(new: Code, old: Code, is_rename: IsRename) -> bool:
     return not (_only_adds_entries(new, old) or _only_renames(new, old, is_rename))
 
 
-class Versions:
+class VersionIndex:
     """Earlier versions of some functions, indexed so that a new function is compared with only a few.
 
     A function without news still has every token of its earlier version, apart from renamed ones. So each

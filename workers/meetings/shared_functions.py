@@ -12,7 +12,7 @@ from functools import cached_property, partial
 from typing import NamedTuple
 
 from codeconvoy.schemas.text.excerpts import first_names
-from codeconvoy.workers.meetings.comparison import Code, Versions, is_docstring, read_code
+from codeconvoy.workers.meetings.comparison import Code, VersionIndex, is_docstring, read_code
 from codeconvoy.workers.merge.edits.renames import count_names, has_mostly_gone
 from codeconvoy.workers.merge.languages import detect_language, is_data, load_syntax
 from codeconvoy.workers.merge.languages.functions import Function, list_functions
@@ -57,7 +57,7 @@ class SourceFiles:
     def __init__(self, files: Mapping[str, bytes]) -> None:
         self._files = {path: text for path, text in files.items() if len(text) <= MAX_BYTES}
         self._functions: dict[str, Sequence[Function]] = {}
-        self._versions: dict[object, Versions] = {}
+        self._versions: dict[object, VersionIndex] = {}
 
     @classmethod
     def read(cls, tree: Tree, read: Callable[[str], bytes]) -> SourceFiles:
@@ -94,7 +94,7 @@ class SourceFiles:
         except RecursionError:  # hundreds of levels, as in generated code
             return False
 
-    def _read_versions(self, path: str, name: str, before: SourceFiles, after: SourceFiles) -> Versions:
+    def _read_versions(self, path: str, name: str, before: SourceFiles, after: SourceFiles) -> VersionIndex:
         """Return the functions of a name. If there is none, return all of the file, in case of a rename."""
         language = detect_language(path)
         key = (language, name, before, after)
@@ -105,7 +105,7 @@ class SourceFiles:
                 functions = [*self._list_functions(path)]
             if key not in self._versions:
                 codes = _read_codes(language, functions)
-                self._versions[key] = Versions(codes, partial(_may_be_renamed, before, after))
+                self._versions[key] = VersionIndex(codes, partial(_may_be_renamed, before, after))
         return self._versions[key]
 
     def _list_functions(self, path: str) -> Sequence[Function]:

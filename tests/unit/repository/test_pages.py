@@ -27,6 +27,7 @@ from codeconvoy.schemas.text import file_limits
 from codeconvoy.workers.agents.assessment import Assessment
 from codeconvoy.workers.agents.command_agent import ProgramAnswer
 from codeconvoy.workers.coding.programs.program import OWN_OPTIONS
+from codeconvoy.workers.coding.wording.plan_format import _Plan
 from codeconvoy.workers.presets.presets import presets
 from codeconvoy.workers.roles.factory import check_declared
 from codeconvoy.workers.roles.registry import load_roles
@@ -129,6 +130,7 @@ def test_roles_can_run(block: Block, tmp_path: Path, monkeypatch: pytest.MonkeyP
 def test_json_has_the_fields_of_its_kind(block: Block) -> None:
     mcp_file = dict[str, dict[str, dict]]  # Claude Code's format, so only its outline is known here
     kinds = {'{"command"': TaskCommand, '{"event"': JobUpdate, '{"mcpServers"': mcp_file}
+    kinds['{"contract"'] = _Plan
     for line in block.text.splitlines():
         tagged = kinds.get(line.partition(":")[0])
         msgspec.json.decode(line, type=tagged or ANSWERS[block.page])

@@ -19,7 +19,7 @@ class UnsupportedSetting(BadInput):
         super().__init__(setting, "it is not supported", remedy or default)
 
 
-class SettingsFile(NamedTuple):
+class AgentSettings(NamedTuple):
     """The content of a program's settings file, and the name by which messages show that file."""
 
     name: str

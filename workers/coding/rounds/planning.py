@@ -42,7 +42,8 @@ async def write_plan(work: PlanWork, runs: AgentRuns) -> Proposed:
                 run.conversation.restore(draft.session)
             run.inbox.taken = earlier.delivered
         answer = await _ask(run, work, tools, earlier)
-        planned = replace(answer, summary=run.summary, delivered=task.last_message)
+        reason = run.summary.removeprefix("REASON:").strip()
+        planned = replace(answer, summary=reason, delivered=task.last_message)
         usage = Plan(planned.tasks, run.usage)
         proposed = proposal_of(task, usage, planned, tools.agent_id, run.checkout.snapshot)
         session = await asyncio.to_thread(run.conversation.read, {})

@@ -12,7 +12,7 @@ from codeconvoy.workers.coding.programs import codex_accounts
 from codeconvoy.workers.coding.programs.personal.copies import PersonalCopies
 from codeconvoy.workers.coding.programs.restrictions.in_sandbox import read_restrictions, restrict
 from codeconvoy.workers.coding.programs.restrictions.in_worktree import worktree_options
-from codeconvoy.workers.coding.programs.restrictions.moved_paths import Move
+from codeconvoy.workers.coding.programs.restrictions.moved_paths import MovedPaths
 from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.presets.presets import PresetValues, preset_of, presets, start_of
 from tests.support.samples.git_repos import repository
@@ -79,14 +79,14 @@ def start(tmp_path, monkeypatch):
     ],
 )
 def test_a_rule_matches_the_same_files_in_a_copy_of_the_clone(path, in_copy):
-    moved = set(Move("/home/ann", "/home/ann/projects/shop", "/checkout").rules(f"Read({path})", ""))
+    moved = set(MovedPaths("/home/ann", "/home/ann/projects/shop", "/checkout").rules(f"Read({path})", ""))
     on_host = {f"Read({path})", f"Read({path.replace('~', '//home/ann')})"}
     assert moved == on_host | {f"Read(//checkout/{glob})" for glob in in_copy}
 
 
 def test_a_rule_may_name_the_clone_through_a_symlink_or_in_a_command(tmp_path):
     (tmp_path / "link").symlink_to("disk")
-    move = Move(str(tmp_path), f"{tmp_path}/disk/shop", "/checkout")
+    move = MovedPaths(str(tmp_path), f"{tmp_path}/disk/shop", "/checkout")
     assert "Edit(//checkout/*.csv)" in move.rules("Edit(~/link/*/*.csv)", "")
     assert "Bash(/checkout/deploy *)" in move.rules(f"Bash({move.clone}/deploy *)", "")
 

@@ -19,7 +19,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.text import decoding
 from codeconvoy.schemas.text.file_limits import parse_document
-from codeconvoy.workers.coding.programs.agent_settings import SettingsFile, read_settings
+from codeconvoy.workers.coding.programs.agent_settings import AgentSettings, read_settings
 from codeconvoy.workers.coding.programs.personal.committed import CommittedFiles, real_path
 from codeconvoy.workers.coding.programs.personal.filters import (
     chosen_settings,
@@ -121,16 +121,18 @@ class PersonalCopies:
             return {}
         return settings if isinstance(settings, dict) else {}
 
-    def read_settings_for(self, directory: str) -> list[SettingsFile]:
+    def read_settings_for(self, directory: str) -> list[AgentSettings]:
         """Return the user's settings, then those of the working tree from its root down to a directory."""
         path = self.directory / self._personal.settings
-        files = [SettingsFile(self.with_tilde(path), read_settings(path, dict[str, Any]), is_users=True)]
+        files = [AgentSettings(self.with_tilde(path), read_settings(path, dict[str, Any]), is_users=True)]
         start = PurePosixPath(directory)
         for folder in (*reversed(start.parents), start) if self._clone else ():
             for path in (Path(self._clone or "", folder, name) for name in self._personal.project_settings):
                 if not self._committed.redirects(path):
                     with suppress(BadInput):  # the program itself applies nothing of such a file
-                        files.append(SettingsFile(self.with_tilde(path), read_settings(path, dict[str, Any])))
+                        files.append(
+                            AgentSettings(self.with_tilde(path), read_settings(path, dict[str, Any]))
+                        )
         return files
 
     def move_to(self, copy: str) -> Move:

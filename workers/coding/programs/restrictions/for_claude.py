@@ -8,9 +8,9 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
-from codeconvoy.workers.coding.programs.agent_settings import SettingsFile, convert_settings, merge_settings
+from codeconvoy.workers.coding.programs.agent_settings import AgentSettings, convert_settings, merge_settings
 from codeconvoy.workers.coding.programs.guards import guarding_hooks
-from codeconvoy.workers.coding.programs.restrictions.moved_paths import Move
+from codeconvoy.workers.coding.programs.restrictions.moved_paths import MovedPaths
 
 _APPROVALS = ("allow", "additionalDirectories", "defaultMode", "denyInsteadOfPrompting", "disableAutoMode")
 """The keys of `permissions` that grant something, or choose who answers a question."""
@@ -44,7 +44,7 @@ class _Hook(msgspec.Struct, rename="camel", omit_defaults=True):
     timeout: Annotated[float, msgspec.Meta(gt=0)] | None = None
 
 
-def restrictions_in(file: SettingsFile) -> dict[str, Any]:
+def restrictions_in(file: AgentSettings) -> dict[str, Any]:
     """Return the restrictions of one file, or raise `BadInput` if one is malformed."""
     chosen: dict[str, Any] = msgspec.to_builtins(convert_settings(file.content, _Restrictions, file.name))
     return chosen
@@ -57,7 +57,7 @@ def unknown_permissions(settings: Mapping[str, Any]) -> set[str]:
     return names - {*_Permissions.__struct_encode_fields__, *_APPROVALS}
 
 
-def merge_restrictions(files: Sequence[SettingsFile], move: Move, directory: str) -> dict[str, Any]:
+def merge_restrictions(files: Sequence[AgentSettings], move: MovedPaths, directory: str) -> dict[str, Any]:
     """Merge files that are given in rising precedence, for a program that starts in `directory`."""
     merged: dict[str, Any] = {}
     for file in files:
@@ -83,7 +83,7 @@ def for_unattended(restrictions: Mapping[str, Any], home: str) -> dict[str, Any]
     return {**restrictions, "permissions": permissions} if permissions else dict(restrictions)
 
 
-def blocking_hooks(file: SettingsFile) -> dict[str, Any]:
+def blocking_hooks(file: AgentSettings) -> dict[str, Any]:
     """Return the guards of a file again, so that one that crashes blocks its call. Each still runs once."""
     events: dict[str, list[object]] = {}
     for event, matcher, hook in guarding_hooks(file.content):

@@ -5,19 +5,19 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from codeconvoy.workers.coding.programs.agent_settings import (
-    SettingsFile,
+    AgentSettings,
     convert_settings,
     dotted_keys,
     merge_settings,
 )
-from codeconvoy.workers.coding.programs.restrictions.moved_paths import Move
+from codeconvoy.workers.coding.programs.restrictions.moved_paths import MovedPaths
 
 _POLICY = "shell_environment_policy"
 _LISTS = ("exclude", "include_only")
 """The older form of the policy's `filters`. Either form in a file replaces the other in the files below."""
 
 
-def restrictions_in(file: SettingsFile) -> dict[str, Any]:
+def restrictions_in(file: AgentSettings) -> dict[str, Any]:
     """Return the restrictions of one file, by their dotted keys."""
     return {key: value for key, value in dotted_keys(file.content) if _restricts(key.split("."), value)}
 
@@ -41,14 +41,16 @@ def _restricts(key: Sequence[str], value: object) -> bool:
     return False
 
 
-def server_names(files: Sequence[SettingsFile]) -> list[str]:
+def server_names(files: Sequence[AgentSettings]) -> list[str]:
     tables = (
         convert_settings(file.content.get("mcp_servers", {}), dict[str, Any], file.name) for file in files
     )
     return [name for table in tables for name in table]
 
 
-def merge_restrictions(files: Sequence[SettingsFile], move: Move, servers: Collection[str]) -> dict[str, Any]:
+def merge_restrictions(
+    files: Sequence[AgentSettings], move: MovedPaths, servers: Collection[str]
+) -> dict[str, Any]:
     """Merge files that are given in rising precedence. Codex would fail on a key of any other MCP server."""
     merged: dict[str, Any] = {}
     for file in files:
@@ -60,7 +62,7 @@ def merge_restrictions(files: Sequence[SettingsFile], move: Move, servers: Colle
         merged = merge_settings(merged, file.content)
     defined = merged.get("mcp_servers", {})
     merged["mcp_servers"] = {name: defined[name] for name in servers if name in defined}
-    chosen = restrictions_in(SettingsFile("", merged))
+    chosen = restrictions_in(AgentSettings("", merged))
     if skills := chosen.get("skills.config"):
         moved = move.text(json.dumps(skills, ensure_ascii=False)).replace(f'"{move.home}/', '"~/')
         chosen["skills.config"] = json.loads(moved)

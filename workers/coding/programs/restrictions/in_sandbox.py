@@ -13,14 +13,14 @@ from msgspec.structs import replace
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.coding.programs import codex_accounts
 from codeconvoy.workers.coding.programs.agent_settings import (
-    SettingsFile,
+    AgentSettings,
     dotted_keys,
     merge_settings,
     read_settings,
 )
 from codeconvoy.workers.coding.programs.personal.copies import PersonalCopies
 from codeconvoy.workers.coding.programs.restrictions import for_claude, for_codex
-from codeconvoy.workers.coding.programs.restrictions.moved_paths import Move
+from codeconvoy.workers.coding.programs.restrictions.moved_paths import MovedPaths
 from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.presets.presets import Preset, Start
 from codeconvoy.workers.sandbox.sandbox import Sandbox
@@ -43,16 +43,16 @@ def read_restrictions(
         str(folder / preset.personal.project_settings[0]) for folder in (*reversed(start.parents), start)
     ]
     committed = [_read_committed(project, name) for name in names]
-    users, *in_clone = copies.read_settings_for(directory) if copies else [SettingsFile("", {})]
+    users, *in_clone = copies.read_settings_for(directory) if copies else [AgentSettings("", {})]
     files = [users, *committed, *in_clone]
     checkout = sandbox.checkout_inside
-    move = copies.move_to(checkout) if copies else Move("/nonexistent", "", checkout)
+    move = copies.move_to(checkout) if copies else MovedPaths("/nonexistent", "", checkout)
     if preset.managed == "claude-code":
         merged = for_claude.merge_restrictions(files, move, str(checkout / start))
         hooks = {} if skips_guards else for_claude.blocking_hooks(committed[-1])
         return for_claude.for_unattended(merged, sandbox.home_inside) | hooks
     system, enforced = (
-        SettingsFile(name, read_settings(codex_accounts.SYSTEM / name, dict[str, Any]))
+        AgentSettings(name, read_settings(codex_accounts.SYSTEM / name, dict[str, Any]))
         for name in ("config.toml", "managed_config.toml")
     )
     servers = for_codex.server_names(committed)
@@ -61,25 +61,25 @@ def read_restrictions(
     return for_codex.hide_variable(merged, "RUST_LOG")
 
 
-def _read_committed(project: ProjectFiles, name: str) -> SettingsFile:
+def _read_committed(project: ProjectFiles, name: str) -> AgentSettings:
     try:
-        return SettingsFile(name, project.table(name))
+        return AgentSettings(name, project.table(name))
     except BadInput:  # the program itself applies nothing of such a file
-        return SettingsFile(name, {})
+        return AgentSettings(name, {})
 
 
-def _read_options(preset: Preset) -> Iterator[SettingsFile]:
+def _read_options(preset: Preset) -> Iterator[AgentSettings]:
     """Yield the settings in the `argv` of a role for Codex. Ours come later, and would replace them."""
     for flag, setting in pairwise(preset.argv[: preset.argv.index("exec")]):
         if flag in ("-c", "--config"):
             with suppress(tomllib.TOMLDecodeError):
-                yield SettingsFile("argv", tomllib.loads(setting))
+                yield AgentSettings("argv", tomllib.loads(setting))
 
 
 def arrives_as_restriction(preset: Preset, settings: Mapping[str, Any], key: str) -> bool:
     """Return whether a key of a file's settings arrives whole. `key` may name a table."""
     program = for_codex if preset.managed == "codex" else for_claude
-    arriving = dict(dotted_keys(program.restrictions_in(SettingsFile(preset.title, settings))))
+    arriving = dict(dotted_keys(program.restrictions_in(AgentSettings(preset.title, settings))))
     others = (name for name, value in dotted_keys(settings) if name not in arriving and value != [])
     return not any(f"{name}.".startswith(f"{key}.") for name in others)
 

@@ -11,7 +11,7 @@ _PATH_RULE = re.compile(r"(?P<tool>Read|Edit)\((?P<path>(?:~/|/).*)\)")
 
 
 @dataclass(frozen=True, slots=True)
-class Move:
+class MovedPaths:
     """The user's home and clone, and the place of the clone's copy. `clone` is empty if there is none."""
 
     home: str

@@ -9,75 +9,14 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job.planning.turns import MAX_TURNS
 from codeconvoy.schemas.job.planning.width import width_of
-from codeconvoy.schemas.job.scheduling.plan_steps import steps_of
-from codeconvoy.schemas.job.step import StartFollowUp
 from codeconvoy.schemas.job_facts import JobStatus, PilotApproved, RuleAdded, StopRequested, TaskDropped
-from codeconvoy.schemas.job_spec import Budget, HumanSpec, Pipeline, TaskSpec
-from codeconvoy.schemas.parts.plan_records import PlanChanges, PlanRevision, PlanVerdict
-from codeconvoy.schemas.parts.project_setup import CheckCounts
-from codeconvoy.schemas.parts.reports import AgentReport
-from codeconvoy.schemas.results import Checked, Imported, Planned, Worked
-from codeconvoy.schemas.tasks import CheckWork, ImportWork, JoinWork, PlanWork
-from tests.support.samples.submitted import old_log, submitted
-from tests.support.worlds.job_world import JobWorld, cast, spec
-
-
-def step(name, *needs, **fields):
-    return TaskSpec(role="codex", id=name, goal=f"Add {name}", needs=needs, **fields)
-
-
-class PlanWorld(JobWorld):
-    def __init__(self, job, submit=submitted):
-        self.follow_ups = []
-        super().__init__(job, submit)
-        imported = Imported(commit="c0ffee", files=(), has_gate=bool(job.check))
-        self.answer(self.one(ImportWork)[0], result=imported)
-        if job.check:
-            self.passes_preflight()
-
-    def carry_out(self, command):
-        if isinstance(command, StartFollowUp):
-            self.follow_ups.append(command)
-        super().carry_out(command)
-
-    def task(self, name):
-        return next(one.task.task for one in steps_of(self.state) if one.id == name)
-
-    def lands(self, *names, **report):
-        for name in names:
-            task = self.task(name)
-            result = Worked(report=AgentReport(**report), delivered=task.last_message)
-            self.answer(task, result=result, changed=(f"{name}.py",))
-        self.imports_again()
-
-    def fails(self, name):
-        self.void(self.task(name), "it has crashed")
-        self.imports_again()
-
-    def revises(self, *tasks, contract="", **changes):
-        plan = Planned(tasks=tasks, summary="my reason", contract=contract, changes=PlanChanges(**changes))
-        self.answer(self.one(PlanWork)[0], result=plan)
-
-    def counts(self, passed):
-        counts = CheckCounts(passed=passed, failed=1)
-        failed = Checked(passed=False, executed=True, exit_code=1, detail="FAILED test_a", counts=counts)
-        self.answer(self.one(CheckWork)[0], result=failed)
-
-    @property
-    def progress(self):
-        return self.one(PlanWork)[1].progress
-
-    @property
-    def states(self):
-        return {one.id: str(one.state) for one in steps_of(self.state)}
-
-
-def planned(*tasks, submit=submitted, **fields):
-    pipeline = Pipeline(generate=("codex",), review=(), test=())
-    job = spec(planner="codex", plans_goals=True, files=(), pipeline=pipeline, **fields)
-    world = PlanWorld(job, submit)
-    world.answer(world.one(PlanWork)[0], result=Planned(tasks=tasks, contract="cents"))
-    return world
+from codeconvoy.schemas.job_spec import Budget, HumanSpec
+from codeconvoy.schemas.parts.plan_records import PlanRevision, PlanVerdict
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.tasks import JoinWork, PlanWork
+from tests.support.samples.submitted import old_log
+from tests.support.worlds.job_world import cast
+from tests.support.worlds.plan_world import PlanWorld, planned, step
 
 
 def test_a_job_succeeds_when_its_planner_has_nothing_to_add():

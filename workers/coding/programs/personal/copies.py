@@ -30,7 +30,7 @@ from codeconvoy.workers.coding.programs.personal.filters import (
 from codeconvoy.workers.coding.programs.personal.imports import find_imports, replace_imports
 from codeconvoy.workers.coding.programs.personal.notes_index import INDEX, limit_index, with_notes
 from codeconvoy.workers.coding.programs.personal.omissions import Omission
-from codeconvoy.workers.coding.programs.restrictions.moved_paths import Move
+from codeconvoy.workers.coding.programs.restrictions.moved_paths import MovedPaths
 from codeconvoy.workers.git.linked_worktrees import main_worktree, memory_folder
 from codeconvoy.workers.presets.presets import Login, Personal
 
@@ -135,8 +135,8 @@ class PersonalCopies:
                         )
         return files
 
-    def move_to(self, copy: str) -> Move:
-        return Move(str(self._home), str(self._clone or ""), copy)
+    def move_to(self, copy: str) -> MovedPaths:
+        return MovedPaths(str(self._home), str(self._clone or ""), copy)
 
     def read_further_settings(self) -> Iterator[Mapping[str, Any]]:
         """Yield the settings of which nothing is copied, and their sections for the clone."""
@@ -220,7 +220,7 @@ class PersonalCopies:
         self._room -= file.stat().st_size
         if self._room < 0:
             reason = f"with it, the personal files are over {MAX_PERSONAL_BYTES // 1024**2} MB"
-            raise BadInput(str(file), reason, "Move it away, or set the role's option personal = false")
+            raise BadInput(str(file), reason, "MovedPaths it away, or set the role's option personal = false")
         mode = Mode.EXECUTABLE if os.access(file, os.X_OK) else Mode.FILE
         self.files[place] = Copy(file.read_bytes(), mode)
 

@@ -5,12 +5,12 @@ import pytest
 from codeconvoy.orchestrator.views.tasks.waiting import wait_of
 from codeconvoy.schemas.answers import AnswerKind, Misfit
 from codeconvoy.schemas.job import fold
+from codeconvoy.schemas.job.planning.turns import return_failed_sets
 from codeconvoy.schemas.job.scheduling.task_graph import order_problems
 from codeconvoy.schemas.job.scheduling.together import (
     MAX_SETBACKS,
     FailedSet,
     list_failed_sets,
-    return_failed_sets,
     return_set,
 )
 from codeconvoy.schemas.job.state import TaskState, TaskStatus

@@ -56,8 +56,8 @@ wait, so use it only if a contract can't replace it.
 so far. Steps that can't do that alone get the same name, and are checked and merged as one.
 - `writes` is optional: globs of the only files that the step may edit.{roles}
 
-The limit is {limit} steps. The user reads your final message beside the plan, and no agent does. Write only \
-your doubts there, briefly: what you have assumed or decided that the user may want otherwise."""
+The user reads your final message beside the plan, and no agent does. Write only your doubts there, briefly: \
+what you have assumed or decided that the user may want otherwise, or else "No doubts.\""""
 REVISE = """\
 The user has answered your plan, which is in {path}. Revise that file as far as the answer calls for it, and \
 carry nothing out. No other agent sees the answer. End with your reply, and the doubts that remain."""
@@ -95,7 +95,7 @@ def plan_message(
         protection_note,
         project_notes(task, briefing, _describe_preflight(preflight)),
         _WIDE.format(width=width) if width > 1 else _NARROW,
-        _FORMAT.format(path=path, roles=choice, limit=MAX_PLANNED_TASKS),
+        _FORMAT.format(path=path, roles=choice),
     )
 
 

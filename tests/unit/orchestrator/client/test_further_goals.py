@@ -21,7 +21,7 @@ def started_like(spec, cache, **choices):
 
 
 def job_of(spec):
-    job = Mock(planned=None)
+    job = Mock(listed_tasks=spec.tasks)
     job.spec = spec
     return job
 

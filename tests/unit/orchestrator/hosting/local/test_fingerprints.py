@@ -118,6 +118,7 @@ def test_a_busy_fleet_on_demand_warns_of_a_changed_shared_file_or_variable(share
 def test_a_standing_fleet_names_the_shared_files_and_variables_that_have_changed(shared, monkeypatch):
     stop = asyncio.Event()
     redis = Mock(set=AsyncMock(side_effect=lambda *_, **__: stop.set()))
+    redis.pipeline().execute = AsyncMock()
 
     def fleet():
         return Mock(roles={}, redis=redis, settings=Mock(sandbox=load_settings().sandbox))

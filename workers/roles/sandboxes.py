@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from codeconvoy.workers.checks.runs.install_outages import InstallOutages
 from codeconvoy.workers.checks.runs.preparation import Preparations
-from codeconvoy.workers.roles.toolchains import toolchains_of
+from codeconvoy.workers.roles.toolchains import CurrentToolchains
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 
@@ -13,13 +13,15 @@ FindPolicy = Callable[[WorkerSettings], SandboxPolicy]
 
 def policy_of(settings: WorkerSettings) -> SandboxPolicy:
     sandbox = settings.sandbox
+    current = CurrentToolchains(sandbox)
     return SandboxPolicy(
-        toolchains_of(sandbox),
+        current.find(),
         settings.servers,
         settings.unsandboxed,
         sandbox.overlay_files,
         sandbox.agent_downloads,
         sandbox.check_memory_megabytes,
+        current.find,
     )
 
 

@@ -1,7 +1,7 @@
 """The worker's rules for all of its sandboxes. No job or repository can change them."""
 
-from collections.abc import Collection, Iterable
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import dataclass, field, replace
 
 from codeconvoy.workers.sandbox.limits import CHECK_MEMORY_MEGABYTES, OVERLAY_FILES
 from codeconvoy.workers.sandbox.toolchains.shared_files import SharedFile
@@ -24,10 +24,14 @@ class SandboxPolicy:
     """Agents without internet access may download from package registries and mirrors."""
     check_memory_megabytes: int = CHECK_MEMORY_MEGABYTES
     """The memory of each check, with its services and the files that it writes."""
+    find_current: Callable[[], Toolchains] | None = field(default=None, compare=False)
+    """Returns the tools as they are now: a user may restrict an installer while the worker runs."""
 
     def for_project(self, clone: str) -> SandboxPolicy:
-        """Return the policy under which paths into the user's clone lead to the checkout."""
-        return replace(self, toolchains=replace(self.toolchains, project=clone))
+        """Return the current policy, under which paths into the user's clone lead to the checkout."""
+        current = self.find_current() if self.find_current else self.toolchains
+        shared = self.toolchains.shared_files
+        return replace(self, toolchains=replace(current, project=clone, shared_files=shared))
 
     def with_files(self, files: Iterable[SharedFile]) -> SandboxPolicy:
         """Return the policy under which a checkout also gets these ignored files."""

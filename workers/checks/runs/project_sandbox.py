@@ -142,10 +142,11 @@ async def sandbox_for(
     Raises:
         Unavailable: there is no sandbox here, or an installer of the tree's languages would lack a setting.
     """
+    policy = policy.for_project(tree.clone)
     for problem, languages in policy.toolchains.lost_settings:
         if any(has_committed_file(tree.files, names) for names in languages):
             raise NoSandbox(*problem)
     for result in filter(None, results):
         limits = result.add_room(limits)
-    async with await open_sandbox(limits, policy.for_project(tree.clone)) as sandbox:
+    async with await open_sandbox(limits, policy) as sandbox:
         yield ProjectSandbox(sandbox, limits, log, tree.shared)

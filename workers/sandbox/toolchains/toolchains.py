@@ -207,6 +207,13 @@ def find_toolchains(
     )
 
 
+def read_tool_settings(environment: Mapping[str, str], variables: Sequence[str]) -> ToolSettings:
+    """Read only the tools' settings, which takes a thirtieth of the time of `find_toolchains`."""
+    settings = ToolSettings(environment, shared_variables=variables)
+    _read_settings(settings)
+    return settings
+
+
 def _read_settings(settings: ToolSettings) -> dict[SetupProblem, tuple[str, ...]]:
     """Read the settings of all tools, and return `Toolchains.lost_settings`."""
     environment = settings.environment

@@ -1,11 +1,14 @@
 """Each setting of an installer is copied, restricts nothing, or stops the job. No login is copied."""
 
 import json
+import os
 import tomllib
 
 import pytest
 
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin, basic_login
+from codeconvoy.workers.roles.sandboxes import policy_of
+from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.sandbox.toolchains.toolchains import find_toolchains
 from tests.support.worlds.preparing import plant
 
@@ -164,3 +167,13 @@ def test_the_worker_uses_yarns_proxy_and_the_sandbox_does_not(find, files):
     found = find({name: text.replace("URL", "http://p.test:3128") for name, text in files.items()})
     assert found.web.proxies["https"] == "http://p.test:3128"
     assert "p.test" not in seen(found)
+
+
+@pytest.mark.extended
+def test_a_running_worker_follows_changed_settings(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "environ", {"HOME": str(tmp_path), "PATH": ""})
+    policy = policy_of(WorkerSettings(cache=tmp_path))
+    (tmp_path / ".npmrc").write_text("ignore-scripts=true")
+    assert "ignore-scripts" in policy.for_project("").toolchains.settings_files[".npmrc"]
+    (tmp_path / ".npmrc").write_text(f"novelty={SECRET}")
+    assert policy.for_project("").toolchains.lost_settings

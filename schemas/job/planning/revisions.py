@@ -70,7 +70,19 @@ def on_revised(step: Step, answer: Planned, changes: PlanChanges) -> None:
         withdrawn=tuple(withdrawn),
         messaged=tuple(messaged),
     )
+    if revision.added or revision.rewritten or revision.messaged:
+        _clear_further_work(step)
     _record(step, revision, answer)
+
+
+def _clear_further_work(step: Step) -> None:
+    """Remove the findings that the planner has acted on. Screens would still show them as missing."""
+    for one in steps_of(step):
+        task = one.task.task
+        was_seen = step.job.planning.seen_rounds.get(task.task_id) == task.round
+        if was_seen and isinstance(task.work, EditWork) and task.report and task.report.further_work:
+            work = replace(task.work, report=replace(task.report, further_work=()))
+            step.put_task(replace(one.task, task=replace(task, work=work)))
 
 
 def _record(step: Step, revision: PlanRevision, answer: Planned) -> None:

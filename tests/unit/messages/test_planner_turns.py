@@ -50,7 +50,7 @@ def test_a_failing_check_is_not_called_met():
     failed = CheckState(passed=False, output="1 failed")
     text = progress_message(PlanProgress(steps=STEPS[:1], is_final=True, checks=(failed,)), PATH, 1)
     assert "so the goal is not met yet:\n1 failed" in text
-    assert "If you have nothing to add, write no file" in text
+    assert "If you have nothing to add, leave that file as it is" in text
 
 
 def test_a_plan_that_is_written_again_changes_nothing():

@@ -185,6 +185,11 @@ class RoundOpening:
             inbox.delivered = draft.result.delivered
             if draft.edits and not inbox.unread:
                 self._run.answer = draft.result.summary
+        has_only_rules = bool(inbox.unread) and all(message.is_rule for message in inbox.unread)
+        self._state.only_checks_rules = has_commit and has_only_rules
+        if self._state.only_checks_rules and (drafted := self._state.report) and (own := self._task.report):
+            # The draft still has the findings that the planner has acted on.
+            self._state.report = msgspec.structs.replace(drafted, further_work=own.further_work)
         has_follow_up = any(message.is_follow_up for message in inbox.unread)
         if has_follow_up and (drafted := self._state.report) and (own := self._task.report):
             # The draft still has the answers and the pictures that the follow-up has cleared.

@@ -35,7 +35,7 @@ class RoundProposer:
             state.default_message, own, state.earlier_message, state.given_message, state.users_message
         )
         reply = self._run.answer
-        if not reply and not collected.edits:
+        if not (reply or collected.edits or state.only_checks_rules):
             reply = self._run.summary
         if self._task.terms.together and state.work.feedback and not collected.edits:
             reply = ""  # that it had nothing to mend is no answer to the user's goal

@@ -44,6 +44,8 @@ class RoundState:
         """See `StoredResult.users_message`."""
         self.given_message = ""
         """The last commit message that the agent has ended a turn with."""
+        self.only_checks_rules = False
+        """The task's work has landed, and the round only brings rules that it may already follow."""
         self.report = work.report
         """The report on the whole goal, up to the last turn."""
         follow_ups = (message for message in reversed(run.task.messages) if message.is_follow_up)

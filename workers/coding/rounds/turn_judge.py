@@ -219,9 +219,11 @@ class TurnJudge:
             return undoes_others(reconciled.questions)
         if side_work := self._state.unseen.take_reminder(side_work, collected):
             return unapplied_work(side_work, await attach_patches(self._run.sandbox, side_work))
-        return await asyncio.to_thread(
+        objection = await asyncio.to_thread(
             judge_edits, self._task, self._state.work, ended, self._checkout, collected
         )
+        needs_no_edit = self._state.only_checks_rules and not ended.progress.denied
+        return None if objection and objection.lacks_work and needs_no_edit else objection
 
     async def _add_unseen_files(self, objection: Objection | None, collected: Collected) -> Objection | None:
         """Add the notice of ignored and uncommitted files to an objection, or give it a turn of its own."""

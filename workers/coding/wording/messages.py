@@ -41,6 +41,7 @@ INTERRUPTED_BY_USER = (
     "last step may have run in part. Follow the user's message below."
 )
 FOLLOW_UP = "Go on with the task, and follow the user's message below."
+_FROM_OTHERS = "Go on with the task, and follow the message below as far as it concerns your step."
 _AFTER_REVIEW = "Go on with the task, and address the comments below."
 NO_MORE_QUESTIONS = "You can't ask the user any more. Decide yourself, and finish the task."
 CONTINUED = "You have worked on this task before, and your copy of the project holds your edits."
@@ -85,6 +86,8 @@ def continuation_message(unread: Sequence[UserMessage]) -> str:
     if not unread:
         return INTERRUPTED
     request = _AFTER_REVIEW if all(message.comments for message in unread) else FOLLOW_UP
+    if all(message.is_relayed or message.is_from_planner for message in unread):
+        request = _FROM_OTHERS
     if any(message.is_follow_up for message in unread):
         return (
             f"{request} Any earlier edits are committed. Further edits become a new commit, so write a new "

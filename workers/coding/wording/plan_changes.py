@@ -18,8 +18,9 @@ from codeconvoy.workers.coding.wording.plan_format import PlannedTask, check_par
 NO_CHANGES = '{"tasks": []}'
 
 _RUNNING = """\
-Your plan is being carried out, and something below needs your decision. Your copy of the project now has \
-all steps that are merged. The other steps go on meanwhile, and you get another turn when all have ended."""
+Your plan is being carried out, and has news for you below: a step with a problem or with "Further work", or \
+a message from the user. Your copy of the project now has all steps that are merged. The other steps go \
+on meanwhile, and you get another turn when all have ended."""
 _FINAL = """\
 No step of your plan is left, and your copy of the project now holds the result. Decide whether the goal is \
 met. The user is waiting, so be quick: go through the goal's requirements, and look into the code only for \
@@ -36,7 +37,8 @@ which is the quickest way to have its part mended or completed.
 of them then starts without it, unless you rewrite its `needs`.
 - "contract": replaces the contract for later turns of the agents.
 {verdict}
-{unchanged} The user reads your final message: give your reason in one or two sentences.{width}"""
+If {condition}, leave that file as it is. The user reads your final message: \
+give your reason in one or two sentences.{width}"""
 _WIDTH = " {} agents can work at once, so give independent failures to different agents."
 _VERDICTS = """\
 - "met": true, if the goal is met although a step has failed or is incomplete.
@@ -67,7 +69,7 @@ def progress_message(progress: PlanProgress, path: str, width: int) -> str:
         path=path,
         verdict=_VERDICTS if progress.is_final else "",
         width=_WIDTH.format(width) if width > 1 else "",
-        unchanged=f"If {'the goal is met' if is_settled else 'you have nothing to add'}, write no file.",
+        condition="the goal is met" if is_settled else "you have nothing to add",
     )
     return paragraphs(
         _FINAL if progress.is_final else _RUNNING,

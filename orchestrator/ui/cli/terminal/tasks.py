@@ -83,7 +83,7 @@ def task_lines(
 
 def _report_lines(task: Task) -> Iterator[str]:
     for label, text in task.report.rows if task.report else ():
-        yield f"{label:<8}{text}".replace("\n", "\n        ")
+        yield f"{label:<7} {text}".replace("\n", "\n        ")
     for text in task.report.earlier if task.report else ():
         yield f"earlier {text}".replace("\n\n", "\n").replace("\n", "\n        ")
     for picture in task.pictures:

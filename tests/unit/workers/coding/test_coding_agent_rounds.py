@@ -14,6 +14,7 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.parts.gate_records import CheckOutcome
+from codeconvoy.schemas.parts.messages import UserMessage
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
@@ -488,3 +489,15 @@ def test_a_retry_that_changes_nothing_names_the_work_that_is_left_out(tmp_path):
     question = asyncio.run(agent.begin(lambda root: None).complete(draft)).result.question
     assert question.startswith("It changed nothing")
     assert f"{LEFT_OUT} Get its edits as a patch: convoy task show" in question
+
+
+@pytest.mark.parametrize("is_rule", [True, False])
+def test_only_a_rule_needs_neither_an_edit_nor_an_answer_once_the_work_has_landed(tmp_path, is_rule):
+    agent = Agent(tmp_path)
+    agent.task = replace(agent.task, path="", work=EditWork())
+    agent.do_round(write("a.py", b"x = 2\n"))
+    message = UserMessage(number=1, text="Use cents", is_rule=is_rule)
+    agent.task = replace(agent.task, work=EditWork(messages=(message,)))
+    agent.do_round(lambda root: None)
+    assert ("You have changed no file" not in agent.told) == is_rule
+    assert not is_rule or agent.former.proposal.payload.result.summary == ""

@@ -86,6 +86,15 @@ def test_news_of_a_step_wakes_the_planner_while_others_go_on(report):
     assert world.doing() == ["EditWork"]
 
 
+@pytest.mark.parametrize(("added", "left"), [((step("d"),), ()), ((), ("Refunds",))])
+def test_further_work_is_shown_until_the_planner_acts_on_it(added, left):
+    world = planned(step("a"), step("b"), step("c"))
+    world.lands("a", further_work=("Refunds",))
+    world.lands("b", further_work=("Taxes",))  # during the planner's turn
+    world.revises(*added)
+    assert [world.task(name).report.further_work for name in "ab"] == [left, ("Taxes",)]
+
+
 def test_a_message_continues_a_failed_step_and_those_that_need_it():
     world = planned(step("a"), step("b", "a"))
     world.fails("a")

@@ -37,7 +37,7 @@ which is the quickest way to have its part mended or completed.
 of them then starts without it, unless you rewrite its `needs`.
 - "contract": replaces the contract for later turns of the agents.
 {verdict}
-If {condition}, leave that file as it is. The user reads your final message: \
+If {condition}, leave that file as it is: it holds no changes. The user reads your final message: \
 give your reason in one or two sentences.{width}"""
 _WIDTH = " {} agents can work at once, so give independent failures to different agents."
 _VERDICTS = """\

@@ -47,11 +47,11 @@ Write the plan as JSON to {path}, in this form:
 Every step's agent gets the whole goal, the contract and the first line of each step, so repeat none of these.
 
 - `contract` is optional. It holds what several steps must agree on, and what neither the goal nor the code \
-settles: new modules, signatures, data formats, and which step writes a shared helper. List only what crosses \
-from one step to another, and no rules on how to work: the agents have their own.
+settles: new modules, signatures, data formats, and which step writes a shared helper. List only what \
+crosses from one step to another, and no rules on how to work: the agents have their own.
 - `id` is a short, unique name without spaces.
-- `goal` begins with a line that could be a commit subject. Then name the step's files, and the existing tests \
-that cover them. Ask for new tests only if the goal does.
+- `goal` begins with a line that could be a commit subject. Then name the step's files, and the existing \
+tests that cover them. Ask for new tests only if the goal does.
 - `needs` is optional: the ids of the steps that must be merged before this one starts. It makes the user \
 wait, so use it only if a contract can't replace it.
 - `together` is optional: a name, such as "async". Each step is merged only if it breaks no test that passes \

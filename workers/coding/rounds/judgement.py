@@ -108,7 +108,7 @@ def objection_to(
             messages.markers_message(named, is_conflict=is_conflict),
             is_conflict=is_conflict,
         )
-    has_work = paths or progress.explains_no_change or _revises_pull_request(task, ended)
+    has_work = paths or progress.explains_no_change or _adds_only_words(task, ended)
     if collected.left_out:
         named = messages.listed(messages.with_reasons(collected.left_out))
         brief = _brief(named, len(collected.left_out))
@@ -125,8 +125,12 @@ def objection_to(
     return None
 
 
-def _revises_pull_request(task: Task, ended: Ended) -> bool:
-    texts = ended.progress.last_messages[-1].text(Section.PR_TITLE, Section.PR_DESCRIPTION)
+def _adds_only_words(task: Task, ended: Ended) -> bool:
+    """Return whether a turn justifies the joint change below its checkout, or revises its pull request."""
+    said = ended.progress.last_messages[-1]
+    if task.terms.together and task.stacked_on and said.text(Section.JUSTIFICATION):
+        return True
+    texts = said.text(Section.PR_TITLE, Section.PR_DESCRIPTION)
     return bool(texts) and any(message.is_follow_up for message in task.messages)
 
 

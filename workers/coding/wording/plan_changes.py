@@ -27,8 +27,8 @@ met. The user is waiting, so be quick: go through the goal's requirements, and l
 one that neither a report nor a passing test covers. Add work only for what the goal asks for and the result \
 lacks. Put ideas for polish into your final message instead."""
 _FORMAT = """\
-Change nothing in the project yourself. To change the plan, write JSON to {path}, with only the keys that \
-you need:
+Change nothing in the project yourself. Your earlier answers are stored, and {path} is empty again. To change \
+the plan, write JSON there, with only the keys that you need:
 
 - "messages": {{"ID": "text"}} goes to a step's agent. One that has ended continues in its conversation, \
 which is the quickest way to have its part mended or completed.
@@ -37,7 +37,7 @@ which is the quickest way to have its part mended or completed.
 of them then starts without it, unless you rewrite its `needs`.
 - "contract": replaces the contract for later turns of the agents.
 {verdict}
-If {condition}, leave that file as it is: it holds no changes. The user reads your final message: \
+If {condition}, leave that file as it is. The user reads your final message: \
 give your reason in one or two sentences.{width}"""
 _WIDTH = " {} agents can work at once, so give independent failures to different agents."
 _VERDICTS = """\

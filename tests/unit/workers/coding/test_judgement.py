@@ -1,8 +1,14 @@
-"""Which lines that look like conflict markers cost a coding agent a turn."""
+"""Which conflict markers, and which turns without edits, cost a coding agent another turn."""
+
+from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
-from codeconvoy.workers.coding.rounds.judgement import leaves_conflict
+from codeconvoy.workers.coding.programs.printed_events import Progress
+from codeconvoy.workers.coding.rounds.judgement import leaves_conflict, objection_to
+from codeconvoy.workers.coding.turns.turn import Ended
+from tests.support.agents import contexts
 
 GIT = b"<<<<<<< HEAD\na\n=======\nb\n>>>>>>> topic\n"
 YOURS = GIT.replace(b"HEAD", b"yours")
@@ -24,3 +30,12 @@ YOURS = GIT.replace(b"HEAD", b"yours")
 )
 def test_a_conflict_is_told_from_an_example(path, before, after, is_intended, is_conflict):
     assert leaves_conflict(path, before, after, is_intended=is_intended) is is_conflict
+
+
+@pytest.mark.parametrize(("stacked_on", "is_enough"), [((7,), True), ((), False)])
+def test_a_justification_needs_no_edit_on_top_of_a_joint_change(stacked_on, is_enough):
+    task = contexts.edit().task
+    task = replace(task, terms=replace(task.terms, together="async"), stacked_on=stacked_on)
+    ended = Ended(Progress(has_ended=True, summary="## Justification\nThe goal removes that method."))
+    collected = Mock(edits=(), left_out=())
+    assert (objection_to(task, task.work, ended, collected, ()) is None) == is_enough

@@ -27,8 +27,8 @@ met. The user is waiting, so be quick: go through the goal's requirements, and l
 one that neither a report nor a passing test covers. Add work only for what the goal asks for and the result \
 lacks. Put ideas for polish into your final message instead."""
 _FORMAT = """\
-Change nothing in the project yourself. Your earlier answers are stored, and {path} is empty again. To change \
-the plan, write JSON there, with only the keys that you need:
+Change nothing in the project yourself. Your earlier answers are stored, and {path} is empty again. To \
+change the plan, write JSON there, with only the keys that you need:
 
 - "messages": {{"ID": "text"}} goes to a step's agent. One that has ended continues in its conversation, \
 which is the quickest way to have its part mended or completed.

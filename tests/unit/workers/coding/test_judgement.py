@@ -5,6 +5,7 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
+from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds.judgement import leaves_conflict, objection_to
 from codeconvoy.workers.coding.turns.turn import Ended
@@ -35,7 +36,7 @@ def test_a_conflict_is_told_from_an_example(path, before, after, is_intended, is
 @pytest.mark.parametrize(("stacked_on", "is_enough"), [((7,), True), ((), False)])
 def test_a_justification_needs_no_edit_on_top_of_a_joint_change(stacked_on, is_enough):
     task = contexts.edit().task
-    task = replace(task, terms=replace(task.terms, together="async"), stacked_on=stacked_on)
+    task = replace(task, terms=replace(task.terms, together="async"), work=EditWork(stacked_on=stacked_on))
     ended = Ended(Progress(has_ended=True, summary="## Justification\nThe goal removes that method."))
     collected = Mock(edits=(), left_out=())
     assert (objection_to(task, task.work, ended, collected, ()) is None) == is_enough

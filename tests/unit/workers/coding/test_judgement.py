@@ -38,5 +38,5 @@ def test_a_justification_needs_no_edit_on_top_of_a_joint_change(stacked_on, is_e
     task = contexts.edit().task
     task = replace(task, terms=replace(task.terms, together="async"), work=EditWork(stacked_on=stacked_on))
     ended = Ended(Progress(has_ended=True, summary="## Justification\nThe goal removes that method."))
-    collected = Mock(edits=(), left_out=())
+    collected = Mock(edits=(), left_out=(), unread=())
     assert (objection_to(task, task.work, ended, collected, ()) is None) == is_enough

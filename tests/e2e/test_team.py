@@ -97,6 +97,8 @@ def test_a_team_takes_a_goal_to_a_green_branch(
             )
             fleet.wait_job(job_id, lambda job: bool(JobView(job).questions), "an agent asks")
             assert "Which?" in fleet.convoy("task", "show", "store").good().out
+            # The answer also goes to the open steps, whose further rounds would be reviewed again.
+            fleet.wait_job(job_id, lambda job: job.tally.changes == 2, "the guide and the style have landed")
             fleet.convoy("answer", "store", "RUN echo sqlite >> store\nSAY Done").good()
 
             fleet.wait_job(job_id, lambda _: model.stalled.is_set(), "the dependent task runs")

@@ -274,6 +274,7 @@ class Report(Shape):
     notes: list[str] = "Its words that fit no other key. Any sentence may be a caveat."
     answers: list[CommentAnswer] = "Its answers to the comments of the latest review."
     is_incomplete: bool = "Whether it has declared that a part of the goal is missing."
+    further_work: list[str] = "Work that no step of its plan covers, until the planner has acted on that."
     earlier: list[str] = "The texts that later reports have replaced, the newest first."
     pictures: list[Attachment] = "The pictures that it has shown since the latest follow-up began."
     memory: dict[str, str] = "The files that it has written to [its memory](agents.md#memory), by name."

@@ -34,6 +34,7 @@ _STEP = re.compile(
     re.MULTILINE,
 )
 _OTHER_GOALS = re.compile(rf"{re.escape(OTHER_GOALS)}(?:\n\* .*)+")
+_TO_OTHER_STEP = re.compile(r"The user wrote this to the step .*(?:\n.+)+")
 _RECENT_COMMITS = re.compile(r"^Recent commits:(?:\n[0-9a-f]{7,} .*)+", re.MULTILINE)
 """Claude Code quotes the checkout's log before the goal, and its titles are the goals that have landed."""
 _LAST = re.compile(r"^(?:SAY (.+)|REFUSE)$", re.MULTILINE)
@@ -60,7 +61,8 @@ def editor(asked: Asked) -> Said:
 
 def prompts_in(asked: Asked) -> str:
     """Return all messages to the agent, without the goals of other agents, which are scripts too."""
-    return _RECENT_COMMITS.sub("", _OTHER_GOALS.sub("", "\n".join(_prompts(asked))))
+    own = (_TO_OTHER_STEP.sub("", prompt) for prompt in _prompts(asked))
+    return _RECENT_COMMITS.sub("", _OTHER_GOALS.sub("", "\n".join(own)))
 
 
 def perform(asked: Asked, wanted: str) -> Said:

@@ -431,3 +431,12 @@ def test_diff_shows_the_edits_of_a_running_agent_long_before_a_checkpoint_is_due
     fleet.ended(job_id)
     diff = fleet.convoy("diff", state.task.task_id[:6], "-o", "json").good().json()
     assert (diff["files"], diff["drafts"]) == (["now.txt"], [])
+
+
+def test_a_member_of_a_set_removes_its_own_lines_without_a_question(place: Place) -> None:
+    goals = ("Write a\nRUN echo done > a", "Write b\nRUN printf 'kept\\na line too many\\n' > b")
+    tasks = [{"role": "claude-code", "goal": goal, "together": "both"} for goal in goals]
+    check = "! grep -qs many b || { echo; echo 'RUN echo kept > b'; false; }"
+    job = place.fleet.ended(place.fleet.submit(place.job(*tasks, check=check)))
+    assert place.files(job.published.branch)["b"] == b"kept\n"
+    assert job.tally.turns == {"first": 2, "check": 2}

@@ -127,7 +127,8 @@ class RoundOpening:
         self._state.users_message = "" if is_committed else stored.users_message
         own = task_ids(self._task)
         outdating = [change for change in changes if change.task_id not in own and _outdates(change, read)]
-        if is_sent_back and not is_committed:
+        is_on_joint_change = bool(self._task.terms.together and self._task.stacked_on)
+        if is_sent_back and (is_on_joint_change or not is_committed):
             # A file that it has never read may have broken the check, so all changes are listed.
             self.sent_back_with = await self._read_unknown(draft.start)
         elif not draft.edits:  # it has asked before its first edit, and what it has searched is no read

@@ -22,7 +22,6 @@ from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
 from codeconvoy.workers.coding.rounds.agent_setup import merges_by_all_rules
 from codeconvoy.workers.coding.rounds.editing import EditRound
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
-from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.merge.moved_code.trees import may_follow_moves
 from codeconvoy.workers.presets.presets import presets
@@ -46,8 +45,6 @@ class Scripted(AgentRun):
 
     async def _run_turn(self, description, message, news) -> Ended:
         self.told = message
-        self.inbox.take(is_resumed=True)
-        self.inbox.delivered = self.inbox.taken
         self.script(self.checkout.path)
         return Ended(Progress(has_ended=True, summary="Done"))
 
@@ -159,7 +156,6 @@ class Agent:
             calls=calls,
             activities=AsyncMock(),
             conflicts=conflicts,
-            inbox=Inbox(self.task.messages),
         )
         run.conversation.session_id = "s"
         run.script = script

@@ -497,7 +497,8 @@ def test_only_a_rule_needs_neither_an_edit_nor_an_answer_once_the_work_has_lande
     agent.task = replace(agent.task, path="", work=EditWork())
     agent.do_round(write("a.py", b"x = 2\n"))
     message = UserMessage(number=1, text="Use cents", is_rule=is_rule)
-    agent.task = replace(agent.task, work=EditWork(messages=(message,)))
-    agent.do_round(lambda root: None)
-    assert ("You have changed no file" not in agent.told) == is_rule
-    assert not is_rule or agent.former.proposal.payload.result.summary == ""
+    work = agent.begin(lambda root: work.run.inbox.take())
+    work.run.inbox.messages = (message,)
+    proposed = asyncio.run(work.complete(agent.former))
+    assert ("You have changed no file" not in work.run.told) == is_rule
+    assert not is_rule or proposed.result.summary == ""

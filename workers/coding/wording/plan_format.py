@@ -26,8 +26,9 @@ _WIDE = """\
 shortest time:
 
 - A goal that needs fewer than about 200 new or changed lines is one step. Write that plan at once.
-- Split a larger goal into at most {width} steps that all start at once, and that have about the same amount \
-to write. Give each step its own files. Settle their interfaces in `contract`, so that none waits for another.
+- Split a larger goal into at most {width} steps that all start at once. The largest one sets the time, so \
+estimate the lines of each, and move work until they differ by a quarter at most. Give each step its own \
+files. Settle their interfaces in `contract`, so that none waits for another.
 - Plan no step to integrate, review or test the whole. You get further turns: when a step fails, and when \
 all have ended. You then see the check's result, and can add steps.
 - No agent starts before you end. So read only what you need for the split, such as the sizes and imports of \

@@ -63,7 +63,7 @@ class GoalSettings(msgspec.Struct, frozen=True, kw_only=True):
     """The file has `budget = 0`."""
     effort: str = ""
     from_file: tuple[str, ...] = ()
-    """See `GivenSettings.from_file`."""
+    """See `GivenSettings.from_file`. If the job names its agents: the check settings that it only repeats."""
 
 
 class JobSettings(msgspec.Struct, frozen=True, kw_only=True):
@@ -83,6 +83,8 @@ OVERRIDABLE = (*PARTS, "budget", *CheckSettings.__struct_fields__, *JobLimits.__
 def with_settings(spec: JobSpec, settings: JobSettings) -> JobSpec:
     """Return a job with the settings that its user has not given."""
     given = spec.given or GivenSettings()
+    if given.awaits_file and (goals := settings.goals) is not None:
+        given = replace(given, names=tuple(name for name in given.names if name not in goals.from_file))
     if spec.purpose.is_continuation:
         spec = replace(spec, directory=settings.directory)
     if (checks := settings.checks) is not None:

@@ -322,7 +322,7 @@ def test_the_update_that_apply_names_runs_the_checks_of_all_directories(jobs):
 
 @pytest.mark.node
 def test_a_pull_request_is_merged_only_if_it_passes_on_the_present_base(jobs, forge, server):
-    job = succeeded(jobs.run("call a", check="", pull_request=PullRequestSpec()))
+    job = succeeded(jobs.run("call a", check="sh all.sh", pull_request=PullRequestSpec()))
     head = git(server, "rev-parse", job.published.branch)
     work = PolledMergeWork(jobs.fleet)
 

@@ -123,6 +123,13 @@ def _ignores_file(spec: JobSpec) -> bool:
     return not spec.awaits_settings and set(_given_names(spec)).issuperset(CHECK_SETTINGS)
 
 
+def _find_repeated(spec: JobSpec, defaults: JobDefaults | None) -> tuple[str, ...]:
+    """Return the check settings that a job file only repeats. They follow convoy.toml if that changes."""
+    if defaults is None or not (spec.given and spec.given.awaits_file):
+        return ()
+    return tuple(name for name in CHECK_SETTINGS if getattr(spec, name) == getattr(defaults, name))
+
+
 def _read_settings(files: SettingsFiles, spec: JobSpec) -> JobSettings:
     settings = JobSettings(directory=spec.directory)
     defaults = None if _ignores_file(spec) else files.defaults_for(spec.directory)
@@ -131,12 +138,14 @@ def _read_settings(files: SettingsFiles, spec: JobSpec) -> JobSettings:
             _validate(spec)
         return settings
     names = set(_given_names(spec)).intersection((*PARTS, *CHECK_SETTINGS))
+    repeated = _find_repeated(spec, defaults)
+    names.difference_update(repeated)
     chosen = (defaults or JobDefaults()).overridden(**{name: getattr(spec, name) for name in names})
     settings = replace(settings, checks=CheckSettings.of(chosen))
     if spec.goals:
         settings = replace(settings, goals=choose_for_goals(files, spec, chosen))
     elif spec.awaits_settings:
-        settings = replace(settings, goals=choose_for_named_agents(spec, chosen))
+        settings = replace(settings, goals=choose_for_named_agents(spec, chosen, repeated))
     try:
         _validate(with_settings(spec, settings))
     except BadInput as error:

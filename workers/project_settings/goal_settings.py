@@ -41,13 +41,13 @@ def choose_for_goals(files: SettingsFiles, spec: JobSpec, chosen: JobDefaults) -
     return goal_settings(spec, chosen)
 
 
-def choose_for_named_agents(spec: JobSpec, chosen: JobDefaults) -> GoalSettings:
+def choose_for_named_agents(spec: JobSpec, chosen: JobDefaults, repeated: tuple[str, ...]) -> GoalSettings:
     """Return the settings of a job that names its agents. The file's model and effort are for its `agent`."""
     known = (spec.given or GivenSettings()).fleet_agents
     agents = tuple(agent for agent in chosen.agents if agent in spec.authors and agent in known)
     if agents:
         check_agents(agents, chosen.model, known, FILE_NAME)
-    return replace(goal_settings(spec, chosen), agents=agents)
+    return replace(goal_settings(spec, chosen), agents=agents, from_file=repeated)
 
 
 def goal_settings(spec: JobSpec, chosen: JobDefaults) -> GoalSettings:

@@ -320,3 +320,20 @@ def test_a_message_to_an_ended_job_goes_to_its_planner():
 )
 def test_the_width_is_what_the_job_the_workers_and_the_budget_allow(fields, slots, width):
     assert width_of(planned(step("a"), **fields).state, slots) == width
+
+
+def test_a_rewritten_step_leaves_its_set_and_gets_its_new_files():
+    members = (step(name, "a", together="async") for name in "bc")
+    world = planned(step("a"), step("d"), *members, check="make")
+    world.lands("d", further_work=("Refunds",))
+    world.revises(step("b", "a", writes=("b/**",)))
+    assert world.state.sets["async"].members == (world.task("c").task_id,)
+    assert (world.task("b").work.writes, world.task("d").report.further_work) == (("b/**",), ())
+
+
+def test_a_message_to_a_step_that_the_user_has_stopped_is_no_revision():
+    world = planned(step("a"), step("b"), step("c"))
+    world.lands("a", further_work=("Refunds",))
+    cast(world, StopRequested(task_id=world.task("b").task_id, by="ann"))
+    world.revises(messages={"b": "Go on"})
+    assert (world.state.planning.revisions, world.task("b").messages) == ((), ())

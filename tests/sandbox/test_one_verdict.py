@@ -266,7 +266,11 @@ def test_a_message_does_not_ask_for_the_old_script(jobs, edits):
 
 @pytest.mark.parametrize(
     ("given", "check"),
-    [(GivenSettings(), "sh tests.sh"), (GivenSettings(names=("check",)), "false"), (None, "false")],
+    [
+        (GivenSettings(is_complete=True), "sh tests.sh"),
+        (GivenSettings(names=("check",)), "false"),
+        (None, "false"),
+    ],
 )
 def test_a_retry_keeps_the_options_and_ignores_the_file_of_another_branch(jobs, given, check):
     commit(jobs.repo, OLD_SCRIPT)

@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.actions.submit import preview
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.job_fleet import submit_job
+from codeconvoy.orchestrator.job_file import goals
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GivenSettings
@@ -51,6 +52,12 @@ def jobs(tmp_path, monkeypatch):
         yield running
 
 
+@pytest.fixture
+def ignoring_files(monkeypatch):
+    """Jobs read no convoy.toml, like a bulk edit. Otherwise their gate finds a fault before `apply` can."""
+    monkeypatch.setattr(goals, "_resolve_named_agents", lambda spec, roles: spec)
+
+
 def run(jobs, directory, goal, **fields):
     return jobs.run(goal, directory=directory, owner=current_owner(), has_default_owner=True, **fields)
 
@@ -88,7 +95,7 @@ def test_a_directory_whose_goals_were_applied_is_not_checked(jobs):
 
 
 def test_an_update_of_a_named_branch_without_a_gate_runs_the_present_checks(jobs):
-    run(jobs, "web", "web/a new", given=GivenSettings(), gate=False, branch="work")
+    run(jobs, "web", "web/a new", given=GivenSettings(is_complete=True), gate=False, branch="work")
     job = run(jobs, "server", "server/a new", gate=False, branch="work")
     (jobs.repo / "web/convoy.toml").write_text('check = "! grep -sH new ../web/a"')
     assert result_of(jobs, jobs.update(job))["web/a"] == "mended"
@@ -96,7 +103,7 @@ def test_an_update_of_a_named_branch_without_a_gate_runs_the_present_checks(jobs
 
 @pytest.mark.parametrize("fields", [{}, {"gate": False}, {"check": ""}], ids=str)
 def test_an_update_runs_the_check_that_another_directory_has_now(jobs, fields):
-    run(jobs, "web", "web/a new", given=GivenSettings())
+    run(jobs, "web", "web/a new", given=GivenSettings(is_complete=True))
     job = run(jobs, "server", "server/a new", **fields)
     (jobs.repo / "web/convoy.toml").write_text('check = "! grep -s new a"')
     updated = jobs.update(job)
@@ -127,7 +134,7 @@ def test_without_a_gate_the_last_check_covers_each_directory_and_an_update_repai
 
 @pytest.mark.parametrize("gate", [True, False])
 def test_a_new_job_runs_the_check_that_another_directory_has_now(jobs, gate):
-    run(jobs, "web", "web/a new", given=GivenSettings(), gate=gate)
+    run(jobs, "web", "web/a new", given=GivenSettings(is_complete=True), gate=gate)
     (jobs.repo / "web/convoy.toml").write_text('check = "! grep worse page"')
     spec = jobs.spec(
         "web/page worse",
@@ -219,6 +226,7 @@ def apply_checked(jobs, job):
     ],
     ids=str,
 )
+@pytest.mark.usefixtures("ignoring_files")
 def test_apply_runs_the_check_of_a_convoy_toml_that_the_job_has_not_used(jobs, state, fields):
     settings = b'check = "! grep -s bad ../server/api"'
     if state == "ignored":
@@ -243,6 +251,7 @@ def test_apply_runs_the_check_of_a_convoy_toml_that_the_job_has_not_used(jobs, s
     assert texts_of(jobs.repo, "main")["server/api"] == "mended"
 
 
+@pytest.mark.usefixtures("ignoring_files")
 def test_a_linked_convoy_toml_counts_outside_a_sparse_checkout(jobs):
     (jobs.repo / "web/convoy.toml").symlink_to("../shared.toml")
     git(jobs.repo, "add", "web")
@@ -269,6 +278,7 @@ def test_a_directory_that_fails_by_itself_is_named_and_stops_no_merge(jobs):
 
 
 @pytest.mark.parametrize("settings", [b"check = 3", b'check = "no-such-program"'])
+@pytest.mark.usefixtures("ignoring_files")
 def test_a_check_that_cannot_run_stops_the_merge_after_all_others_have_run(jobs, settings):
     commit(
         jobs.repo, {"app/convoy.toml": settings, "web/convoy.toml": b'check = "! grep -s bad ../server/a"'}
@@ -303,6 +313,7 @@ def test_a_merge_that_keeps_the_check_of_a_file_leaves_it_overridden(jobs):
     assert apply_checked(jobs, jobs.run("server/convoy.toml check='false'", directory="server")).notes == ()
 
 
+@pytest.mark.usefixtures("ignoring_files")
 def test_the_check_of_a_convoy_toml_follows_a_folder_that_the_merge_renames(jobs):
     commit(jobs.repo, {"web/convoy.toml": b'check = "test -e page && ! grep -s bad ../server/api"'})
     job = jobs.run("move-web bad", directory="server")
@@ -341,7 +352,7 @@ def test_a_named_workspace_lends_its_check_after_its_goals_are_applied(jobs, dir
 
 @pytest.mark.parametrize("gate", [True, False])
 def test_apply_and_update_read_the_convoy_toml_of_a_borrowed_check_again(jobs, gate):
-    shared = {"workspace": "shared", "gate": gate, "given": GivenSettings()}
+    shared = {"workspace": "shared", "gate": gate, "given": GivenSettings(is_complete=True)}
     apply_checked(jobs, jobs.run("web/a new", directory="web", **shared))
     job = jobs.run("web/page worse", check="", **shared)
     commit(jobs.repo, {"web/convoy.toml": b'check = "! grep -H worse ../web/page"'})

@@ -17,7 +17,7 @@ from codeconvoy.schemas.group.failures import failure_of
 from codeconvoy.schemas.group.fold import merge
 from codeconvoy.schemas.job.branch.carrying import has_all_goals, own_units
 from codeconvoy.schemas.job.life_cycle.outcome import outcome_of
-from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.state import JobState, Stage
 from codeconvoy.schemas.job.stopped_work import Obstacles, find_obstacles
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
@@ -288,7 +288,9 @@ def rule_digest(text: str) -> str:
 
 def _goal_ids(job: JobState, *, is_done: bool) -> Iterator[str]:
     for unit in own_units(job):
-        if outcome_of(job, unit).is_owed != is_done:
+        # A job whose goals were all stopped is cancelled, and only their retries can finish its target.
+        is_stopped = job.status is JobStatus.CANCELLED and unit.stage is not Stage.DONE
+        if (is_stopped or outcome_of(job, unit).is_owed) != is_done:
             for task_id in unit.authors or (unit.tester,):
                 yield job.tasks[task_id].task.goal_id if task_id in job.tasks else task_id
 

@@ -1,7 +1,9 @@
 """How each coding agent is run: its command line, its environment, its events and its files."""
 
 import base64
+import glob
 import json
+import re
 import shlex
 import tomllib
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -302,6 +304,19 @@ def presets() -> Mapping[str, Preset]:
 def of_all_presets(part: Callable[[Preset], Iterable[str]]) -> tuple[str, ...]:
     """Return the entries that the presets have for one key, in their order and without repeats."""
     return tuple(dict.fromkeys(entry for preset in presets().values() for entry in part(preset)))
+
+
+def is_agent_setup(path: str) -> bool:
+    """Return whether a file in any folder of a project has an agent's settings, instructions or skills."""
+    return _agent_setup_pattern().fullmatch(path) is not None
+
+
+@cache
+def _agent_setup_pattern() -> re.Pattern[str]:
+    personals = [preset.personal for preset in presets().values() if preset.personal]
+    names = [name for one in personals for name in (*one.project_paths, *one.project_settings)]
+    globs = (f"**/{name}{below}" for name in names for below in ("", "/**"))
+    return re.compile("|".join(glob.translate(one, recursive=True, include_hidden=True) for one in globs))
 
 
 def preset_of(name: str, argv: Sequence[str], field: str) -> Preset:

@@ -1,6 +1,6 @@
 """Makes a job of goals, from the user's folder, uncommitted changes and the project's defaults."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -17,6 +17,7 @@ from codeconvoy.schemas.text.excerpts import first_names
 from codeconvoy.workers.forge.clones import remotes_of
 from codeconvoy.workers.git.remote.partial_clones import open_with_files
 from codeconvoy.workers.git.source import Local, Source, locate, open_source, ref_tip
+from codeconvoy.workers.presets.presets import is_agent_setup
 from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults, find_defaults
 from codeconvoy.workers.project_settings.goal_settings import goal_settings
 
@@ -96,14 +97,31 @@ def choose_ref(
             raise
         warn(f"Warning: {error}")
         return ref
-    changes = f"uncommitted changes in {counted(len(paths), 'file')}"
     if paths and include_uncommitted:
         ref = tree.commit(paths)
-        warn(f"Including {changes} as commit {ref[:12]}: {first_names(paths, PATHS_SHOWN)}")
+        warn(f"Including {_changes_in(paths)} as commit {ref[:12]}: {first_names(paths, PATHS_SHOWN)}")
     elif paths:
-        warn(f"Warning: {changes} are left out: {first_names(paths, PATHS_SHOWN)}")
+        for warning in _describe_uncommitted(paths):
+            warn(warning)
         warn(remedy or _how_to_include(source))
     return ref
+
+
+def _changes_in(paths: Sequence[str]) -> str:
+    return f"uncommitted changes in {counted(len(paths), 'file')}"
+
+
+def _describe_uncommitted(paths: Sequence[str]) -> Iterator[str]:
+    """Yield the warnings. An agent's own files are named apart, since the worker reads the working tree's."""
+    setup = [path for path in paths if is_agent_setup(path)]
+    if others := [path for path in paths if not is_agent_setup(path)]:
+        yield f"Warning: {_changes_in(others)} are left out: {first_names(others, PATHS_SHOWN)}"
+    if setup:
+        yield (
+            f"Warning: {_changes_in(setup)} are not in the job's commit: {first_names(setup, PATHS_SHOWN)}. "
+            "On this machine, an agent still gets its restrictions, such as deny rules,"
+            " and untracked instructions"
+        )
 
 
 def _how_to_include(source: Source) -> str:

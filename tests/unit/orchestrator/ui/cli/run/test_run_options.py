@@ -16,6 +16,7 @@ from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.project_settings.defaults import JobDefaults, read_defaults, render_defaults
 from codeconvoy.workers.roles.registry import load_roles
 from tests.support.samples.git_repos import git, repository
+from tests.support.worlds.preparing import plant
 
 DEFAULTS = 'agent = ["codex", "aider"]\nprepare = "make"\ncheck = "make test"\nbudget = 5\nparallel = 2\n'
 
@@ -81,6 +82,17 @@ def test_a_job_file_has_no_defaults_and_can_include_uncommitted_changes(repo, ca
     assert "in 1 file are left out: web/src/a.js" in capsys.readouterr().err
     ref = job(repo, "job.yaml", include_uncommitted=True).ref
     assert git(repo, "diff", "--name-only", "HEAD", ref) == "web/src/a.js"
+
+
+@pytest.mark.parametrize(
+    "path", [".claude/settings.json", "web/.codex/rules/a.rules", ".claude/skills/a/SKILL.md"]
+)
+def test_an_uncommitted_file_that_an_agent_still_gets_is_not_called_left_out(repo, capsys, path):
+    plant(repo, {path: "{}", "web/settings.json": "{}"})
+    job(repo, "one")
+    warnings = capsys.readouterr().err
+    assert "in 1 file are left out: web/settings.json\n" in warnings
+    assert f"in 1 file are not in the job's commit: {path}. On this machine, an agent still gets" in warnings
 
 
 @pytest.mark.parametrize(

@@ -201,3 +201,22 @@ def test_the_chosen_effort_counts_although_the_project_sets_another(place):
     job = place.fleet.job_file(place.job({"role": "claude-code", "goal": "RUN touch made"}))
     place.fleet.convoy("run", job, "--effort", "low", "--model", "claude-opus-4-6").good()
     assert place.server.asked[-1].body["output_config"]["effort"] == "low"
+
+
+def test_a_deny_rule_stops_no_recursive_search_alone_or_in_a_job(agents, started, place):
+    """The manual states this limit of Claude Code. If a release lifts it, jobs must follow."""
+    case = Case("claude-code", "RUN grep -r unpublished . --include=*.csv", SECRET)
+    commit(place.directory / "repo", deny("Read(./data/**)"))
+    assert SECRET in run_alone(agents, place, started[2], case)
+    place.run({"role": case.agent, "goal": f"Go\n{case.step}\nRUN touch made"})
+    assert SECRET in json.dumps(place.server.asked[-1].body)
+
+
+def test_a_deny_rule_that_claude_codes_own_sandbox_would_enforce_stops_the_job(place):
+    settings = {"sandbox": {"enabled": True}, "permissions": {"deny": ["Read(./data/**)"]}}
+    commit(place.directory / "repo", {CLAUDE: json.dumps(settings)})
+    job = place.fleet.job_file(place.job({"role": "claude-code", "goal": "RUN grep -r unpublished ."}))
+    asked = len(place.server.asked)
+    done = place.fleet.convoy("run", job)
+    assert "enforces the rules against reading" in " ".join(f"{done.out} {done.err}".split())
+    assert len(place.server.asked) == asked

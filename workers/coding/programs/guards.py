@@ -26,6 +26,7 @@ _DENIED_READS = """[
 _DENIED_WRITES = "[sandbox.filesystem.denyWrite, sandbox.filesystem.ask[?access == 'write'].path][]"
 _LIMITED_HOSTS = """sandbox.network.deniedDomains || sandbox.network.strictAllowlist
     || sandbox.network.allowedDomains || (permissions.*.network | [].domains)"""
+_DENY_RULE = re.compile(r"(?P<tool>Read|Edit)\((?P<path>[^!].*)\)")
 IN_HOME = re.compile(r"~/|\$\{?HOME\b|(?<![\w.}\"])/(?:home|Users)/")
 
 
@@ -43,16 +44,29 @@ def needs_home(hook: Mapping[str, Any]) -> bool:
     return bool(IN_HOME.search(f"{hook.get('command')} {hook.get('args')}"))
 
 
-def denied_reads(settings: Mapping[str, Any]) -> list[str]:
+def enables_sandbox(settings: Mapping[str, Any]) -> bool:
+    """Return whether Claude Code runs commands in its own sandbox.
+
+    That sandbox applies the deny rules of all settings files to every command. Without it, a rule such as
+    `Read(secret.txt)` stops `cat secret.txt`, but not `grep -r KEY .`.
+    """
+    return bool(jmespath.search("sandbox.enabled", settings))
+
+
+def denied_reads(settings: Mapping[str, Any], *, in_own_sandbox: bool) -> list[str]:
     """Return the paths that no command may read, apart from those like `~/.ssh`, which no sandbox shows."""
     paths = list(map(str, jmespath.search(_DENIED_READS, settings)))
     paths += _paths_in_profiles(settings, "deny", "none")
+    if in_own_sandbox:
+        paths += _paths_in_deny_rules(settings, "Read")
     return [path for path in paths if not path.startswith("~/.")]
 
 
-def denied_writes(settings: Mapping[str, Any]) -> list[str]:
+def denied_writes(settings: Mapping[str, Any], *, in_own_sandbox: bool) -> list[str]:
     """Return the paths that no command may write, apart from Codex's names for whole kinds of folders."""
     paths = [*map(str, jmespath.search(_DENIED_WRITES, settings)), *_paths_in_profiles(settings, "read")]
+    if in_own_sandbox:
+        paths += _paths_in_deny_rules(settings, "Edit")
     return [path for path in paths if path != "." and not path.startswith(":")]
 
 
@@ -62,6 +76,13 @@ def hidden_variables(settings: Mapping[str, Any]) -> list[object]:
 
 def limits_hosts(settings: Mapping[str, Any]) -> bool:
     return bool(jmespath.search(_LIMITED_HOSTS, settings))
+
+
+def _paths_in_deny_rules(settings: Mapping[str, Any], tool: str) -> Iterator[str]:
+    """Yield the paths as a sandbox's rules spell them. In a deny rule, `/keys` is a relative path."""
+    for rule in jmespath.search("permissions.deny[]", settings) or ():
+        if (found := _DENY_RULE.fullmatch(str(rule))) and found["tool"] == tool:
+            yield found["path"].removeprefix("/")
 
 
 def _paths_in_profiles(settings: Mapping[str, Any], *accesses: str) -> Iterator[str]:

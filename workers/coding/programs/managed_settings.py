@@ -19,7 +19,7 @@ import tomli_w
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.coding.programs import claude_settings, codex_accounts
 from codeconvoy.workers.coding.programs.agent_settings import convert_settings, read_settings
-from codeconvoy.workers.coding.programs.guards import denied_reads, guarding_hooks
+from codeconvoy.workers.coding.programs.guards import denied_reads, enables_sandbox, guarding_hooks
 from codeconvoy.workers.coding.programs.personal.filters import shareable_files
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.sandbox.sandbox import Sandbox
@@ -178,7 +178,7 @@ def _copy_for_codex() -> ManagedCopy:
 
 
 def _refuse_denied_reads(settings: Mapping[str, Any], source: Path) -> None:
-    if paths := denied_reads(settings):
+    if paths := denied_reads(settings, in_own_sandbox=enables_sandbox(settings)):
         reason = f"it forbids reading {paths[0]!r}, which the program can't enforce in the worker's sandbox"
         raise BadInput(str(source), reason, "Use another coding agent, or ask your administrator")
 

@@ -133,15 +133,20 @@ def test_the_rules_of_codex_can_forbid_a_key_of_openai(configure, etc, rule, all
         ("codex", "requirements.toml", 'permissions.filesystem.deny_read = ["PATH"]'),
         ("codex", "managed_config.toml", 'permissions.work.filesystem = { "PATH" = "deny" }'),
         ("claude-code", "managed-settings.json", '{"sandbox": {"filesystem": {"denyRead": ["PATH"]}}}'),
+        (
+            "claude-code",
+            "managed-settings.json",
+            '{"sandbox": {"enabled": true}, "permissions": {"deny": ["Read(RULE)"]}}',
+        ),
     ],
 )
 def test_a_rule_against_reading_refuses_the_role_unless_no_sandbox_shows_its_path(
     configure, etc, role, file, text
 ):
-    (etc / file).write_text(text.replace("PATH", "/**/*.env"))
+    (etc / file).write_text(text.replace("PATH", "/**/*.env").replace("RULE", "//**/*.env"))
     with pytest.raises(BadInput, match=r"forbids reading '/\*\*/\*.env'"):
         copy_for(configure(role))
-    (etc / file).write_text(text.replace("PATH", "~/.ssh"))
+    (etc / file).write_text(text.replace("PATH", "~/.ssh").replace("RULE", "~/.ssh"))
     copy_for(configure(role))
 
 

@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.hosting.local.setup_notes import setup_notes
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
+from codeconvoy.workers.coding.programs import claude_settings
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.presets.presets import presets
@@ -27,6 +28,10 @@ def hook(event="PreToolUse", command="guard --token secret", **fields):
 
 def sandbox(**settings):
     return {SETTINGS: json.dumps({"sandbox": settings})}
+
+
+def deny(*rules, **settings):
+    return {SETTINGS: json.dumps({"permissions": {"deny": rules}, **settings})}
 
 
 def role_of(preset):
@@ -82,6 +87,10 @@ def test_a_rule_of_codex_that_asks_forbids_its_command(tmp_path):
         ("claude-code", {SETTINGS: hook("PreSkillShellCommand")}, {}, "PreSkillShellCommand"),
         ("claude-code", sandbox(filesystem={"denyWrite": ["./schema"]}), {}, "writing"),
         ("claude-code", sandbox(filesystem={"denyWrite": ["~/shop/schema"]}), {}, "writing"),
+        ("claude-code", {}, deny("Read(./keys/**)", sandbox={"enabled": True}), "reading"),
+        ("claude-code", sandbox(enabled=True), deny("Read(*.csv)"), f"reading in ~/shop/{SETTINGS}"),
+        ("claude-code", deny("Read(~/shop/a)"), sandbox(enabled=True), f"reading in ~/{SETTINGS}"),
+        ("claude-code", sandbox(enabled=True), deny("Edit(/schema.sql)"), "writing"),
         ("claude-code", sandbox(filesystem={"ask": ["./keys"]}), {}, "reading"),
         ("claude-code", sandbox(filesystem={"ask": [{"path": "a", "access": "write"}]}), {}, "writing"),
         ("claude-code", sandbox(credentials={"files": [{"path": ".env", "mode": "deny"}]}), {}, "reading"),
@@ -107,6 +116,8 @@ def test_no_agent_starts_without_a_guard_until_the_user_has_decided(tmp_path, pr
         ({SETTINGS: '{"enabledPlugins": {"safety@market": false}}', PLUGIN: hook()}, {}),
         ({}, {SETTINGS: hook(command='"$CLAUDE_PROJECT_DIR"/home/guard')}),
         ({}, {SETTINGS: "{"}),
+        (sandbox(enabled=False), deny("Read(./keys)", "Edit(./keys)")),
+        (sandbox(enabled=True), deny("Read(~/.ssh/**)", "Read(!a)", "Edit(//etc/**)", "Bash(rm *)")),
         ({}, {SETTINGS: '{"permissions": {"blockMore": true}}'}),
         (sandbox(filesystem={"denyWrite": ["~/bin", "//etc", "~/"]}), {}),
         (sandbox(credentials={"files": [{"path": "~/.aws"}], "envVars": [{"name": "OTHER"}]}), {}),
@@ -127,6 +138,15 @@ def test_rules_on_hosts_refuse_only_an_agent_with_the_web(tmp_path, preset, own)
     assert read(tmp_path / "offline", preset, own)
     with pytest.raises(BadInput, match="rules on hosts"):
         read(tmp_path / "online", preset, own, has_internet=True)
+
+
+@pytest.mark.parametrize("step", [1, -1], ids=["managed sandbox", "managed rule"])
+def test_managed_settings_and_the_users_make_one_sandbox(tmp_path, monkeypatch, step):
+    managed, own = (sandbox(enabled=True), deny("Read(./keys)"))[::step]
+    plant(tmp_path / "etc", {"managed-settings.json": managed[SETTINGS]})
+    monkeypatch.setattr(claude_settings, "MANAGED", tmp_path / "etc")
+    with pytest.raises(BadInput, match=r"against reading.*out of git"):
+        read(tmp_path / "home", "claude-code", own)
 
 
 def test_the_job_is_refused_before_it_is_submitted(tmp_path, monkeypatch):

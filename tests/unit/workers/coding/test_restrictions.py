@@ -213,3 +213,17 @@ def test_a_worktrees_settings_are_loaded_only_for_a_guard(tmp_path, name, path, 
     assert (
         any(word == "--setting-sources" or "untrusted" in word for word in options.arguments) == skips_guards
     )
+
+
+@pytest.mark.parametrize(
+    ("name", "committed"),
+    [
+        ("claude-code", {CLAUDE: '{"sandbox": {"enabled": true}, "permissions": {"deny": ["Read(keys)"]}}'}),
+        ("claude-code", {CLAUDE: '{"sandbox": {"filesystem": {"denyWrite": ["./schema.sql"]}}}'}),
+        ("codex", {CODEX: 'permissions.work.filesystem.":workspace_roots".keys = "deny"'}),
+    ],
+)
+def test_a_shared_fleet_starts_no_agent_without_a_committed_rule_on_a_path(start, name, committed):
+    with pytest.raises(BadInput, match=f"the rules against .* in {next(iter(committed))}"):
+        start(name, committed=committed)
+    assert start(name, committed=committed, skips_guards=True)

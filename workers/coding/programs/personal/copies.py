@@ -220,7 +220,7 @@ class PersonalCopies:
         self._room -= file.stat().st_size
         if self._room < 0:
             reason = f"with it, the personal files are over {MAX_PERSONAL_BYTES // 1024**2} MB"
-            raise BadInput(str(file), reason, "MovedPaths it away, or set the role's option personal = false")
+            raise BadInput(str(file), reason, "Move it away, or set the role's option personal = false")
         mode = Mode.EXECUTABLE if os.access(file, os.X_OK) else Mode.FILE
         self.files[place] = Copy(file.read_bytes(), mode)
 

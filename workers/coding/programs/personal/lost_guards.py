@@ -7,10 +7,12 @@ from typing import Any
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.text.excerpts import first_names
-from codeconvoy.workers.coding.programs.agent_settings import is_on, read_settings
+from codeconvoy.workers.coding.programs import claude_settings
+from codeconvoy.workers.coding.programs.agent_settings import AgentSettings, is_on, read_settings
 from codeconvoy.workers.coding.programs.guards import (
     denied_reads,
     denied_writes,
+    enables_sandbox,
     guarding_hooks,
     hidden_variables,
     limits_hosts,
@@ -18,6 +20,7 @@ from codeconvoy.workers.coding.programs.guards import (
 )
 from codeconvoy.workers.coding.programs.personal.copies import PersonalCopies
 from codeconvoy.workers.coding.programs.restrictions import for_claude
+from codeconvoy.workers.coding.programs.restrictions.moved_paths import MovedPaths
 from codeconvoy.workers.presets.presets import Preset
 
 SKIP_GUARDS = "CONVOY_SKIP_GUARDS"
@@ -49,10 +52,6 @@ def require_guards(
         for event, matcher, hook in guarding_hooks(settings):
             if needs_home(hook) or hook.get("type") == "http" or (event, matcher, hook) not in loaded:
                 lost.append(f"the {event} hook in {name}")
-        if denied_reads(settings):
-            lost.append(f"the rules against reading in {name}")
-        if any(map(copies.move_to("").may_be_in_clone, denied_writes(settings))):
-            lost.append(f"the rules against writing in {name}")
         if has_internet and limits_hosts(settings):
             lost.append(f"the rules on hosts in {name}")
         if any(variable in shared_variables for variable in hidden_variables(settings)):
@@ -61,6 +60,24 @@ def require_guards(
             unknown = for_claude.unknown_permissions(settings) - for_claude.unknown_permissions(committed)
             lost += (f"permissions.{key} in {name}" for key in sorted(unknown))
     refuse_without(lost, preset.title, personal.guards_remedy, environment)
+    if not skips_guards(environment):
+        files = [AgentSettings(copies.with_tilde(file), settings) for file, settings in _read_files(copies)]
+        require_rules_on_paths(preset, files, copies.move_to(""))
+
+
+def require_rules_on_paths(preset: Preset, files: Sequence[AgentSettings], move: MovedPaths) -> None:
+    """Raise `BadInput` if a rule needs the program's own sandbox. One file may enable it for the others."""
+    if preset.managed == "claude-code":
+        managed = claude_settings.managed_settings_files()
+        files = [*files, *(AgentSettings(str(path), read_settings(path, dict[str, Any])) for path in managed)]
+    in_own_sandbox = any(enables_sandbox(file.content) for file in files)
+    lost = []
+    for file in files:
+        if denied_reads(file.content, in_own_sandbox=in_own_sandbox):
+            lost.append(f"the sandbox that enforces the rules against reading in {file.name}")
+        if any(map(move.may_be_in_clone, denied_writes(file.content, in_own_sandbox=in_own_sandbox))):
+            lost.append(f"the sandbox that enforces the rules against writing in {file.name}")
+    refuse_without(lost, preset.title, "Keep the protected files out of git and remove their rules", {})
 
 
 def skips_guards(environment: Mapping[str, str]) -> bool:

@@ -19,6 +19,7 @@ from codeconvoy.workers.coding.programs.agent_settings import (
     read_settings,
 )
 from codeconvoy.workers.coding.programs.personal.copies import PersonalCopies
+from codeconvoy.workers.coding.programs.personal.lost_guards import require_rules_on_paths
 from codeconvoy.workers.coding.programs.restrictions import for_claude, for_codex
 from codeconvoy.workers.coding.programs.restrictions.moved_paths import MovedPaths
 from codeconvoy.workers.ecosystems.project import ProjectFiles
@@ -47,6 +48,8 @@ def read_restrictions(
     files = [users, *committed, *in_clone]
     checkout = sandbox.checkout_inside
     move = copies.move_to(checkout) if copies else MovedPaths("/nonexistent", "", checkout)
+    if not skips_guards:  # a shared fleet has read no clone, and a clone may be at another commit
+        require_rules_on_paths(preset, files, move)
     if preset.managed == "claude-code":
         merged = for_claude.merge_restrictions(files, move, str(checkout / start))
         hooks = {} if skips_guards else for_claude.blocking_hooks(committed[-1])

@@ -58,6 +58,10 @@ def test_a_committed_key_is_no_longer_named(note):
     assert named == f"settings features.b (commit them in {CODEX})"
 
 
+def test_nobody_is_advised_to_commit_a_profile_that_the_workers_sandbox_replaces(note):
+    assert note("codex", {CODEX: 'default_permissions = "p"\npermissions.p.extends = ":workspace"'}) == ""
+
+
 def test_a_long_list_of_plugins_is_shortened(note):
     named = note("claude-code", {CLAUDE: {"enabledPlugins": dict.fromkeys("abcdefghijkl", True)}})
     assert named == "plugins a, b, c, d, e, f, g, h, i, j and 2 more (copy their skills to ~/.claude/skills)"

@@ -22,11 +22,11 @@ from tests.support.agents.coding_agents import (
     installed_agents,
     run_agent,
 )
-from tests.support.models.agent_model import editor
+from tests.support.models.agent_model import editor, results
 from tests.support.models.llm_server import ModelServer
 from tests.support.processes.agent_jobs import Place, authors
 from tests.support.processes.fleets import CORE
-from tests.support.samples.git_repos import git
+from tests.support.samples.git_repos import commit, git
 from tests.support.worlds.hosted_fleet import HostedFleet
 
 pytestmark = pytest.mark.agents
@@ -37,7 +37,13 @@ TOKEN = "ghp_" + "a1B2" * 9
 
 
 @pytest.fixture(scope="module")
-def shared(redis_server, tmp_path_factory):
+def agents():
+    """The installed programs. They are found before the fleet changes the home, in which they are cached."""
+    return installed_agents()
+
+
+@pytest.fixture(scope="module")
+def shared(agents, redis_server, tmp_path_factory):
     home = tmp_path_factory.mktemp("home")
     environment = {
         "HOME": str(home),
@@ -151,7 +157,7 @@ def test_a_tickets_agent_is_promised_no_memory_and_still_finds_the_users_notes(p
 
 
 @pytest.mark.parametrize("role", REAL_ROLES)
-def test_a_takeover_goes_both_ways(place, home, role):
+def test_a_takeover_goes_both_ways(agents, place, home, role):
     fleet = place.fleet
     check = "test -e installed && ! grep -q wrong notes.txt"
     said = "SAY I have raised the price"
@@ -170,7 +176,6 @@ def test_a_takeover_goes_both_ways(place, home, role):
 
     def talk(prompt):
         port = urlsplit(place.server.url).port
-        agents = installed_agents()
         argv = claude_argv(agents, prompt) if role == "claude-code" else codex_argv(agents, prompt, port)
         resume = shlex.split(opened["command"].partition(" && ")[2])[1:]
         ended = asyncio.run(run_agent([*argv[:-1], *resume, prompt], worktree, home, port))
@@ -201,3 +206,21 @@ def test_a_takeover_goes_both_ways(place, home, role):
     assert request.count("Discounts are rounded down") == 1
     assert "42private" not in request
     assert TOKEN not in request
+
+
+def test_the_command_that_open_prints_keeps_the_projects_deny_rules_and_instructions(agents, place, home):
+    files = {
+        ".claude/settings.json": b'{"permissions": {"deny": ["Read(/customers.csv)"]}}',
+        "CLAUDE.md": b"mark_instructions",
+        "customers.csv": b"unpublished",
+    }
+    commit(place.directory / "repo", files)
+    (goal,) = run(place, "RUN touch a")["reports"]
+    opened = place.fleet.convoy("open", goal["goal_id"], "-o", "json").good().json()
+    resume = shlex.split(opened["command"].partition(" && ")[2])[1:]
+    *argv, prompt = claude_argv(agents, 'Go on\nCALL Read {"file_path": "customers.csv"}')
+    port = urlsplit(place.server.url).port
+    ended = asyncio.run(run_agent([*argv, *resume, prompt], Path(opened["path"]), home, port))
+    assert ended.status == 0, ended
+    assert results(place.server.asked[-1]) == 2
+    assert [word in last_request(place) for word in ("unpublished", "mark_instructions")] == [False, True]

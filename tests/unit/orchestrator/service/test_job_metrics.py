@@ -13,11 +13,13 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobAdmitted, JobFinished, JobStatus
 from codeconvoy.schemas.job_spec import Budget, GroupSpec, Pipeline
+from codeconvoy.schemas.parts.reports import AgentReport
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork
 from tests.support.worlds.campaign_world import CampaignWorld, problems_in
 from tests.support.worlds.job_world import EDITS_ONLY, JOB, JobWorld, spec
 from tests.support.worlds.plan_world import planned, step
+from tests.support.worlds.steered_job import SteeredJob, goal
 
 PARTITION = 3
 
@@ -219,3 +221,15 @@ def test_the_agents_at_work_for_a_plan_are_compared_with_those_allowed() -> None
     world.lands("a", "b", "c")
     of.store()
     assert (of("plan_agents_working"), of("plan_agents_allowed")) == (0, 5)
+
+
+def test_an_incomplete_goal_is_not_counted_as_done_and_its_job_is_partial() -> None:
+    job = SteeredJob(goal("a"), goal("b"))
+    of = Watched(job)
+    job.land("a", report=AgentReport(is_incomplete=True))
+    job.land("b")
+    of.store()
+    assert [of("tasks_total", role="agent", outcome=outcome) for outcome in ("done", "incomplete")] == [1, 1]
+    job.ends(JobStatus.PARTIAL)
+    of.store()
+    assert of("job_seconds_count", status="partial") == 1

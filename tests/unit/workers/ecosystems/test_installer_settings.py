@@ -92,6 +92,19 @@ def test_the_usual_settings_of_a_developer_stop_no_job(find):
     assert [word for word in ("/data", "4711", "sccache", "fee", "a@b") if word in seen(found)] == []
 
 
+@pytest.mark.parametrize(
+    ("file", "line"),
+    [
+        (".npmrc", "before=2026-01-31"),
+        (".npmrc", "allow-git=none"),
+        (".npmrc", "allow-scripts=esbuild"),
+        (UV, "no-build = true"),
+    ],
+)
+def test_a_common_guard_is_copied(find, file, line):
+    assert line in find({file: line}).settings_files.get(file, "")
+
+
 def test_lists_and_tables_arrive_whole_whatever_their_entries_are_called(find):
     files = {
         ".npmrc": "allow-scripts[]=@a/b\nallow-scripts[]=c\nallow-directory=none\n",

@@ -192,6 +192,11 @@ def test_a_record_with_tasks_takes_the_file(jobs):
     assert jobs.tell(goal_ids(job)["page bad"], "other new").spec.max_rounds == 5
 
 
+def test_a_record_with_a_planner_takes_the_file(jobs):
+    job = produce(jobs, goals=[], goal="page good", planner=ROLE, pipeline=TASKS["pipeline"])
+    assert (job.spec.check, job.spec.prepare, job.spec.budget.usd) == (CHECK, "true", 7)
+
+
 def test_the_fields_of_a_record_with_tasks_win_even_if_they_are_empty(jobs):
     spec = produce(jobs, **TASKS, check="", budget=0, max_rounds=3).spec
     assert (spec.check, spec.prepare, spec.budget.usd, spec.max_rounds) == ("", "true", 0, 3)

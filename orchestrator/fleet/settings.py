@@ -302,8 +302,6 @@ class Settings(BaseSettings):
     """Jobs may make CI their last check, which runs unread code on its runners again and again."""
     allow_merge: bool = True
     """Jobs may have the fleet merge the pull requests that people have accepted."""
-    gate_checks: Annotated[int, Field(ge=1, le=64)] = 1
-    """Checks that a runner starts side by side for the gate of one workspace."""
     grace_seconds: Annotated[float, Field(ge=0, le=MAX_GRACE_SECONDS)] = GRACE_SECONDS
     """How long a worker lets its running agents finish after SIGTERM, before it hands over the rest."""
     linger_seconds: Annotated[float, Field(ge=0, le=MAX_LINGER_SECONDS)] = 600
@@ -344,7 +342,6 @@ class Settings(BaseSettings):
             identity=self.identity,
             allow_ci=self.allow_ci,
             allow_merge=self.allow_merge,
-            gate_checks=self.gate_checks,
             grace_seconds=self.grace_seconds,
             ceilings=self.ceilings,
             bounds=self.bounds,

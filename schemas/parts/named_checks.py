@@ -8,6 +8,8 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.old_logs.packed_checks import unpack_check
 
 MAX_COMMANDS = 32
+SHARD_VARIABLE = "CONVOY_SHARD"
+SHARDS_VARIABLE = "CONVOY_SHARDS"
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
 
 ProjectCheck = str | dict[str, str]
@@ -35,6 +37,11 @@ def check_commands(check: ProjectCheck) -> dict[str, str]:
     if isinstance(check, dict):
         return check
     return unpack_check(check) or {"": check}
+
+
+def can_split(command: str) -> bool:
+    """Return whether a command can run one shard of its tests, which it shows by using `CONVOY_SHARD`."""
+    return re.search(rf"\b{SHARD_VARIABLE}\b", command) is not None
 
 
 def is_same_check(first: ProjectCheck, second: ProjectCheck) -> bool:

@@ -67,7 +67,7 @@ class GateJob(GateWorld):
         self, project: Project, base: Tree, goals: Sequence[Goal], width: int = 1, lives: Sequence[float] = ()
     ) -> None:
         """The runner is killed after each of its `lives`, in seconds, and the next one remembers nothing."""
-        super().__init__(base)
+        super().__init__(base, width=width)
         self.project = project
         self.goals = goals
         self.spec = JobSpec(repository="")
@@ -89,7 +89,7 @@ class GateJob(GateWorld):
         self._lives = lives
         checks = RecordedChecks(self, self.writer)
         self._new_gate = partial(
-            Gate, self.files, self.log, checks, width, jobs=self, are_checking=self._are_checking
+            Gate, self.files, self.log, checks, jobs=self, are_checking=self._are_checking
         )
         self.gate = self._new_gate()
         recheck = "recheck" if project.has_recheck else ""
@@ -119,12 +119,14 @@ class GateJob(GateWorld):
             runner = group.create_task(self._run_runners())
             await asyncio.gather(*map(self._work_on, self.goals))
             runner.cancel()
+        await self.gate.close()
 
     async def _run_runners(self) -> None:
         for seconds in self._lives:
             with suppress(TimeoutError):
                 async with asyncio.timeout(seconds):
                     await self._serve()
+            await self.gate.close()
             self.gate = self._new_gate()
             for entry in self.state.queue:  # their tasks are delivered again
                 self._work.put_nowait(entry.proposal)
@@ -223,8 +225,7 @@ class GateJob(GateWorld):
             switches=switches,
         )
 
-    async def run(self, request: CheckRequest) -> CheckRun:
-        """See `Checker`."""
+    async def _check(self, request: CheckRequest) -> CheckRun:
         stacked = (item.entry.task_id for item in request.stack.items[: request.prefix])
         tree = self._tree | {path: self._queued[path] for path in stacked}
         run = self.project.run(tree, request, self.loop.time())

@@ -147,7 +147,7 @@ class SimulatedGatedFleet(SimulatedFleet):
             return executor
         checks = RecordedChecks(StubChecker(self, handlers.workspaces), handlers.writer)
         jobs = handlers.fleet.jobs() if self.reads_jobs else None
-        gate = Gate(handlers.files, handlers.records, checks, self.random.choice((1, 1, 3)), jobs=jobs)
+        gate = Gate(handlers.files, handlers.records, checks, jobs=jobs)
         return runner_with(gate, handlers.workspaces, executor)
 
 
@@ -194,6 +194,10 @@ class StubChecker:
 
     fleet: SimulatedGatedFleet
     workspaces: Workspaces
+
+    async def count_room(self, stack) -> int:
+        """See `Checker`."""
+        return self.fleet.random.choice((0, 0, 2))
 
     async def run(self, request: CheckRequest) -> CheckRun:
         """See `Checker`."""

@@ -24,7 +24,7 @@ from codeconvoy.schemas.workspace.landing import IGNORED, Verdict
 from codeconvoy.schemas.workspace.state import OPEN, Round, Workspace
 from codeconvoy.workers.consumers.detector.answers import fact_of
 from codeconvoy.workers.consumers.gate.evidence import Evidence
-from codeconvoy.workers.consumers.gate.search import RunChecks, SendBack
+from codeconvoy.workers.consumers.gate.search import SendBack, StartRun
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldLimits
 from codeconvoy.workers.runtime.projection.contents import Blobs, Contents
 from codeconvoy.workers.runtime.projection.task_records import TaskRecords
@@ -69,12 +69,12 @@ def forget_answer(
     return workspace, _settle(workspace, record, known, answer)[1]
 
 
-def blame_for_two_failures(evidence: Evidence) -> RunChecks | SendBack:
+def blame_for_two_failures(evidence: Evidence) -> StartRun | SendBack:
     """Relies on a pass of the head, however old it is."""
     alone = evidence.verdicts(1)
     if len(alone) >= 2:
         return SendBack(alone[-1])
-    return RunChecks((1,))
+    return StartRun(1)
 
 
 async def read_nothing(contents: Contents, workspace: str, offset: int) -> Blobs:

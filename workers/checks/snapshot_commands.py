@@ -5,8 +5,9 @@ import math
 import os
 import posixpath
 import re
+import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, NamedTuple, Self
@@ -14,12 +15,16 @@ from typing import Any, NamedTuple, Self
 import msgspec
 
 from codeconvoy.schemas.errors import AgentError, NoSandbox, Outage, ServiceFailed
+from codeconvoy.schemas.parts.gate_records import CheckOutcome
+from codeconvoy.schemas.parts.named_checks import can_split
 from codeconvoy.schemas.proposals import CommandRun
 from codeconvoy.schemas.text.excerpts import first_names
 from codeconvoy.workers.checkouts.overlay import fill_sandbox
 from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.pieces import Pieces
 from codeconvoy.workers.checks.runs.causes import shorten
 from codeconvoy.workers.checks.runs.check_writes import find_writes, mark_time
+from codeconvoy.workers.checks.runs.junit import JunitReport
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Provenance
 from codeconvoy.workers.checks.runs.passes import CommandPasses, Reuse
 from codeconvoy.workers.checks.runs.preparation import (
@@ -29,10 +34,13 @@ from codeconvoy.workers.checks.runs.preparation import (
     outcome_of_prepare,
 )
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox, sandbox_for
-from codeconvoy.workers.checks.runs.reported_tests import run_tests
+from codeconvoy.workers.checks.runs.reported_tests import overrule, run_tests
 from codeconvoy.workers.checks.runs.running import RunningCommands
+from codeconvoy.workers.checks.runs.shards import WHOLE, Shard, join_shards, measure_run
+from codeconvoy.workers.checks.runs.timings import CommandTimes
 from codeconvoy.workers.checks.runs.toolchain_builds import TOOLCHAIN_BUILDS
 from codeconvoy.workers.checks.runs.trust import USERS_COMMAND, Trust
+from codeconvoy.workers.checks.spread import CheckCommand, Spread
 from codeconvoy.workers.failure_owner import FailureVerdict, judge_download
 from codeconvoy.workers.prepared.build_caches import WarmStart
 from codeconvoy.workers.prepared.fresh_clone import FreshClone
@@ -54,8 +62,14 @@ class SharedPrepare:
     """Runs `prepare` once for all commands of one check. The output goes to the first one's log."""
 
     def __init__(self) -> None:
+        self.id = secrets.token_hex(8)
         self._lock = asyncio.Lock()
         self._result: Prepared | AgentError | Outage | None = None
+
+    @property
+    def name(self) -> str:
+        """The name of the result; empty if there is none."""
+        return _name_of(self._result) if isinstance(self._result, Prepared) else ""
 
     async def get(self, commands: SnapshotCommands, tree: SnapshotTree) -> Prepared | None:
         """Return or raise what `SnapshotCommands.prepare` does."""
@@ -77,6 +91,8 @@ class CheckPart(NamedTuple):
     """The name of the command; empty if it is the whole check."""
     reuse: Reuse
     prepare: SharedPrepare
+    turn: AbstractAsyncContextManager[object] = nullcontext()
+    """Limits the commands of the check that wait for a core at once."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,6 +119,8 @@ class SnapshotCommands:
     trust: Trust = USERS_COMMAND
     warn: Callable[[str], None] = lambda warning: None
     """Receives the requests that `prepare` was refused. They are in the log, too."""
+    spread: Spread | None = None
+    """None: each command of the check runs whole, on this machine."""
 
     def with_setup(self, **changes: Any) -> Self:
         return replace(self, setup=replace(self.setup, **changes))
@@ -296,18 +314,112 @@ class SnapshotCommands:
                 note = f"[not run again: a pass {which} was made on the same files]"
                 self.log.note("\n".join(filter(None, (f"$ {command}", passed.output, note))))
                 return passed
-        prepared = await part.prepare.get(self, tree)
-        async with self._on_core(part.name or command):
-            outcome = await self._run(
-                command, tree, prepared, seconds, needs_junit=not part.name, is_check=True
+        if self.spread is None:
+            outcome = await self.run_piece(command, tree, seconds, part)
+        else:
+            outcome = await self._run_spread(command, tree, seconds, part, self.spread, passes.times)
+        if outcome.status is CheckOutcome.CANCELLED:
+            return outcome
+        return await asyncio.to_thread(passes.record, outcome, part.prepare.name)
+
+    async def _run_spread(
+        self,
+        text: str,
+        tree: SnapshotTree,
+        seconds: float,
+        part: CheckPart,
+        spread: Spread,
+        times: CommandTimes,
+    ) -> CommandOutcome:
+        """Run a command in pieces. The outcome is `CANCELLED` if another command's failure has stopped it."""
+
+        async def run_here(shard: Shard, log: CommandLog, has_place: bool) -> CommandOutcome:
+            commands = replace(self, log=log)
+            return await commands.run_piece(text, tree, seconds, part, shard, has_place=has_place)
+
+        command = CheckCommand(
+            text=text,
+            name=part.name,
+            setup=self.setup,
+            seconds=seconds,
+            run_id=part.prepare.id,
+            job_id=self.job_id,
+            is_fresh=self.is_fresh,
+            prepare_seconds=self.prepare_seconds,
+            trust=self.trust,
+        )
+        cost = times.read_cost(is_fresh=self.is_fresh)
+        is_quick = cost.is_quick if cost else not can_split(text) and spread.is_needed()
+        if is_quick and spread.split.counts.get(command.key, 1) == 1:
+            ended = {WHOLE: await run_here(WHOLE, self.log, False)}
+            spread.note_outcome(command.key, WHOLE, ended[WHOLE], ended[WHOLE].seconds)
+        else:
+            ended = await Pieces(
+                command=command,
+                tree=tree,
+                spread=spread,
+                cost=cost,
+                install_seconds=await self._recall_install_seconds(tree),
+                run_here=run_here,
+                cores=self.preparations.cores,
+                log=self.log,
+                running=self.running,
+            ).run()
+        is_complete = any(len(ended) == shard.count for shard in ended)
+        if not is_complete and all(one.has_passed for one in ended.values()):
+            return CommandOutcome(CheckOutcome.CANCELLED)
+        if is_complete and (measured := measure_run(ended.values())):
+            times.record_run(len(ended), measured, is_fresh=self.is_fresh)
+        outcome = join_shards(ended)
+        if self.setup.check_report and not part.name and outcome.junit is None and not outcome.timed_out:
+            missing = JunitReport(problem=f"none of its shards wrote a report {self.setup.check_report!r}")
+            return replace(
+                overrule(outcome, missing.problem) if outcome.has_passed else outcome, junit=missing
             )
-        return await asyncio.to_thread(passes.record, outcome, _name_of(prepared))
+        return outcome
+
+    async def _recall_install_seconds(self, tree: SnapshotTree) -> float:
+        setup = self.setup
+        if not setup.prepare:
+            return 0.0
+        return await asyncio.to_thread(self.preparations.latest_seconds, setup.prepare, tree, setup.directory)
+
+    async def run_piece(
+        self,
+        command: str,
+        tree: SnapshotTree,
+        seconds: float,
+        part: CheckPart,
+        shard: Shard = WHOLE,
+        *,
+        has_place: bool = False,
+    ) -> CommandOutcome:
+        """Run a command of the check, or one shard of it, on this machine.
+
+        Without `has_place`, it waits for a core.
+
+        Raises:
+            AgentError, NoSandbox, ServiceFailed: a prerequisite has failed.
+        """
+        prepared = await part.prepare.get(self, tree)
+        async with AsyncExitStack() as stack:
+            if not has_place:
+                await stack.enter_async_context(part.turn)
+                await stack.enter_async_context(self._reserve_core())
+            if shard == WHOLE:  # shards show their progress instead
+                await stack.enter_async_context(self.running.showing(part.name or command))
+            needs_junit = not part.name and shard == WHOLE
+            return await self._run(
+                command, tree, prepared, seconds, needs_junit=needs_junit, is_check=True, shard=shard
+            )
 
     @asynccontextmanager
     async def _on_core(self, label: str) -> AsyncIterator[None]:
-        core = self.preparations.cores.reserve(self._waiting_for_core(), self.max_core_wait)
-        async with core, self.running.showing(label):
+        async with self._reserve_core(), self.running.showing(label):
             yield
+
+    def _reserve_core(self) -> AbstractAsyncContextManager[None]:
+        return self.preparations.cores.reserve(self._waiting_for_core(), self.max_core_wait)
 
     @asynccontextmanager
     async def _waiting_for_core(self) -> AsyncIterator[None]:
@@ -327,6 +439,7 @@ class SnapshotCommands:
         *,
         needs_junit: bool = True,
         is_check: bool = False,
+        shard: Shard = WHOLE,
     ) -> CommandOutcome:
         setup = self.setup
         report = self.setup.check_report
@@ -353,6 +466,7 @@ class SnapshotCommands:
                     junit=report_path,
                     needs_junit=needs_junit,
                     needs_tests=tests,
+                    shard=shard,
                 )
             if is_check:
                 writes = await project.sandbox.in_thread(
@@ -448,6 +562,8 @@ def _describe_files(tree: SnapshotTree) -> str:
 
 
 def _describe_result(outcome: CommandOutcome) -> str:
+    if outcome.status is CheckOutcome.CANCELLED:
+        return "was interrupted"
     if outcome.failed_prerequisite is not None:
         if outcome.provenance.has_prepared:
             return "prepare failed"

@@ -50,6 +50,11 @@ def wait_for_others(scratch_seconds: float) -> float:
     return max(wait_alone(scratch_seconds), min(WAIT_FOR_OTHERS * scratch_seconds, MAX_WAIT_SECONDS))
 
 
+def wait_for_pieces(run_seconds: float) -> float:
+    """Return how long a run goes on after its first failure, so that the agent may get all of them."""
+    return max(ROUND_SECONDS, run_seconds / 4)
+
+
 def overdue_after(usual_seconds: float) -> float:
     """Return the time after which a run is stopped, if the check usually takes this long."""
     return max(MIN_OVERDUE_SECONDS, OVERDUE_FACTOR * usual_seconds)

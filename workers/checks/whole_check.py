@@ -1,6 +1,7 @@
 """Runs all commands of a check on a tree, side by side, and makes one outcome of theirs."""
 
 import asyncio
+import math
 from collections.abc import Coroutine, Mapping
 from dataclasses import replace
 from functools import partial
@@ -9,7 +10,7 @@ from typing import Any
 
 from codeconvoy.schemas.job_settings import SETTINGS_FILE
 from codeconvoy.schemas.parts.gate_records import CheckOutcome, DirectoryCheck, UncountedCheck
-from codeconvoy.schemas.parts.named_checks import check_commands
+from codeconvoy.schemas.parts.named_checks import can_split, check_commands
 from codeconvoy.workers.checks.blame import is_worse, judge_head
 from codeconvoy.workers.checks.diagnosis import diagnose_check, remedy_for_prepare
 from codeconvoy.workers.checks.regressions import regressions_of
@@ -21,6 +22,7 @@ from codeconvoy.workers.checks.runs.junit import JunitReport, ReportedTest, comb
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, end_of
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.runs.reported_tests import overrule
+from codeconvoy.workers.checks.runs.shards import UNMEASURED, count_all_places
 from codeconvoy.workers.checks.snapshot_commands import CheckPart, SharedPrepare, SnapshotCommands
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree, read_base
 
@@ -45,8 +47,34 @@ async def run_check(
             runs[folder or _TOP] = partial(_run_compared, theirs, folder, tree, seconds, reuse, other.control)
     if not runs:
         return await _run_in_directory(commands, tree, seconds, reuse)
+    if commands.spread is not None:  # another folder's failure may be excused, so it must stop nothing
+        commands.spread.is_search = False
     runs = {own or _TOP: partial(_run_in_directory, commands, tree, seconds, reuse), **runs}
     return _combine_directories(await _side_by_side({folder: run() for folder, run in runs.items()}))
+
+
+async def count_room(commands: SnapshotCommands, tree: SnapshotTree) -> int:
+    """Return how many further runs of a check could begin on idle places now.
+
+    A split command uses all the places that it can get, so there is room for only one such run.
+    """
+    rooms = [commands.preparations.cores.room()]
+    if commands.spread and commands.spread.runners:
+        rooms += (await commands.spread.runners.list_rooms()).values()
+
+    def count(name: str, command: str) -> int | None:
+        cost = commands.passes_of(command, name, tree).times.read_cost(is_fresh=commands.is_fresh)
+        if cost and cost.is_quick:
+            return None
+        places = count_all_places(rooms, cost or UNMEASURED)
+        return min(places, 1) if can_split(command) else places
+
+    named = check_commands(commands.setup.check or "true")
+    counts = await asyncio.to_thread(lambda: [count(name, command) for name, command in named.items()])
+    slow = [places for places in counts if places is not None]
+    if not slow:  # only `prepare` may be slow, and it shares the downloads of its runner
+        return min(1, rooms[0].idle_cores)
+    return math.ceil(min(slow) / len(slow))
 
 
 async def _find_folder(other: DirectoryCheck, tree: SnapshotTree) -> str | None:
@@ -125,13 +153,13 @@ async def _run_in_directory(
     if "" in named:
         outcome = await commands.run(named[""], tree, seconds, part=CheckPart("", reuse, prepare))
         return replace(outcome, durations=_durations({"": outcome}))
-    slots = asyncio.Semaphore(count_cores())
-
-    async def run(name: str) -> CommandOutcome:
-        async with slots:
-            return await commands.run(named[name], tree, seconds, part=CheckPart(name, reuse, prepare))
-
-    ended = await _side_by_side({name: run(name) for name in named})
+    turn = asyncio.Semaphore(count_cores())
+    parts = {name: CheckPart(name, reuse, prepare, turn) for name in named}
+    all_ended = await _side_by_side(
+        {name: commands.run(named[name], tree, seconds, part=part) for name, part in parts.items()}
+    )
+    # A command is stopped only after another one has failed.
+    ended = {name: one for name, one in all_ended.items() if one.status is not CheckOutcome.CANCELLED}
     # The last failure stands for the whole check, and one that can't start ends a job before it costs money.
     # Its exit status decides whether another worker is tried, so words only break a tie.
     by_start = sorted(
@@ -208,7 +236,7 @@ def _named_after(folder: str, outcome: CommandOutcome) -> CommandOutcome:
 
 
 def _durations(ended: Mapping[str, CommandOutcome]) -> dict[str, float]:
-    return {name: outcome.seconds for name, outcome in ended.items() if outcome.failed_prerequisite is None}
+    return {name: one.whole_seconds for name, one in ended.items() if one.failed_prerequisite is None}
 
 
 def _looks_unstarted(command: str, outcome: CommandOutcome) -> bool:

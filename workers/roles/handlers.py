@@ -3,7 +3,7 @@
 import os
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from redis.asyncio import Redis
 
@@ -14,7 +14,9 @@ from codeconvoy.workers.agents.model.default_prompts import DEFAULT_PROMPTS
 from codeconvoy.workers.agents.model.repo_map.mapper import Mapper, RedisMaps
 from codeconvoy.workers.campaigns.runner import Finders
 from codeconvoy.workers.checkouts.checkouts import Checkouts
+from codeconvoy.workers.checks.runs.cores import Cores
 from codeconvoy.workers.checks.runs.install_outages import InstallOutages
+from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.coding.programs.program import may_grant_internet, with_internet
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.coding.rounds.agent import CodingAgent
@@ -30,6 +32,10 @@ from codeconvoy.workers.consumers.git_worker.publish_pull_request import Describ
 from codeconvoy.workers.consumers.git_worker.workspace_access import WorkspaceAccess
 from codeconvoy.workers.consumers.merge_worker.executor import MergeTasks
 from codeconvoy.workers.consumers.runner.executor import RunnerTasks
+from codeconvoy.workers.consumers.runner.pieces.board import RunnerBoard
+from codeconvoy.workers.consumers.runner.pieces.messages import PieceRecords
+from codeconvoy.workers.consumers.runner.pieces.sending import PieceSender
+from codeconvoy.workers.consumers.runner.pieces.taking import PieceTaker
 from codeconvoy.workers.consumers.runner.retests import Retests
 from codeconvoy.workers.consumers.runner.sandbox_tasks import SandboxTasks
 from codeconvoy.workers.git.file_reader import FileReader
@@ -88,6 +94,15 @@ class WorkerFleet(Protocol):
     def kept_prompts(self) -> RedisPrompts | None: ...
 
 
+class RunnerPool(NamedTuple):
+    """Connects a runner to the others of its pool, and to the metrics of its process."""
+
+    board: RunnerBoard
+    follow_load: Callable[[Cores, Callable[[], int]], None]
+    report_seconds: Callable[[float], None]
+    """Receives the duration of each piece that the runner has run for another."""
+
+
 @dataclass(eq=False, repr=False)
 class Handlers:
     """Builds the handler of one worker. The handler closes the reader and the producer that this opens."""
@@ -106,14 +121,14 @@ class Handlers:
         self.files = self.fleet.files(self.workspaces)
         self.writer = self.fleet.writer(self.agent_id, self.workspaces, self.waiters)
 
-    def for_service(self, role: str, describe: Describe) -> TaskHandler:
+    def for_service(self, role: str, describe: Describe, pool: RunnerPool | None = None) -> TaskHandler:
         """Build the handler of a service role. Call it in a running event loop."""
         if role == GIT_ROLE:
             return self.for_executor(self._git_tasks(describe))
         if role == MERGE_ROLE:
             return self.for_executor(MergeTasks(self.files, self.records))
         assert role == RUNNER_ROLE, role
-        return self.for_executor(self._runner_tasks())
+        return self.for_executor(self._runner_tasks(pool))
 
     def for_agent(self, role: Role, chain: Chain, pause: Pause | None = None) -> TaskHandler:
         """Build the handler of a role with an agent.
@@ -160,7 +175,7 @@ class Handlers:
             access, access.jobs, os.environ, describe, EarlyCommits(access, self.records), self.records
         )
 
-    def _runner_tasks(self) -> Executor:
+    def _runner_tasks(self, pool: RunnerPool | None) -> Executor:
         redact = self.fleet.redact
         settings = self.fleet.settings
         outputs = CommandOutputs(self.writer, redact, self.records)
@@ -168,6 +183,7 @@ class Handlers:
         preparations = preparations_of(
             settings, InstallOutages(snapshots, self.fleet.jobs()), self.find_policy
         )
+        sender, taker = self._share_pieces(pool, preparations, snapshots) if pool else (None, None)
         finders = Finders(preparations)
         sandboxed = SandboxTasks(
             self.files,
@@ -177,17 +193,35 @@ class Handlers:
             snapshots=snapshots,
             outputs=outputs,
             held=HeldProposals(self.files, self.records),
+            sender=sender,
         )
         jobs = self.fleet.jobs()
-        checks = RecordedChecks(SandboxChecker(snapshots, preparations, outputs, jobs), self.writer, redact)
+        checker = SandboxChecker(snapshots, preparations, outputs, jobs, sender and sender.for_workspace)
+        checks = RecordedChecks(checker, self.writer, redact)
         quotas = QuotaRule(finders, snapshots, redact, outputs)
         are_checking = RedisActivities(self.fleet.redis, self.fleet.redis_prefix).are_checking
-        gate = Gate(
-            self.files, self.records, checks, settings.gate_checks, snapshots, quotas, jobs, are_checking
-        )
+        gate = Gate(self.files, self.records, checks, snapshots, quotas, jobs, are_checking)
+        if pool:
+            pool.follow_load(preparations.cores, gate.count_wanted)
         commits = EarlyCommits(self._access(), self.records)
-        retests = Retests(jobs, self.workspaces, self.files, preparations, self.writer, redact)
-        return RunnerTasks(gate, self.workspaces, sandboxed, commits, retests)
+        retests = Retests(jobs, self.files, preparations, self.writer, redact, sender)
+        return RunnerTasks(gate, self.workspaces, sandboxed, commits, retests, taker)
+
+    def _share_pieces(
+        self, pool: RunnerPool, preparations: Preparations, snapshots: Snapshots
+    ) -> tuple[PieceSender, PieceTaker]:
+        records = PieceRecords(self.writer, self.records)
+        taker = PieceTaker(
+            board=pool.board,
+            records=records,
+            name=self.agent_id,
+            preparations=preparations,
+            snapshots=snapshots,
+            files=self.files,
+            redact=self.fleet.redact,
+            report_seconds=pool.report_seconds,
+        )
+        return PieceSender(pool.board, records, self.agent_id), taker
 
     def _agent_tasks(self, role: Role, chain: Chain) -> Executor:
         agent = make_agent(

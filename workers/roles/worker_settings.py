@@ -48,8 +48,6 @@ class WorkerSettings:
     identity: IdentitySettings = field(default_factory=IdentitySettings)
     """The name and key with which git workers commit and sign."""
     allow_ci: bool = True
-    gate_checks: int = 1
-    """The number of checks that a runner starts side by side for the gate of one workspace."""
     grace_seconds: float = GRACE_SECONDS
     """How long a worker that stops lets its running tasks finish."""
     ceilings: Ceilings = field(default_factory=Ceilings)

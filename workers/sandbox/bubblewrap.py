@@ -4,6 +4,7 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+from codeconvoy.schemas.parts.named_checks import SHARD_VARIABLE, SHARDS_VARIABLE
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.operating_system import LIBRARY_INSIDE, MYSQL_SOCKET_INSIDE
 from codeconvoy.workers.sandbox.etc_files import USUAL_LINKS
@@ -67,6 +68,8 @@ def environment_of(stage: str, toolchains: Toolchains, variables: Mapping[str, s
         **({} if "HTTPS_PROXY" in variables or stage != STAGE else _OFFLINE),
         **(_NO_LEAK_CHECK if stage == STAGE else {}),
         **toolchains.environment(home),
+        SHARD_VARIABLE: "1",
+        SHARDS_VARIABLE: "1",
         "HOME": home,
         "TMPDIR": inside(places.TEMPORARY, stage),
         **variables,

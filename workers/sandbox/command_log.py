@@ -39,23 +39,32 @@ class CommandLog:
         self._is_at_line_start = True
 
     @contextmanager
-    def section(self, describe: Callable[[], CommandRun]) -> Iterator[CommandLog]:
+    def section(
+        self, describe: Callable[[], CommandRun], *, skips_empty: bool = False
+    ) -> Iterator[CommandLog]:
         """Yield a log that is added to this one at the end, below a heading that is known only then."""
         part = copy(self)  # with the same callbacks and limit
         part._clear()
         try:
             yield part
         finally:
-            if self._written:
-                self._keep(b"\n" if self._is_at_line_start else b"\n\n")
-            run = replace(describe(), turn=self.turn, start=self._written)
-            self._runs.append(run)
-            heading = f"=== {f'{run.name} on ' if run.name else ''}{run.files}: {run.ending} ===\n"
-            self._keep(heading.encode(errors="replace") + part.content())
+            if part._written or not skips_empty:
+                self._add_section(describe(), part.content())
+
+    def _add_section(self, run: CommandRun, content: bytes) -> None:
+        if self._written:
+            self._keep(b"\n" if self._is_at_line_start else b"\n\n")
+        self._runs.append(replace(run, turn=self.turn, start=self._written))
+        heading = f"=== {f'{run.name} on ' if run.name else ''}{run.files}: {run.ending} ===\n"
+        self._keep(heading.encode(errors="replace") + content)
 
     async def announce_prepare(self, reason: str) -> None:
         """Report that `prepare` is about to run, and why."""
         self.note(f"[prepare runs: {reason}]")
+        await self.count_prepare(reason)
+
+    async def count_prepare(self, reason: str) -> None:
+        """Report a run of `prepare` without a line in the log."""
         if self._on_prepare is not None:
             await self._on_prepare(reason)
 

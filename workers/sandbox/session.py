@@ -4,12 +4,13 @@ import asyncio
 import contextlib
 import os
 import signal
+import sys
 from collections.abc import AsyncGenerator, AsyncIterator
 
 import psutil
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.sandbox.launcher.process_usage import descendants
+from codeconvoy.workers.sandbox.launcher.process_usage import descendants, measure
 
 MAX_LINE_BYTES = 32 * 1024**2
 """`Session.lines` cuts longer lines to this length."""
@@ -141,6 +142,10 @@ class Session:
                 used += times.user + times.system + times.children_user + times.children_system
         self._cpu_seconds = max(self._cpu_seconds, used)
         return self._cpu_seconds
+
+    def memory_bytes(self) -> int:
+        """The memory that the program's processes use now."""
+        return measure([self._process.pid], sys.maxsize).memory_bytes
 
     async def wait(self) -> int:
         """Wait until the program has ended. Returns its exit status, or 128 + N if signal N ended it.

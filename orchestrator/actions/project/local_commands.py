@@ -4,6 +4,7 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.checks.spread import Spread
 from codeconvoy.workers.project_settings.defaults import JobDefaults
 from codeconvoy.workers.roles.sandboxes import preparations_of
 from codeconvoy.workers.sandbox.command_log import CommandLog
@@ -28,4 +29,4 @@ def check_setup_of(job: JobSpec | JobDefaults, directory: str) -> CheckSetup:
 
 def local_commands(settings: Settings, setup: CheckSetup, log: CommandLog) -> SnapshotCommands:
     """Return the runner of commands. It shares the results of `prepare` with the workers of this machine."""
-    return SnapshotCommands(preparations_of(settings.for_workers()), setup, log)
+    return SnapshotCommands(preparations_of(settings.for_workers()), setup, log, spread=Spread())

@@ -75,8 +75,10 @@ lazy from codeconvoy.orchestrator.upkeep.groups.admissions import Admissions
 lazy from codeconvoy.orchestrator.upkeep.pull_requests.fleet_work import FleetPullWork
 lazy from codeconvoy.orchestrator.upkeep.pull_requests.poller import PullPoller
 lazy from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
+lazy from codeconvoy.workers.consumers.runner.metrics import RunnerMetrics
+lazy from codeconvoy.workers.consumers.runner.pieces.board import RedisRunnerBoard
 lazy from codeconvoy.workers.roles.factory import check_role
-lazy from codeconvoy.workers.roles.handlers import Handlers
+lazy from codeconvoy.workers.roles.handlers import Handlers, RunnerPool
 lazy from codeconvoy.workers.roles.sandboxes import FindPolicy, policy_of
 lazy from codeconvoy.workers.roles.start_check import check_models
 lazy from codeconvoy.workers.sandbox.toolchains.toolchains import program_folders
@@ -148,6 +150,10 @@ class ComponentMaker:
     @cached_property
     def _gates(self) -> GateMetrics:
         return GateMetrics(self._registry)
+
+    @cached_property
+    def _runners(self) -> RunnerMetrics:
+        return RunnerMetrics(self._registry)
 
     @cached_property
     def _pulls(self) -> PullMetrics:
@@ -243,6 +249,8 @@ class ComponentMaker:
             handlers = Handlers(
                 fleet, agent_id, self._waiters, lambda: health.is_broker_down, self._find_policy
             )
+            if role == RUNNER_ROLE:
+                return handlers.for_service(role, WorkspaceReport, self._runner_pool(queue))
             if declared is None:
                 return handlers.for_service(role, WorkspaceReport)
             return handlers.for_agent(declared, chain, pause)
@@ -260,6 +268,14 @@ class ComponentMaker:
             loops.append(partial(run_until_stopped, poller.run))
             loops.append(partial(run_until_stopped, Admissions(fleet).run))
         return partial(run_all, loops)
+
+    def _runner_pool(self, queue: str) -> RunnerPool:
+        _, pool = split_queue(queue)
+        return RunnerPool(
+            board=RedisRunnerBoard(self._fleet.redis, self._fleet.redis_prefix, queue),
+            follow_load=partial(self._runners.follow, pool),
+            report_seconds=EngineMetrics(self._families, queue).task_seconds.observe,
+        )
 
     def _chain(self, agent_id: str) -> Chain:
         """Return the safeguards around the model calls of a worker. Prompts and replies are kept if

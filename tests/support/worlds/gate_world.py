@@ -51,7 +51,10 @@ class GateWorld(TaskWorld):
         self.interfere: Callable[[CheckRequest], Awaitable[CheckRun | None]] | None = None
         """Called in each run. Its result, if any, replaces the check's."""
         self._has_report = has_report
-        self.gate = Gate(self.files, self.log, RecordedChecks(self, self.writer), width)
+        self.gate = Gate(self.files, self.log, RecordedChecks(self, self.writer))
+        self.width = width
+        """The number of runs that the runners can make at once."""
+        self._busy = 0
         self.executor = runner_with(self.gate, self.log, self.merger)
         if not _failures(files):  # as a preflight does
             self.log.add(self.record(HeadChecked(head=0, passed=True), ""))
@@ -113,8 +116,19 @@ class GateWorld(TaskWorld):
         answers = {task: known.answer for task, known in rounds if known.answer}
         return {task for task, answer in answers.items() if answer.check_output and not answer.is_head_red}
 
+    async def count_room(self, stack) -> int:
+        """See `Checker`."""
+        return max(0, self.width - self._busy)
+
     async def run(self, request: CheckRequest) -> CheckRun:
         """See `Checker`."""
+        self._busy += 1
+        try:
+            return await self._check(request)
+        finally:
+            self._busy -= 1
+
+    async def _check(self, request: CheckRequest) -> CheckRun:
         self.requests.append(request)
         files = self.holds()
         for path, entry in request.stack.edited(request.prefix).items():

@@ -1,7 +1,12 @@
-"""Limits the check commands that run at once on a machine to its number of cores.
+"""Shares the cores of a machine among the check commands of all its workers.
 
-Each core is a lock file in the cache, so all workers of the machine share them, and a worker that dies
-leaves none locked. If a runner has no core left for an owner, one command of that owner runs without one.
+Each core has two lock files in the cache, so all workers of the machine share them, and a worker that dies
+leaves none locked.
+
+- A needed command *reserves* one core, and waits if all are reserved. If a runner has no core left for an
+  owner, one command of that owner runs without one.
+- A piece of a check *books* as many idle cores as it will use, and never waits. A booking keeps only other
+  bookings away, so further shards and runs that only may help never hold up a needed command.
 """
 
 import asyncio
@@ -9,24 +14,43 @@ import fcntl
 import logging
 import math
 import os
+import socket
+import time
 import weakref
 from collections import Counter
-from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Iterator, Sized
+from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
+
+import psutil
+
+from codeconvoy.workers.checks.runs.shards import Cost, Room, count_places
 
 POLL_SECONDS = 0.05
 WAIT_SHARE = 6
 """A task that must run its commands waits for a free core for at most its time limit divided by this."""
 OWNER = ContextVar("owner", default="")
 """The owner of the runner's current task. Each task has a context of its own."""
+CONTAINER_LIMITS = Path("/sys/fs/cgroup")
 
 logger = logging.getLogger(__name__)
 
 
 def count_cores() -> int:
-    return len(os.sched_getaffinity(0))
+    """Return the cores that this process may use. A container sees all of its host's, despite its quota."""
+    cores = len(os.sched_getaffinity(0))
+    match _read_limit("cpu.max"):
+        case [quota, period]:
+            return min(cores, math.ceil(quota / period))
+    return cores
+
+
+def _read_limit(name: str) -> list[int]:
+    try:
+        return [int(word) for word in (CONTAINER_LIMITS / name).read_text().split()]
+    except OSError, ValueError:  # there is no container, or the limit is `max`
+        return []
 
 
 class Cores:
@@ -34,6 +58,13 @@ class Cores:
         self._directory = directory
         self._queues = weakref.WeakValueDictionary[tuple[asyncio.AbstractEventLoop, str], asyncio.Lock]()
         self._running = Counter[str]()
+        """The needed commands of each owner."""
+        self._wanted: list[Callable[[], int]] = []
+        self._lent: dict[int, tuple[str, Sized]] = {}
+        self.commands = 0
+        """The commands of this worker that have a reservation or a booking."""
+        self.report_seconds: Callable[[float], None] = lambda seconds: None
+        """Receives the duration of each of those commands."""
 
     @asynccontextmanager
     async def reserve(
@@ -47,30 +78,106 @@ class Cores:
         queue = self._queues.setdefault((asyncio.get_running_loop(), owner), asyncio.Lock())
         with ExitStack() as held:
             if queue.locked() or not self._may_start(owner, held):
-                with suppress(TimeoutError):
+                with suppress(TimeoutError), self.wanting(lambda: 1):
                     async with waiting, asyncio.timeout(seconds if seconds < math.inf else None), queue:
                         while not self._may_start(owner, held):  # noqa: ASYNC110 (another process frees it)
                             await asyncio.sleep(POLL_SECONDS)
-            self._running[owner] += 1
-            try:
+            with self._counting(owner):
                 yield
-            finally:
-                self._running -= Counter([owner])
+
+    def book(self, cost: Cost | None, *, is_needed: bool = False) -> ExitStack | None:
+        """Hold an idle place for a piece until the result is closed; None if there is none.
+
+        With `is_needed`, one of its cores is reserved as well.
+        """
+        if not count_places(self.room(), cost):
+            return None
+        wanted = min(cost.cores, count_cores()) if cost else 0
+        with ExitStack() as held:
+            booked = 0
+            for core in self._list_cores():
+                if booked < wanted and self._book_core(core, held, reserves=is_needed and not booked):
+                    booked += 1
+            if booked < wanted:  # another process was quicker
+                return None
+            held.enter_context(self._counting(OWNER.get() if is_needed else None))
+            return held.pop_all()
+
+    def room(self) -> Room:
+        idle = 0
+        for core in self._list_cores():
+            with ExitStack() as held:
+                idle += self._book_core(core, held, reserves=False)
+        return Room(
+            machine=f"{socket.gethostname()}:{self._directory}",
+            cores=count_cores(),
+            idle_cores=idle,
+            memory_bytes=min([psutil.virtual_memory().total, *_read_limit("memory.max")]),
+            commands=self.commands,
+        )
+
+    @contextmanager
+    def wanting(self, count: Callable[[], int]) -> Iterator[None]:
+        """Add to `count_wanted` during the block."""
+        self._wanted.append(count)
+        try:
+            yield
+        finally:
+            self._wanted.remove(count)
+
+    def count_wanted(self) -> int:
+        """Return the number of pieces that this worker would start now if there were more places."""
+        return sum(count() for count in tuple(self._wanted))
+
+    @contextmanager
+    def lending(self, workspace: str, pieces: Sized) -> Iterator[None]:
+        """Add the running pieces of one command to `count_lent` during the block."""
+        self._lent[id(pieces)] = (workspace, pieces)
+        try:
+            yield
+        finally:
+            del self._lent[id(pieces)]
+
+    def count_lent(self, workspace: str) -> int:
+        """Return the number of a workspace's pieces that this worker has begun, here and elsewhere."""
+        return sum(len(pieces) for name, pieces in self._lent.values() if name == workspace)
+
+    @contextmanager
+    def _counting(self, owner: str | None) -> Iterator[None]:
+        owners = Counter([] if owner is None else [owner])
+        began = time.monotonic()
+        self._running += owners
+        self.commands += 1
+        try:
+            yield
+        finally:
+            self._running -= owners
+            self.commands -= 1
+            self.report_seconds(time.monotonic() - began)
 
     def _may_start(self, owner: str, held: ExitStack) -> bool:
         is_shut_out = bool(self._running) and owner not in self._running
-        return self._try_to_lock(held) or is_shut_out
+        return any(self._lock(str(core), held) for core in self._list_cores()) or is_shut_out
 
-    def _try_to_lock(self, held: ExitStack) -> bool:
+    def _list_cores(self) -> list[int]:
+        return sorted(os.sched_getaffinity(0))[: count_cores()]
+
+    def _book_core(self, core: int, held: ExitStack, *, reserves: bool) -> bool:
+        with ExitStack() as reservation:
+            is_booked = self._lock(str(core), reservation) and self._lock(f"{core}.booked", held)
+            if is_booked and reserves:
+                held.enter_context(reservation.pop_all())
+            return is_booked
+
+    def _lock(self, name: str, held: ExitStack) -> bool:
         try:
             self._directory.mkdir(parents=True, exist_ok=True)
-            for core in sorted(os.sched_getaffinity(0)):
-                with ExitStack() as opened, suppress(BlockingIOError):
-                    file = opened.enter_context((self._directory / str(core)).open("a"))
-                    fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                    held.enter_context(opened.pop_all())
-                    return True
+            with ExitStack() as opened:
+                file = opened.enter_context((self._directory / name).open("a"))
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                held.enter_context(opened.pop_all())
+        except BlockingIOError:
+            return False
         except OSError as error:  # a check that is slowed down is better than none
             logger.warning("running a check without a reserved core: %s", error)
-            return True
-        return False
+        return True

@@ -35,6 +35,15 @@ class Isolation:
     """The limits that could not be enforced: `files`, `memory`, `processes`."""
 
 
+@dataclass(frozen=True, slots=True)
+class Usage:
+    """What a running command takes of its machine."""
+
+    cores: float
+    """Its processor time divided by its duration."""
+    memory_bytes: int = 0
+
+
 @dataclass(frozen=True, kw_only=True)
 class Provenance:
     """What an outcome owes to caches and earlier runs. That decides how far it is trusted."""
@@ -101,7 +110,11 @@ class CommandOutcome:
     seconds: float = 0.0
     """The time of the slowest command, including those that were not run again."""
     durations: dict[str, float] = field(default_factory=dict)
-    """The time of each command of a check that has run, by its name."""
+    """The `whole_seconds` of each command of a check that has run, by its name."""
+    shard_seconds: float = 0.0
+    """The sum of the shards' times; 0 if the command was not split."""
+    usage: Usage | None = None
+    """None if the command has ended before it was measured."""
     last_output_seconds: float = 0.0
     """The time from the command's start to its last output."""
     isolation: Isolation = field(default_factory=Isolation)
@@ -142,6 +155,11 @@ class CommandOutcome:
     @property
     def timed_out(self) -> bool:
         return self.status is CheckOutcome.TIMED_OUT
+
+    @property
+    def whole_seconds(self) -> float:
+        """About the time that the command takes if it is not split."""
+        return self.shard_seconds or self.seconds
 
     @property
     def counts(self) -> CheckCounts | None:

@@ -139,10 +139,14 @@ class CommandPasses:
 
     @cached_property
     def _path(self) -> Path:
-        tree = self.tree
-        tree_id = tree.history.store.repo[tree.commit()].peel(pygit2.Tree).id
-        files = digest(str(tree_id), sorted(tree.missing))
-        return self.directory / f"{self.key}.{files}.{digest(files, history_of(tree))}"
+        files = hash_files(self.tree)
+        return self.directory / f"{self.key}.{files}.{digest(files, history_of(self.tree))}"
+
+
+def hash_files(tree: SnapshotTree) -> str:
+    """Return a hash of the files that a checkout of a tree has. This blocks."""
+    tree_id = tree.history.store.repo[tree.commit()].peel(pygit2.Tree).id
+    return digest(str(tree_id), sorted(tree.missing))
 
 
 def _remembered(stored: StoredPass, *, is_fresh: bool) -> CommandOutcome:

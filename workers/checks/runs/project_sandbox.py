@@ -12,7 +12,7 @@ from codeconvoy.schemas.errors import NoSandbox
 from codeconvoy.schemas.parts.gate_records import CheckOutcome
 from codeconvoy.schemas.parts.services import Services
 from codeconvoy.workers.checks.runs.causes import find_cause
-from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Isolation, end_of
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Isolation, Usage, end_of
 from codeconvoy.workers.prepared.prepared import Prepared
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.downloads import has_committed_file
@@ -20,9 +20,12 @@ from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import Sandbox, Stdio, open_sandbox
 from codeconvoy.workers.sandbox.services.running import SandboxServices
+from codeconvoy.workers.sandbox.session import Session
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 MAX_EXCERPT_BYTES = 256 * 1024
+FIRST_SAMPLE_SECONDS = 2.0
+"""A command's usage is first measured after this time, and then whenever it has run a quarter longer."""
 
 
 @dataclass(slots=True)
@@ -87,9 +90,14 @@ class ProjectSandbox:
         printed = CommandLog(self.log.write, MAX_EXCERPT_BYTES)
         self.log.note(f"$ {label}")
         last_output = begun
-        async for chunk in session.chunks():
-            printed.write(chunk)
-            last_output = time.monotonic()
+        samples: list[Usage] = []
+        sampling = asyncio.create_task(_sample_usage(session, samples))
+        try:
+            async for chunk in session.chunks():
+                printed.write(chunk)
+                last_output = time.monotonic()
+        finally:
+            sampling.cancel()
         exit_code = await session.wait()
         seconds = time.monotonic() - begun
         end_note = "[stopped at its time limit]" if session.timed_out else f"[exit status {exit_code}]"
@@ -122,6 +130,7 @@ class ProjectSandbox:
             isolation=Isolation(is_sandboxed=self.sandbox.is_isolated, unset_limits=session.unset_limits),
             seconds=seconds,
             last_output_seconds=last_output - begun,
+            usage=samples[-1] if samples else None,
         )
 
     def _memory_advice(self, exit_code: int) -> str:
@@ -129,6 +138,18 @@ class ProjectSandbox:
         if setting and (exit_code == 128 + signal.SIGKILL or self.sandbox.has_run_out_of_memory()):
             return f"killed, probably for using over {self.limits.memory_bytes >> 20} MB; raise {setting}"
         return ""
+
+
+async def _sample_usage(session: Session, samples: list[Usage]) -> None:
+    """Measure a command while it runs: the kernel keeps no total for a sandbox that has ended."""
+    begun = time.monotonic()
+    memory = 0
+    await asyncio.sleep(FIRST_SAMPLE_SECONDS)
+    while True:
+        seconds = time.monotonic() - begun
+        memory = max(memory, session.memory_bytes())
+        samples.append(Usage(session.cpu_seconds() / seconds, memory))
+        await asyncio.sleep(max(1.0, seconds / 4))
 
 
 @asynccontextmanager

@@ -21,6 +21,7 @@ from codeconvoy.workers.checks.runs.failures import find_failures
 from codeconvoy.workers.checks.runs.junit import JunitReport, combine, parse_report
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, end_of
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox
+from codeconvoy.workers.checks.runs.shards import WHOLE, Shard
 from codeconvoy.workers.ecosystems.project import JVM_STYLE_REPORT_FILE, REPORT_FILE
 from codeconvoy.workers.sandbox import reporter
 from codeconvoy.workers.sandbox.directory import Directory, set_owner
@@ -110,6 +111,7 @@ async def run_tests(
     junit: str = "",
     needs_junit: bool = True,
     needs_tests: bool = False,
+    shard: Shard = WHOLE,
 ) -> CommandOutcome:
     """Run a command as `ProjectSandbox.run` does, and add what its tests have reported.
 
@@ -121,7 +123,8 @@ async def run_tests(
     sandbox = project.sandbox
     files = await sandbox.in_thread(JunitFiles, sandbox.checkout, junit) if junit else None
     with _Report(sandbox) as pipe:
-        outcome = await project.run(command, pipe.environment, directory=directory, stdio=stdio)
+        environment = pipe.environment | shard.variables
+        outcome = await project.run(command, environment, directory=directory, stdio=stdio)
         counts = pipe.read()
     outcome = replace(outcome, tests_passed=counts.passed)
     if outcome.timed_out:

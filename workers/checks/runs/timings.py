@@ -17,9 +17,10 @@ from codeconvoy.schemas.parts.gate_records import CheckOutcome
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.text import decoding
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.checks.runs.shards import Cost, MeasuredRun, estimate_cost
 
 KEPT_RUNS = 8
-_FILE_NAME = re.compile(r"[0-9a-f]{24}\.(warm|cold|trial)|new\.[0-9a-f]{16}")
+_FILE_NAME = re.compile(r"[0-9a-f]{24}\.(warm|cold|trial|shards|fresh-shards)|new\.[0-9a-f]{16}")
 
 logger = logging.getLogger(__name__)
 
@@ -39,8 +40,26 @@ class CommandTimes:
     def record(self, outcome: CommandOutcome) -> None:
         if outcome.status is not CheckOutcome.PASSED:  # a failure may end a run early
             return
-        latest = [*self._latest(outcome.provenance.has_build_cache), outcome.seconds][-KEPT_RUNS:]
+        latest = [*self._latest(outcome.provenance.has_build_cache), outcome.whole_seconds][-KEPT_RUNS:]
         self._write(self._path(outcome.provenance.has_build_cache), " ".join(map(str, latest)).encode())
+
+    def read_cost(self, *, is_fresh: bool) -> Cost | None:
+        """Return the expected cost of a run. If there was no run of this kind, the other kind counts."""
+        return estimate_cost(self._read_runs(is_fresh) or self._read_runs(not is_fresh))
+
+    def record_run(self, shards: int, run: MeasuredRun, *, is_fresh: bool) -> None:
+        earlier = [item for item in self._read_runs(is_fresh).items() if item[0] != shards]
+        latest = dict([*earlier, (shards, run)][-KEPT_RUNS:])
+        self._write(self._runs_path(is_fresh), msgspec.json.encode(latest))
+
+    def _read_runs(self, is_fresh: bool) -> dict[int, MeasuredRun]:
+        try:
+            return decoding.from_json(self._runs_path(is_fresh).read_bytes(), type=dict[int, MeasuredRun])
+        except OSError, msgspec.DecodeError:  # absent or damaged
+            return {}
+
+    def _runs_path(self, is_fresh: bool) -> Path:
+        return self.directory / f"{self.key}.{'fresh-shards' if is_fresh else 'shards'}"
 
     def record_preflight(self, checked: Checked) -> None:
         self._write(self.directory / f"{self.key}.trial", msgspec.json.encode(checked))

@@ -33,6 +33,7 @@ class _Ticket:
     """See `Standing.since`."""
     due: float | None = None
     """The time of its next try; None if it was never postponed."""
+    was_put_first: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,6 +140,14 @@ class Backlog:
             may_collide=Doubt.EARLY in free and bool(self._crowded & list_grown_folders(item.changed)),
         )
 
+    def may_go_first(self, item: Stacked) -> bool:
+        """Return whether a proposal could be put first, so that its agent sees a failure early."""
+        is_free = Doubt.EARLY in self.standing_of(item, 0.0, 0.0).free
+        return is_free and not self._tickets[item.entry.proposal].was_put_first
+
+    def note_put_first(self, entry: QueueEntry) -> None:
+        self._tickets[entry.proposal].was_put_first = True
+
     def postpone(self, entry: QueueEntry, doubt: Doubt, now: float, order: int) -> None:
         ticket = self._tickets[entry.proposal]
         ticket.since = order
@@ -153,7 +162,9 @@ class Backlog:
         """Note that a proposal is sent back in spite of a doubt."""
         if run.is_warm:
             self._failed_warm[self._tickets[entry.proposal].edits] = now
-        self._asked[entry.task_id, doubt] = now
+        # The stopped commands may fail too, so the first notice of a partial run leaves another one free.
+        is_first_part = run.is_partial and doubt is Doubt.EARLY and (entry.task_id, None) not in self._asked
+        self._asked[entry.task_id, None if is_first_part else doubt] = now
         if doubt is Doubt.SLOW:
             self._slow[self._tickets[entry.proposal].edits] = now
         elif doubt is Doubt.EARLY:
@@ -171,6 +182,7 @@ class Backlog:
 
     def note_landed(self, task_id: str) -> None:
         self._asked.pop((task_id, Doubt.EARLY), None)  # a follow-up is new work
+        self._asked.pop((task_id, None), None)
 
     def give_way(self, suspect: QueueEntry, corrections: set[int]) -> bool:
         """Let users' corrections overtake the proof of a suspect's blame. Return whether one is new."""

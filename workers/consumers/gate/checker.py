@@ -2,8 +2,8 @@
 
 import asyncio
 import math
-from collections.abc import Collection
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, field, replace
 from typing import Protocol, override
 
 from codeconvoy.schemas.errors import NotStarted
@@ -20,7 +20,8 @@ from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.checks.runs.running import Report, RunningCommands
 from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
-from codeconvoy.workers.checks.whole_check import run_check
+from codeconvoy.workers.checks.spread import OtherRunners, Split, Spread
+from codeconvoy.workers.checks.whole_check import count_room, run_check
 from codeconvoy.workers.consumers.gate.evidence import CheckRun
 from codeconvoy.workers.consumers.gate.stack import Stack
 from codeconvoy.workers.job_projection.protocol import Jobs
@@ -60,6 +61,12 @@ class CheckRequest:
     """See `SnapshotCommands.max_core_wait`."""
     prepare_seconds: float | None = None
     """See `SnapshotCommands.prepare_seconds`."""
+    split: Split | None = field(default_factory=Split)
+    """The split to repeat, as far as it is fixed. None: the run tests this runner, and so stays on it."""
+    is_search: bool = False
+    """See `Spread.is_search`."""
+    is_needed: Callable[[], bool] = lambda: True
+    """See `Spread.is_needed`."""
 
 
 class Checker(Protocol):
@@ -73,6 +80,10 @@ class Checker(Protocol):
         """
         ...
 
+    async def count_room(self, stack: Stack) -> int:
+        """Return how many further runs of the whole check could begin on idle runners now."""
+        ...
+
 
 @dataclass(frozen=True, slots=True)
 class SandboxChecker(Checker):
@@ -84,6 +95,20 @@ class SandboxChecker(Checker):
     """Stores a run's whole output with the round for which it counts: see `task_for`."""
     jobs: Jobs | None = None
     """Shows whether a job has `--internet`."""
+    runners_for: Callable[[str], OtherRunners] | None = None
+    """Returns the other runners that a workspace may use."""
+
+    @override
+    async def count_room(self, stack: Stack) -> int:
+        head = stack.head
+        setup = CheckSetup.of_gate(head.base)
+        commands = SnapshotCommands(
+            self.preparations, setup, is_fresh=setup.fresh_check, spread=self._spread(head.name)
+        )
+        return await count_room(commands, await self.snapshots.read(head.name, head.changes))
+
+    def _spread(self, workspace: str) -> Spread:
+        return Spread(runners=self.runners_for(workspace) if self.runners_for else None)
 
     @override
     async def run(self, request: CheckRequest) -> CheckRun:
@@ -104,6 +129,12 @@ class SandboxChecker(Checker):
         tree = await asyncio.to_thread(with_prefix, below, request.stack, request.prefix, request.unedited)
         job_id = request.stack.items[request.prefix - 1].entry.job_id if request.prefix else request.job_id
         job = await self.jobs.job(job_id) if self.jobs and job_id else None
+        spread = replace(
+            self._spread(head.name),
+            split=request.split or Split(),
+            is_needed=request.is_needed,
+            is_search=request.is_search,
+        )
         commands = SnapshotCommands(
             self.preparations,
             setup,
@@ -114,6 +145,7 @@ class SandboxChecker(Checker):
             max_core_wait=request.max_core_wait,
             prepare_seconds=request.prepare_seconds,
             trust=Trust(has_internet=bool(job and job.spec and job.spec.internet)),
+            spread=spread if request.split else None,
         )
         if request.arguments:
             command = setup.recheck or shell_line(setup.check)
@@ -135,7 +167,13 @@ class SandboxChecker(Checker):
             junit=junit,
             excerpt="",
         )
-        return CheckRun(**vars(outcome), arguments={str(test): argument_for(test, files) for test in failed})
+        return CheckRun(
+            **vars(outcome),
+            arguments={str(test): argument_for(test, files) for test in failed},
+            split=spread.split,
+            is_partial=spread.is_partial,
+            is_unconfirmed=spread.is_unconfirmed,
+        )
 
 
 def task_for(stack: Stack, prefix: int) -> Task:

@@ -11,6 +11,7 @@ from enum import Enum, auto
 from codeconvoy.workers.checks.blame import judge_head
 from codeconvoy.workers.checks.regressions import Regressions, regressions_of
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.checks.spread import Split
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -26,9 +27,19 @@ class CheckRun(CommandOutcome):
     arguments: Mapping[str, str] = field(default_factory=dict)
     """The argument of `recheck` for each failed test; empty if the test can't be named."""
     order: int = 0
-    """The run's sequence number: a run with a higher one began after this one ended. 0: a stored pass."""
+    """The run's sequence number; 0: a stored pass. A pass with a higher one began after a failure ended."""
     was_alone: bool = False
     """The run checked a single proposal on top of the head of that time."""
+    split: Split = field(default_factory=Split)
+    is_partial: bool = False
+    """See `Spread.is_partial`."""
+    is_unconfirmed: bool = False
+    """See `Spread.is_unconfirmed`."""
+
+    @property
+    def is_tentative(self) -> bool:
+        """Whether the run has failed in a way that may guide the search, but can blame nobody."""
+        return self.is_partial or self.is_unconfirmed
 
     @property
     def failed_tests(self) -> frozenset[str]:
@@ -69,6 +80,8 @@ class Standing:
     """A run with the same edits was cut short, perhaps on an older head."""
     may_collide: bool = False
     """It is not repaired yet, and adds files to a folder in which the proposals before it have collided."""
+    is_put_first: bool = False
+    """It has overtaken the others only because `recheck` points to it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,8 +91,8 @@ class Evidence:
     runs: Sequence[Sequence[CheckRun]]
     """The runs on each prefix, from the head to the whole stack."""
     first: Standing = Standing()
-    width: int = 1
-    """The number of runs that may start together."""
+    may_go_first: Collection[int] = ()
+    """The positions of the proposals whose agents may see a failure early, unless they were put first."""
     is_flaky: bool = False
     """The check has passed and failed on one tree before."""
     was_green: bool = False
@@ -88,6 +101,8 @@ class Evidence:
     """That pass was before a carry or an update, so a red head is due to the user's commits."""
     has_head_passed: bool = False
     """The head itself has passed, so a failure of the head has an outside cause."""
+    is_head_red: bool = False
+    """The log has a failure of the head."""
     is_half_landed: bool = False
     """The head is inside a batch, so it may be red only because the rest of that batch is missing."""
     can_recheck: bool = False
@@ -95,6 +110,8 @@ class Evidence:
     """A run with caches is much cheaper than a verdict, and the job still trusts them."""
     may_land_warm: bool = False
     """See `warm.may_land_warm`."""
+    warm_pass: int = 0
+    """The longest prefix that may land by a warm pass, although the whole stack may not."""
     is_head_warm: bool = False
     """The head has landed warm, so it may be the cause of a failure from scratch."""
     needs_check: bool = False
@@ -119,6 +136,20 @@ class Evidence:
         return judge_head(self.verdicts(0), is_flaky=self.is_flaky)
 
     @property
+    def is_head_failing(self) -> bool:
+        """Whether the head's latest run has failed, here or by the log."""
+        verdicts = self.verdicts(0)
+        return not verdicts[-1].has_passed if verdicts else self.is_head_red
+
+    @property
+    def shortest_failure(self) -> int | None:
+        """The shortest prefix on which the whole check has failed, with caches or without."""
+        for prefix in self.prefixes:
+            if any(not (run.has_passed or run.tests) for run in self.runs_on(prefix)):
+                return prefix
+        return None
+
+    @property
     def has_red_report(self) -> bool:
         """Whether the head's failed tests are known. An outage of all tests would excuse anything."""
         head = self.head
@@ -129,10 +160,13 @@ class Evidence:
         return bool(head.junit.passed) or not is_outage
 
     def runs_on(self, prefix: int) -> list[CheckRun]:
-        """Return a prefix's runs. If the head has recovered, omit failures up to the head's last one."""
+        """Return a prefix's runs. If the head has recovered, omit failures up to the head's last one.
+
+        If the head fails, omit tentative failures: only whole reports can be compared with the head's.
+        """
         head = [run for run in self.runs[0] if run.is_verdict]
-        if prefix == 0 or not head or not head[-1].has_passed:
-            return list(self.runs[prefix])
+        if prefix == 0 or (head and not head[-1].has_passed):
+            return [run for run in self.runs[prefix] if not run.is_tentative]
         trouble = max((run.order for run in head if not run.has_passed), default=-1)
         return [run for run in self.runs[prefix] if run.has_passed or run.order > trouble]
 

@@ -1,7 +1,8 @@
 """The gate's worker. Each step stacks the queue on the head, and searches until it can land or reject.
 
 It decides nothing by itself: the workspace's fold ignores its records if the head or the queue has moved. So
-it may die at any moment, and two of them may serve one workspace.
+it may die at any moment, and two of them may serve one workspace. Runs overlap if runners are idle:
+`schedule` has an example.
 
 Before a run, a change waits briefly for the job's other agents, so that their changes can share that run.
 A slow run of a single change begins before that wait is over, and is stopped if a second one comes in time.
@@ -20,7 +21,7 @@ from cachetools import TTLCache
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import AnswerKind
-from codeconvoy.schemas.errors import AgentError, TornState, Unavailable
+from codeconvoy.schemas.errors import AgentError, Relocated, TornState, Unavailable
 from codeconvoy.schemas.job.branch.carrying import is_stacking
 from codeconvoy.schemas.job.branch.gate import tasks_on_the_way
 from codeconvoy.schemas.job.life_cycle.preflight import is_cleared, preflight_of
@@ -41,11 +42,13 @@ from codeconvoy.schemas.workspace.gate import after_check
 from codeconvoy.schemas.workspace.stacked_reworks import find_finished_reworks
 from codeconvoy.schemas.workspace.state import QueueEntry
 from codeconvoy.workers.backoff import poll
-from codeconvoy.workers.checks.blame import latest_failures
 from codeconvoy.workers.checks.missing_tools import suspect_tools
 from codeconvoy.workers.checks.runs.cores import WAIT_SHARE
 from codeconvoy.workers.checks.runs.passes import Reuse
+from codeconvoy.workers.checks.runs.shards import MIN_PIECE_SECONDS
+from codeconvoy.workers.checks.spread import Split
 from codeconvoy.workers.checks.time_limits import (
+    ROUND_SECONDS,
     is_much_cheaper,
     patience_within,
     wait_alone,
@@ -56,13 +59,23 @@ from codeconvoy.workers.consumers.gate.collisions import find_contested_folders
 from codeconvoy.workers.consumers.gate.evidence import CheckRun, Doubt, Evidence
 from codeconvoy.workers.consumers.gate.inspection import Inspection
 from codeconvoy.workers.consumers.gate.memory import CheckMemory
+from codeconvoy.workers.consumers.gate.open_runs import OpenRuns
 from codeconvoy.workers.consumers.gate.quotas import QuotaRule
 from codeconvoy.workers.consumers.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.consumers.gate.rejections import rejection_of
-from codeconvoy.workers.consumers.gate.search import LandBatch, Postpone, RunChecks, SendBack, next_move
+from codeconvoy.workers.consumers.gate.schedule import Schedule, choose_split, is_search, schedule_runs
+from codeconvoy.workers.consumers.gate.search import (
+    LandBatch,
+    Postpone,
+    PutBack,
+    PutFirst,
+    SendBack,
+    StartRun,
+    next_move,
+)
 from codeconvoy.workers.consumers.gate.stack import Stack
 from codeconvoy.workers.consumers.gate.stacking import stack_queue
-from codeconvoy.workers.consumers.gate.warm import is_head_warm, may_land_warm
+from codeconvoy.workers.consumers.gate.warm import find_warm_pass, is_head_warm, may_land_warm
 from codeconvoy.workers.consumers.git_worker.early_commits import MergedCommit
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.job_projection.protocol import Jobs
@@ -85,6 +98,8 @@ from codeconvoy.workers.tasks.task_handler import is_awaited
 
 MAX_REMEMBERED = 64
 """The number of workspaces whose runs a worker remembers."""
+MAX_OPEN_RUNS = 16
+"""The most runs of one workspace that overlap."""
 MAX_WAIT_RUNS = 2
 """The longest wait, in runs, for the last changes of a job while they are checked after their turns."""
 MAX_CARRY_SECONDS = 10.0
@@ -104,8 +119,6 @@ class Gate:
     files: FileReader
     records: Records
     checks: RecordedChecks
-    width: int = 1
-    """The number of checks that run at once for one workspace."""
     snapshots: Snapshots | None = None
     """Without them, no weakened tests are found."""
     quotas: QuotaRule | None = None
@@ -120,6 +133,15 @@ class Gate:
         # Once its mark has expired, a forgotten workspace looks like a new one of the same name.
         self._memories: TTLCache[str, CheckMemory] = TTLCache(MAX_REMEMBERED, MARK_MS / 1000)
         """The remembered runs of each workspace's check."""
+        self._open: dict[str, OpenRuns] = {}
+
+    async def close(self) -> None:
+        for runs in list(self._open.values()):
+            await runs.stop()
+
+    def count_wanted(self) -> int:
+        """Return the number of runs that would start now if there were idle runners."""
+        return sum(runs.wanted for runs in list(self._open.values()))
 
     async def serve(self, workspace: str, proposal: int) -> None:
         """Run steps until the proposal at this offset has left the queue.
@@ -127,10 +149,23 @@ class Gate:
         Raises:
             Unavailable: no check can run now.
         """
+        try:
+            await self._serve(workspace, proposal)
+        except asyncio.CancelledError, Relocated:  # another runner takes over
+            if runs := self._open.pop(workspace, None):
+                await runs.stop()
+            raise
+        finally:
+            if workspace in self._open and not self._open[workspace].runs:
+                del self._open[workspace]
+
+    async def _serve(self, workspace: str, proposal: int) -> None:
         before = None
         while True:
             await self._workspaces.catch_up(workspace)
             head = await self._workspaces.view(workspace)
+            if runs := self._open.get(workspace):
+                await runs.stop_unwanted(head.gate.queue if head else ())
             if head is None or all(entry.proposal != proposal for entry in head.gate.queue):
                 return
             memory = await self._memory_of(head)
@@ -138,7 +173,8 @@ class Gate:
             chosen = memory.backlog.choose(head.gate.queue, loop_time())
             if chosen and memory.slowest is None:
                 await self._recall_durations(head, chosen[0].job_id, memory)
-            if not chosen or await self._expects_more(chosen, memory):
+            is_checking = bool((await self._runs_of(head, memory)).runs)
+            if not chosen or (not is_checking and await self._expects_more(head, chosen, memory)):
                 await asyncio.sleep(LOOK_SECONDS / 2)
                 continue
             state = (head.base, head.changes, chosen, memory.moves)
@@ -228,7 +264,7 @@ class Gate:
             stack, _ = await stack_on(Stack.on(self._workspaces, landed), entries=entries)
             if [item.changed for item in stack.items] == [item.changed for item in queued]:
                 await self._move_to(stack, memory)
-                memory.add(len(queued), run, run.seconds)
+                memory.add(memory.trees[-1], run, run.seconds)
         return True
 
     async def _read_queue(self, head: WorkspaceView) -> Sequence[QueueEntry]:
@@ -244,7 +280,9 @@ class Gate:
                 has_restored |= memory.backlog.restore_place(entry, record.payload)
         return has_restored
 
-    async def _expects_more(self, chosen: Sequence[QueueEntry], memory: CheckMemory) -> bool:
+    async def _expects_more(
+        self, head: WorkspaceView, chosen: Sequence[QueueEntry], memory: CheckMemory
+    ) -> bool:
         """Return whether a short wait may save a run."""
         now = self._writer.now()
         if len(chosen) >= memory.batch_size:
@@ -265,6 +303,9 @@ class Gate:
         may_get_more = working is None or len(working) > 0
         if len(chosen) == 1 and memory.last_expected <= chosen[0].since:  # see `_is_joined`
             patience = wait_alone(memory.latest)
+        if may_get_more and wait_alone(memory.latest) <= waited_in_vain < patience:
+            # With a further idle runner, a later change gets a run of its own.
+            return await self.checks.checker.count_room(Stack.on(self._workspaces, head)) < 2
         return may_get_more and waited_in_vain < patience
 
     async def _is_stacking(self, chosen: Sequence[QueueEntry]) -> bool:
@@ -341,6 +382,7 @@ class Gate:
                 is_fresh=work.is_fresh,
                 job_id=task.job_id,
                 max_core_wait=task.deadline_seconds / WAIT_SHARE,
+                split=runs[-1].split if runs else Split(),
             )
             runs.append(await self.checks.run(request, self._step_id(head), runs))
             return runs[-1]
@@ -377,7 +419,8 @@ class Gate:
             )
 
     def _self_test(self, stack: Stack, prefix: int, run: CheckRun) -> SelfTest:
-        request = CheckRequest(stack, prefix, _settings(stack.head).seconds, is_fresh=run.provenance.is_fresh)
+        seconds = _settings(stack.head).seconds
+        request = CheckRequest(stack, prefix, seconds, is_fresh=run.provenance.is_fresh, split=None)
 
         async def passes_again() -> bool:
             return (await self.checks.checker.run(request)).has_passed
@@ -425,23 +468,36 @@ class Gate:
             await self.checks.write(head.name, checked)
 
     async def _step(self, head: WorkspaceView, chosen: Sequence[QueueEntry], memory: CheckMemory) -> None:
-        limit = max(memory.batch_size, self.width)
         bottom = Stack.on(self._workspaces, head)
-        stack, conflicting = await stack_queue(self.files, self.records, bottom, limit, chosen)
+        stack, conflicting = await stack_queue(self.files, self.records, bottom, memory.batch_size, chosen)
         await self._write(conflicting)
         stack = await self._within_quotas(stack)
         if not stack.items:
             return
         await self._move_to(stack, memory)
+        runs = await self._runs_of(head, memory)
+        runs.collect()
+        await runs.stop(lambda run: run.tree not in memory.trees)
         if len(chosen) > 1 and any(memory.backlog.is_slow(item.entry) for item in stack.items):
             return  # a slow change has come again, and the next step leaves it for later
         # Only the same files show whether the other runner is at fault: a change may repair the head.
         if has_failed_elsewhere(_check_step(head)):
-            if not await self._run_while_current(stack, memory, RunChecks((0,))):
+            await runs.stop()
+            if not await self._run_and_wait(
+                stack, runs, await self._evidence(stack, head, memory), StartRun(0)
+            ):
                 return
-            if memory.runs_on(0)[-1].has_passed:
+            if memory.runs_on(0) and memory.runs_on(0)[-1].has_passed:
                 note_success(_check_step(head))
-        await self._search(stack, memory)
+        await self._search(stack, runs)
+
+    async def _runs_of(self, head: WorkspaceView, memory: CheckMemory) -> OpenRuns:
+        runs = self._open.get(head.name)
+        if runs is None or runs.memory is not memory:
+            if runs is not None:  # they have other settings, or count for another workspace of this name
+                await runs.stop()
+            runs = self._open[head.name] = OpenRuns(self.checks, self.snapshots, memory)
+        return runs
 
     async def _recall_durations(self, head: WorkspaceView, job_id: str, memory: CheckMemory) -> None:
         """Take over what another runner has measured, or a hanging change would get the whole time limit."""
@@ -458,41 +514,74 @@ class Gate:
         if head.gate.usual_seconds > memory.latest:
             memory.measure(head.gate.usual_seconds)
 
-    async def _search(self, stack: Stack, memory: CheckMemory) -> None:
+    async def _search(self, stack: Stack, runs: OpenRuns) -> None:
         """Make the policy's moves, until one changes the queue or its order."""
         head = stack.head
+        memory = runs.memory
+        has_suspect_first = False
         while True:
             evidence = await self._evidence(stack, head, memory)
-            is_green = evidence.is_green
-            if is_green is False:
-                self._suspect_runner(head, evidence.head)
-            if is_green is not None:
-                await self._record_head(head, evidence.head)
-                gate = after_check(
-                    head.gate, head.changes, has_passed=is_green, is_fresh=evidence.head.provenance.is_fresh
-                )
-                head = replace(head, gate=gate)
-            if is_green:
-                memory.backlog.unblock()
+            evidence = replace(evidence, first=replace(evidence.first, is_put_first=has_suspect_first))
+            head = await self._take_note_of_head(head, evidence, memory)
             match next_move(evidence):
                 case LandBatch(size=size, basis=basis):
                     # The finder has seen the whole stack, but perhaps not this part of it.
                     stack = await self._within_quotas(stack, size)
                     if len(stack.items) >= size:
-                        await self._land(stack, memory, size, basis)
+                        await self._land(stack, runs, size, basis)
                         memory.note_landing(size)
-                        return
-                    if not stack.items:
-                        return
+                    goes_on = 0 < len(stack.items) < size
                 case Postpone() as move:
                     await self._postpone(stack, memory, move)
-                    return
+                    goes_on = False
                 case SendBack() as move:
                     await self._send_back(stack, memory, move, evidence)
-                    return
-                case RunChecks() as move:
-                    if not await self._run_while_current(stack, memory, move):
-                        return
+                    goes_on = False
+                case PutFirst(position=position):
+                    reordered = await self._put_first(stack, memory, position)
+                    stack, has_suspect_first = reordered or stack, reordered is not None
+                    goes_on = True
+                case PutBack():
+                    memory.moves += 1
+                    goes_on = False
+                case StartRun() as move:
+                    goes_on = await self._run_and_wait(stack, runs, evidence, move)
+            if not goes_on:
+                return
+
+    async def _take_note_of_head(
+        self, head: WorkspaceView, evidence: Evidence, memory: CheckMemory
+    ) -> WorkspaceView:
+        """Record the head's verdict if there is one, and return the head as it is then."""
+        is_green = evidence.is_green
+        if is_green is None:
+            return head
+        if is_green:
+            memory.backlog.unblock()
+        else:
+            self._suspect_runner(head, evidence.head)
+        await self._record_head(head, evidence.head)
+        is_fresh = evidence.head.provenance.is_fresh
+        return replace(
+            head, gate=after_check(head.gate, head.changes, has_passed=is_green, is_fresh=is_fresh)
+        )
+
+    async def _put_first(self, stack: Stack, memory: CheckMemory, position: int) -> Stack | None:
+        """Return a stack with one proposal first; None if the proposals give other files in that order."""
+        entries = [item.entry for item in stack.items]
+        entries.insert(0, entries.pop(position - 1))
+        memory.backlog.note_put_first(entries[0])
+        reordered = await self._stack_again(stack, entries)
+        if reordered is None or memory.tree_of(reordered, position) != memory.trees[position]:
+            return None
+        await self._move_to(reordered, memory)
+        return reordered
+
+    async def _stack_again(self, stack: Stack, entries: Sequence[QueueEntry]) -> Stack | None:
+        """Return a stack of exactly these proposals on the same head; None if one does not fit."""
+        bottom = Stack.on(self._workspaces, stack.head)
+        other, _ = await stack_queue(self.files, self.records, bottom, len(entries), entries)
+        return other if len(other.items) == len(entries) else None
 
     async def _within_quotas(self, stack: Stack, size: int | None = None) -> Stack:
         """Cut a stack off before a campaign's change, among the first `size`, that misses its quota."""
@@ -508,8 +597,11 @@ class Gate:
             return stack
         return replace(stack, items=stack.items[:passed])
 
-    async def _land(self, stack: Stack, memory: CheckMemory, size: int, basis: Basis) -> None:
+    async def _land(self, stack: Stack, runs: OpenRuns, size: int, basis: Basis) -> None:
         """Land a batch, unless a proposal has to go back first because it weakens tests."""
+        memory = runs.memory
+        runs.note_landing(item.entry for item in stack.items[:size])
+        await runs.stop(lambda run: not run.proposals)
         passes = [run for run in memory.runs_on(size) if run.has_passed and not run.tests]
         is_fresh = any(run.provenance.is_fresh for run in passes)
         is_warm = basis is Basis.PASSED and not is_fresh and any(run.is_warm for run in passes)
@@ -526,7 +618,9 @@ class Gate:
         records = stack.batch(size, basis)
         is_current = partial(self._is_current, stack, size)
         if self.snapshots is not None:
-            inspection = Inspection(self.snapshots, self.checks, stack, memory, self._step_id(stack.head))
+            inspection = Inspection(
+                self.snapshots, self.checks, stack, memory, self._step_of(runs, stack.head)
+            )
             records = await run_while(is_current, inspection.records(size, basis), math.inf) or []
         early = [item for item in stack.items[:size] if item.proposed.terms.earlier_check_seconds is not None]
         for job_id in sorted({item.entry.job_id for item in early}):
@@ -590,19 +684,22 @@ class Gate:
             standing = replace(standing, expired=set(standing.expired) - {Doubt.HEAD})
         may_be_warm = _settings(head).fresh_check and gate.trusts_caches(first.entry.job_id)
         newest = await self._workspaces.view(head.name) or head  # a run of this step may have been flaky
+        job = await self._job(first.entry.job_id)
         return Evidence(
             runs=[memory.runs_on(prefix) for prefix in range(len(stack.items) + 1)],
             first=standing,
-            width=self.width,
+            may_go_first={n for n, item in enumerate(stack.items, 1) if memory.backlog.may_go_first(item)},
             is_flaky=newest.gate.flaky > 0,
             was_green=has_ever_passed(head),
             is_pass_inherited=is_pass_inherited,
             has_head_passed=gate.green == head.changes,
+            is_head_red=gate.red == head.changes,
             is_half_landed=gate.next_in_batch is not None and gate.next_in_batch.head == head.changes,
             # `recheck` can't run the tests of another directory.
             can_recheck=bool(_settings(head).recheck) and not _settings(head).other_checks,
             prefers_warm=may_be_warm and is_much_cheaper(memory.warm, memory.latest),
-            may_land_warm=may_land_warm(replace(stack, head=newest), await self._job(first.entry.job_id)),
+            may_land_warm=may_land_warm(replace(stack, head=newest), job),
+            warm_pass=find_warm_pass(replace(stack, head=newest), job, memory),
             is_head_warm=is_head_warm(head),
             needs_check=first.proposed.needs_check,
             added={
@@ -625,80 +722,94 @@ class Gate:
         job = await self._job(job_id)  # if it is busy, the next move reads it again
         return job is not None and job.purpose.is_update
 
-    async def _run_while_current(self, stack: Stack, memory: CheckMemory, move: RunChecks) -> bool:
-        """Run checks side by side. Stop them and return False if their proposals can't land, or must wait."""
-        step = self._step_id(stack.head)
-        settings = _settings(stack.head)
-        first = stack.items[0].entry
-        is_slow = memory.backlog.is_slow(first)
-        memory.moves += 1
-        order = memory.moves
-        # A later restart would cost the stack more time than it saves the reworks.
-        restarts_until = loop_time() + stack.head.gate.usual_seconds / 2
-        # The runs for blame may differ only in the change: if one has installed, all do.
-        failures = (run for tree in memory.trees for run in latest_failures(memory.runs[tree]))
-        needs_fresh = settings.fresh_check or any(run.provenance.has_prepared for run in failures)
-
-        async def run(prefix: int) -> CheckRun:
-            begun = loop_time()
-            seconds = memory.time_limit(prefix, settings.seconds, is_slow=is_slow)
-            is_shortened = seconds < settings.seconds
-            prepare_seconds = seconds if is_shortened else None
-            reuse = Reuse.SAME_TREE if prefix else Reuse.NONE  # a control run is never from memory
-            request = CheckRequest(
-                stack,
-                prefix,
-                seconds,
-                move.tests,
-                arguments=move.arguments,
-                reuse=reuse,
-                is_fresh=needs_fresh and not (move.tests or move.is_warm),
-                is_warm=move.is_warm,
-                job_id=first.job_id,
-                prepare_seconds=prepare_seconds,
-            )
-            ended = await self.checks.run(request, step, memory.runs_on(prefix))
-            if move.is_warm and not ended.is_warm:  # there is nothing to reuse
-                memory.warm = math.inf
-            is_cut_short = ended.timed_out and is_shortened
-            # Once this prefix is the head, an older pass must not count as a run after the failure.
-            place = 0 if ended.has_passed and ended.provenance.has_older_pass else order
-            ended = replace(ended, is_cut_short=is_cut_short, order=place, was_alone=prefix == 1)
-            memory.add(prefix, ended, loop_time() - begun)
-            return ended
-
-        async def run_and_inspect(prefix: int) -> None:
-            is_guide = bool(move.tests) or (move.is_warm and prefix < len(stack.items))
-            is_first_try = prefix == max(move.prefixes) and not memory.runs_on(prefix)
-            is_head_sound = stack.head.gate.red is None and 0 not in move.prefixes
-            is_likely_to_land = is_first_try and is_head_sound and not is_guide
-            if self.snapshots is not None and is_likely_to_land:
-                inspection = Inspection(self.snapshots, self.checks, stack, memory, step)
-                await inspection.run_old_tests_beside(run(prefix), prefix)
-            else:
-                await run(prefix)
-
-        async def run_all() -> bool:
-            # If one can't run, the others still end: their results are remembered for the next try.
-            for error in await asyncio.gather(*map(run_and_inspect, move.prefixes), return_exceptions=True):
-                if error is not None:
-                    raise error
-            return True
-
-        async def is_wanted() -> bool:
-            gives_way = move.is_proof and await self._gives_way(stack, memory)
-            if gives_way or await self._is_joined(stack.head, memory):
-                return False
-            now = await self._workspaces.view(stack.head.name) or stack.head
-            may_be_overtaken = await self._restore_places(now, memory) or is_slow
-            if may_be_overtaken and memory.backlog.choose(now.gate.queue, loop_time())[:1] != (first,):
-                return False
-            restarts = loop_time() < restarts_until and _has_new_reworks(stack, now, memory)
-            return not restarts and await self._is_current(stack, max(1, *move.prefixes))
-
+    async def _run_and_wait(self, stack: Stack, runs: OpenRuns, evidence: Evidence, move: StartRun) -> bool:
+        """Schedule the runs for a move, and wait until one ends. False: the queue must be stacked again."""
+        memory = runs.memory
         if move.is_proof and await self._gives_way(stack, memory):
             return False
-        return bool(await run_while(is_wanted, run_all(), math.inf))
+        memory.moves += 1
+        schedule = schedule_runs(evidence, move, runs.on_stack())
+        wanted = [runs.find(stack, one) for one in (schedule.needed, *schedule.kept)]
+        await runs.stop(lambda run: run.tree in memory.trees and run not in wanted and not run.task.done())
+        self._step_of(runs, stack.head)
+        if needed := wanted[0]:
+            needed.is_needed = True
+        else:
+            prefix = schedule.needed.prefix
+            split = choose_split(evidence, prefix)
+            runs.start(stack, schedule.needed, split, is_search=is_search(evidence, prefix), is_needed=True)
+        spare = await self._list_spare(stack, runs, schedule)
+        # A later restart would cost the stack more time than it saves the reworks.
+        restarts_until = min(run.began for run in runs.runs) + stack.head.gate.usual_seconds / 2
+        first = stack.items[0].entry
+
+        async def is_wanted() -> bool:
+            if move.is_proof and await self._gives_way(stack, memory):
+                return False
+            now = await self._workspaces.view(stack.head.name) or stack.head
+            may_be_overtaken = await self._restore_places(now, memory) or memory.backlog.is_slow(first)
+            if may_be_overtaken and memory.backlog.choose(now.gate.queue, loop_time())[:1] != (first,):
+                return False
+            if not await self._is_current(stack, max(1, move.prefix)):
+                return False
+            has_arrival = schedule.welcomes_arrivals and self._has_arrival(stack, now, memory)
+            if await self._start_spare(stack, runs, evidence, spare, has_arrival=has_arrival):
+                return False
+            has_reworks = loop_time() < restarts_until and _has_new_reworks(stack, now, memory)
+            if has_reworks or (len(runs.runs) == 1 and await self._is_joined(stack.head, memory)):
+                await runs.stop()
+                return False
+            return True
+
+        try:
+            await self._start_spare(stack, runs, evidence, spare, has_arrival=False)
+            has_ended = await run_while(is_wanted, runs.wait_for_one(), math.inf)
+        finally:
+            runs.wanted = 0
+        runs.collect()
+        return bool(has_ended)
+
+    async def _list_spare(
+        self, stack: Stack, runs: OpenRuns, schedule: Schedule
+    ) -> list[tuple[Stack, StartRun]]:
+        """Return the spare runs of a schedule that have not been made, each with its stack."""
+        if not schedule.may_skip_suspect:
+            return [(stack, move) for move in schedule.spare]
+        others = await self._stack_again(stack, [item.entry for item in stack.items[1:]])
+        if others is None or runs.memory.runs.get(runs.memory.tree_of(others, len(others.items))):
+            return []
+        return [(others, StartRun(len(others.items)))]
+
+    async def _start_spare(
+        self,
+        stack: Stack,
+        runs: OpenRuns,
+        evidence: Evidence,
+        spare: list[tuple[Stack, StartRun]],
+        *,
+        has_arrival: bool,
+    ) -> bool:
+        """Start spare runs on idle runners. Return whether a runner is left for a change that has arrived."""
+        spare[:] = [(other, move) for other, move in spare if runs.find(other, move) is None]
+        if not (spare or has_arrival) or max(runs.memory.latest, runs.age) < MIN_PIECE_SECONDS:
+            runs.wanted = 0
+            return False
+        room = min(await self.checks.checker.count_room(stack), MAX_OPEN_RUNS - len(runs.runs))
+        if has_arrival and room > 0:  # its run also covers the whole of this stack
+            return True
+        for other, move in spare[: max(0, room)]:
+            split = Split(choose_split(evidence, move.prefix).counts)
+            runs.start(other, move, split, is_search=True, is_needed=False)
+        runs.wanted = min(MAX_OPEN_RUNS - len(runs.runs), max(0, len(spare) - room, has_arrival))
+        return False
+
+    def _has_arrival(self, stack: Stack, now: WorkspaceView, memory: CheckMemory) -> bool:
+        """Return whether a new change has waited long enough for those that arrive together with it."""
+        is_campaign = any(item.proposed.terms.quota for item in stack.items)  # its finder runs on each stack
+        if is_campaign or len(stack.items) >= memory.batch_size:
+            return False
+        arrived = (entry for entry in now.gate.queue if entry not in stack.head.gate.queue)
+        return any(abs(self._writer.now() - entry.since) / 1000 >= ROUND_SECONDS for entry in arrived)
 
     async def _gives_way(self, stack: Stack, memory: CheckMemory) -> bool:
         """Return whether a user's correction would wait behind the proof of the first proposal's blame."""
@@ -736,7 +847,7 @@ class Gate:
         await self._writer.append(
             self._writer.of_round(head.name, entry.job_id, entry.task_id, entry.round, failed)
         )
-        memory.note_rejection(entry, self._writer.now())
+        memory.note_rejection(entry, self._writer.now(), can_recheck=evidence.can_recheck)
         if contested and not failed.failed_tests:  # the others may collide too, and spoil the repair's run
             memory.returned = None
         if move.doubt is not None:
@@ -766,6 +877,12 @@ class Gate:
             await self._workspaces.cache_contents(record)
         if own:
             await self._writer.append_all(own)
+
+    def _step_of(self, runs: OpenRuns, head: WorkspaceView) -> str:
+        """Return the id for a further run, which must not hide the open ones."""
+        if not runs.runs:
+            runs.step = self._step_id(head)
+        return runs.step
 
     def _step_id(self, head: WorkspaceView) -> str:
         return ids.derived("step", head.name, head.changes, self._writer.source, self._writer.now())

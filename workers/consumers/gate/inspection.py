@@ -211,10 +211,11 @@ class Inspection:
         self, head: SnapshotTree, prefix: int, diff: TestDiff, attempt: int
     ) -> RunResult:
         known = self.memory.old_tests
-        if (prefix, attempt) not in known:
+        key = (self.memory.trees[0], self.memory.trees[prefix], attempt)
+        if key not in known:
             selected = await self._select(head, prefix, diff)
-            known[prefix, attempt] = await self._runs.with_old_tests(head, prefix, diff, selected, attempt)
-        return known[prefix, attempt]
+            known[key] = await self._runs.with_old_tests(head, prefix, diff, selected, attempt)
+        return known[key]
 
     async def _select(self, head: SnapshotTree, prefix: int, diff: TestDiff) -> list[SourceTest]:
         # Other files may import a fixture, so all tests run if one was edited after a failure.

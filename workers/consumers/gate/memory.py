@@ -4,7 +4,7 @@ Runs are kept by tree, so a failed prefix is still known to fail after a part of
 comes again.
 
 The limit on a batch doubles when a full batch lands, and falls to at most half of its first value after a
-rejection.
+rejection. With `recheck` it never falls, since a search in a long stack is then cheap.
 """
 
 from collections.abc import Iterable
@@ -48,10 +48,10 @@ class CheckMemory:
     """A fingerprint of each prefix's tree."""
     runs: dict[int, list[CheckRun]] = field(default_factory=dict)
     """The runs on each tree, by its fingerprint."""
-    old_tests: dict[tuple[int, int], RunResult] = field(default_factory=dict)
-    """The results of the head's tests on the current stack, by prefix and attempt."""
+    old_tests: dict[tuple[int, int, int], RunResult] = field(default_factory=dict)
+    """The results of the head's tests by the head's tree, the checked tree and the attempt."""
     moves: int = 0
-    """The number of times that runs were started."""
+    """The number of times that the gate has scheduled runs."""
     slowest: float | None = None
     """The duration of the slowest whole run that has ended by itself, in seconds."""
     latest: float = 0.0
@@ -79,15 +79,18 @@ class CheckMemory:
             # A commit may also bring files that no change lists.
             tree ^= _difference(change.files) ^ (_hash(change.commit) if change.commit else 0)
         self.head = stack.head.changes
-        self.old_tests = {}
+        for outdated in [key for key in self.old_tests if key[0] != tree]:
+            del self.old_tests[outdated]
         self.trees = [tree]
         for item in stack.items:
             self.trees.append(self.trees[-1] ^ _difference(item.changed))
-        stacked = {tree: self.runs.pop(tree, [])[-MAX_RUNS:] for tree in dict.fromkeys(self.trees)}
+        stacked = {tree: self.runs.get(tree, []) for tree in self.trees}
+        for runs in stacked.values():
+            del runs[:-MAX_RUNS]
         failed = [
             (tree, runs)
             for tree, runs in self.runs.items()
-            if runs and not any(run.has_passed for run in runs)
+            if runs and tree not in stacked and not any(run.has_passed for run in runs)
         ]
         self.runs = dict(failed[-MAX_FAILED_TREES:]) | stacked
         self.backlog.admit(stack.items, self.moves + 1)
@@ -104,23 +107,27 @@ class CheckMemory:
     def runs_on(self, prefix: int) -> list[CheckRun]:
         return self.runs[self.trees[prefix]]
 
-    def add(self, prefix: int, run: CheckRun, seconds: float) -> None:
-        self.runs_on(prefix).append(run)
+    def tree_of(self, stack: Stack, prefix: int) -> int:
+        """Return the fingerprint of a prefix of any stack on the present head."""
+        return self.trees[0] ^ _difference(file for item in stack.items[:prefix] for file in item.changed)
+
+    def add(self, tree: int, run: CheckRun, seconds: float) -> None:
+        self.runs.setdefault(tree, []).append(run)
         if run.has_passed and run.is_verdict:
             self.backlog.note_pass()
         has_ended = run.status in (CheckOutcome.PASSED, CheckOutcome.FAILED)
-        if has_ended and run.is_verdict:
-            self.measure(max(run.seconds, seconds))
+        if has_ended and run.is_verdict and not run.is_partial:
+            self.measure(max(run.seconds, seconds), run.durations.values())
         elif run.is_warm and not run.provenance.is_remembered and run.has_passed:
             self.warm = seconds
 
-    def measure(self, seconds: float) -> None:
-        """Note the duration of a verdict."""
-        self.slowest = max(seconds, self.slowest or 0.0)
+    def measure(self, seconds: float, unsplit: Iterable[float] = ()) -> None:
+        """Note the duration of a verdict, and what its commands would take if a later run can't be split."""
+        self.slowest = max(seconds, self.slowest or 0.0, *unsplit)
         self.latest = seconds
 
     def measure_preflight(self, checked: Checked) -> None:
-        self.measure(max(checked.seconds, checked.scratch_seconds))
+        self.measure(max(checked.seconds, checked.scratch_seconds), checked.durations.values())
         self.warm = max(checked.durations.values(), default=0.0)
 
     def note_landing(self, size: int) -> None:
@@ -129,10 +136,11 @@ class CheckMemory:
         if size == len(self.trees) - 1:
             self.batch_size = min(MAX_BATCH, 2 * self.batch_size)
 
-    def note_rejection(self, entry: QueueEntry, now: int) -> None:
+    def note_rejection(self, entry: QueueEntry, now: int, *, can_recheck: bool) -> None:
         self.returned = entry
         self.returned_at = now
-        self.batch_size = max(MIN_BATCH, min(self.batch_size, FIRST_BATCH) // 2)
+        if not can_recheck:
+            self.batch_size = max(MIN_BATCH, min(self.batch_size, FIRST_BATCH) // 2)
 
     def time_limit(self, prefix: int, seconds: float, *, is_slow: bool) -> float:
         """Return the time limit of a run. Only the head and a slow change get all `seconds`."""

@@ -2,9 +2,10 @@
 
 import asyncio
 import logging
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import count
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.parts.gate_records import (
@@ -43,15 +44,14 @@ class RecordedChecks:
     checker: Checker
     writer: ProposalWriter
     redact: Redact = PATTERN_REDACTOR
+    _numbers: Iterator[int] = field(default_factory=count)
 
     async def run(self, request: CheckRequest, step: str, earlier: Sequence[CheckRun]) -> CheckRun:
         """Run the check once. `earlier` are the runs on the same tree."""
         head = request.stack.head
         clock = asyncio.get_running_loop().time
         begun = CheckBegun(
-            run_id=ids.derived(
-                "run", step, request.prefix, len(earlier), len(request.tests), len(request.unedited)
-            ),
+            run_id=ids.derived("run", step, next(self._numbers)),
             head=head.changes,
             tasks=tuple(item.entry.task_id for item in request.stack.items[: request.prefix]),
             is_recheck=bool(request.tests or request.unedited) or request.is_warm,

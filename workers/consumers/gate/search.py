@@ -2,6 +2,7 @@
 
 1. A prefix that has passed lands. The whole stack is checked first, unless its first proposal may collide.
 2. After a failure, the search narrows down to the first proposal. `recheck` and warm runs only guide it.
+   If `recheck` points to a later proposal, that one is put first, so that its agent need not wait.
 3. The first run that fails with only that proposal on a green head goes to its agent, once for free.
    After that, it is blamed if it fails, a new run of the head does not, and it fails again alone.
 4. If it is slow, it waits behind the others. If it hangs or can't be installed, its agent gets a free round.
@@ -13,6 +14,7 @@
 7. If such a head fails, the queue goes on to land warm. Its job's last check then has all goals carried.
 """
 
+from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 
 from codeconvoy.schemas.parts.gate_records import Basis, CheckOutcome
@@ -37,10 +39,10 @@ MAX_RECHECKED = 50
 
 
 @dataclass(frozen=True, slots=True)
-class RunChecks:
-    """Check these prefixes side by side."""
+class StartRun:
+    """Check a prefix. `schedule` decides what runs beside it."""
 
-    prefixes: tuple[int, ...]
+    prefix: int
     tests: tuple[str, ...] = ()
     """The tests to run; empty: the whole check."""
     arguments: tuple[str, ...] = ()
@@ -49,6 +51,20 @@ class RunChecks:
     """The whole check may use caches."""
     is_proof: bool = field(default=False, compare=False)
     """The run only decides whether the first proposal is to blame, so a user's message may stop it."""
+    is_bisection: bool = field(default=False, compare=False)
+    """A run on any other prefix below the shortest failure would narrow the search, too."""
+
+
+@dataclass(frozen=True, slots=True)
+class PutFirst:
+    """Stack a suspect directly on the head, to see whether it fails without the proposals before it."""
+
+    position: int
+
+
+@dataclass(frozen=True, slots=True)
+class PutBack:
+    """Restore the order of the queue: `recheck` does not show that the suspect fails by itself."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,15 +94,19 @@ class SendBack:
     """The proposal is not at fault, but it must not land unchecked, and the head is red."""
 
 
-Move = RunChecks | LandBatch | Postpone | SendBack
-_RUN_HEAD = RunChecks((0,))
-_RUN_ALONE = RunChecks((1,))
+Move = StartRun | PutFirst | PutBack | LandBatch | Postpone | SendBack
+_RUN_HEAD = StartRun(0)
+_RUN_ALONE = StartRun(1)
 
 
 def next_move(evidence: Evidence) -> Move:
     judged = [prefix for prefix in evidence.prefixes if evidence.verdicts(prefix)]
     if passed := [prefix for prefix in judged if evidence.verdicts(prefix)[-1].has_passed]:
         return LandBatch(passed[-1])
+    if evidence.first.is_put_first:
+        return _show_by_recheck(evidence) or PutBack()
+    if evidence.warm_pass and not (judged or evidence.is_head_failing):
+        return LandBatch(evidence.warm_pass)
     if move := _search_warm(evidence):
         return move
     if not judged:
@@ -104,11 +124,8 @@ def next_move(evidence: Evidence) -> Move:
     return _go_one_at_a_time(evidence)
 
 
-def _first_runs(evidence: Evidence) -> RunChecks:
-    size = evidence.prefixes[-1]
-    if evidence.first.may_collide:
-        return _RUN_ALONE
-    return RunChecks((*_spread(0, size, evidence.width - 1), size))
+def _first_runs(evidence: Evidence) -> StartRun:
+    return _RUN_ALONE if evidence.first.may_collide else StartRun(evidence.prefixes[-1])
 
 
 # Landing warm -------------------------------------------------------------------------------------
@@ -133,10 +150,28 @@ def _search_warm(evidence: Evidence) -> Move | None:
     if run.status is not CheckOutcome.FAILED or run.may_lack_tool:
         return None
     if failing > 1:
-        return RunChecks(_spread(0, failing, evidence.width), is_warm=True)
-    if _may_show_early(evidence):
-        return SendBack(run, Doubt.EARLY, Regressions(failed=run.failed_tests))
-    return None
+        return _recheck_warm(evidence, failing, run) or replace(_bisect(failing), is_warm=True)
+    if not _may_show_early(evidence):
+        return None
+    if run.is_unconfirmed and _choose_recheck(evidence, run, run.failed_tests):
+        return _show_by_recheck(evidence)
+    return SendBack(run, Doubt.EARLY, Regressions(failed=run.failed_tests))
+
+
+def _recheck_warm(evidence: Evidence, failing: int, run: CheckRun) -> Move | None:
+    """Find the culprit of a warm failure by `recheck`, and show it to its agent; None if that fails."""
+    guide = _choose_recheck(evidence, run, run.failed_tests)
+    if guide is None or not _may_show_any_early(evidence):
+        return None
+    match _narrow(evidence, guide, failing):
+        case 1:
+            return _show_by_recheck(evidence)
+        case int(culprit) if culprit in evidence.may_go_first:
+            return PutFirst(culprit)
+        case int(culprit):
+            return StartRun(culprit - 1, is_warm=True)
+        case other:
+            return other
 
 
 def _is_warm_search_open(evidence: Evidence) -> bool:
@@ -170,7 +205,7 @@ def _go_one_at_a_time(evidence: Evidence) -> Move:
     """Decide about the first proposal on a red head without a report."""
     candidates = evidence.prefixes if evidence.is_half_landed else (1, evidence.prefixes[-1])
     if untried := [prefix for prefix in candidates if not evidence.verdicts(prefix)]:
-        return RunChecks((untried[0],))
+        return StartRun(untried[0])
     if evidence.is_due(1):
         return _RUN_ALONE
     head = evidence.head
@@ -220,37 +255,54 @@ def _find_culprit(evidence: Evidence, failing: int) -> Move:
     """Narrow down the shortest prefix that has failed. The proposals before the culprit land on the way."""
     if failing == 1:
         return _judge_first(evidence)
-    guide = _choose_guide(evidence, failing)
-    signs = _read_guide(evidence, guide, failing) if guide else {}
-    # A guide may be wrong: a test that relies on others can fail by itself, or only after them.
-    if guide is None or signs.get(0, False) or not signs.get(failing, True):
-        return RunChecks(_spread(0, failing, evidence.width))
+    verdict = evidence.verdicts(failing)[-1]
+    guide = _choose_recheck(evidence, verdict, evidence.regressions(failing, verdict).failed)
+    if guide is None and evidence.prefers_warm:
+        guide = StartRun(0, is_warm=True)
+    match guide and _narrow(evidence, guide, failing):
+        case 1:
+            return _judge_first(evidence)
+        case int(culprit):
+            may_tell = guide and guide.tests and culprit in evidence.may_go_first
+            return PutFirst(culprit) if may_tell and _may_show_any_early(evidence) else StartRun(culprit - 1)
+        case other:
+            return other or _bisect(failing)
+
+
+def _bisect(failing: int) -> StartRun:
+    return StartRun(failing // 2, is_bisection=True)
+
+
+def _narrow(evidence: Evidence, guide: StartRun, failing: int) -> StartRun | int | None:
+    """Return the next run of a guide, or else the position of the culprit; None if the guide is wrong.
+
+    A guide is a kind of run that is much cheaper than a verdict. It is wrong if a test relies on others, and
+    so fails by itself, or only after them.
+    """
+    signs = _read_guide(evidence, guide, failing)
+    if signs.get(0, False) or not signs.get(failing, True):
+        return None
     first_bad = min((prefix for prefix, fails in signs.items() if fails), default=failing)
     last_good = max((prefix for prefix in signs if prefix < first_bad), default=0)
     if first_bad - last_good > 1:
-        return replace(guide, prefixes=_spread(last_good, first_bad, evidence.width))
-    if last_good:
-        return RunChecks((last_good,))
-    return _judge_first(evidence)
+        return replace(guide, prefix=(last_good + first_bad) // 2)
+    return first_bad
 
 
-def _choose_guide(evidence: Evidence, failing: int) -> RunChecks | None:
-    """Return a kind of run that is much cheaper than a verdict; None if there is none."""
-    verdict = evidence.verdicts(failing)[-1]
-    failed = sorted(evidence.regressions(failing, verdict).failed)[:MAX_RECHECKED]
+def _choose_recheck(evidence: Evidence, run: CheckRun, broken: Collection[str]) -> StartRun | None:
+    """Return the `recheck` of a run's broken tests, without its prefix; None if they can't be selected."""
+    failed = sorted(broken)[:MAX_RECHECKED]
     # pytest runs no test at all if one file is missing, so the tests of later proposals are left out.
-    since = {test: evidence.first_prefix_with(verdict.arguments.get(test, "")) for test in failed}
+    since = {test: evidence.first_prefix_with(run.arguments.get(test, "")) for test in failed}
     earliest = max(1, min(since.values(), default=0))
     tests = tuple(test for test in failed if since[test] <= earliest)
-    arguments = tuple(sorted({verdict.arguments.get(test, "") for test in tests}))
+    arguments = tuple(sorted({run.arguments.get(test, "") for test in tests}))
     if evidence.can_recheck and tests and all(arguments):
-        return RunChecks((), tests, arguments)
-    if evidence.prefers_warm:
-        return RunChecks((), is_warm=True)
+        return StartRun(0, tests, arguments)
     return None
 
 
-def _read_guide(evidence: Evidence, guide: RunChecks, failing: int) -> dict[int, bool]:
+def _read_guide(evidence: Evidence, guide: StartRun, failing: int) -> dict[int, bool]:
     """Return whether the guide has failed, for each prefix on which it has run or can't run."""
 
     def has_failed(run: CheckRun) -> bool:
@@ -272,19 +324,13 @@ def _first_prefix_with_any(evidence: Evidence, arguments: tuple[str, ...]) -> in
     return min(map(evidence.first_prefix_with, arguments), default=0)
 
 
-def _spread(low: int, high: int, count: int) -> tuple[int, ...]:
-    """Return at most `count` evenly spaced numbers between `low` and `high`, without these two."""
-    count = min(count, high - low - 1)
-    return tuple(low + (high - low) * part // (count + 1) for part in range(1, count + 1))
-
-
 # The first proposal -------------------------------------------------------------------------------
 
 
 def _judge_first(evidence: Evidence) -> Move:
     """Decide about the first proposal, which is suspected. Only its own verdicts can cost it a round."""
     move = _show_early(evidence) or _prove_blame(evidence)
-    if isinstance(move, RunChecks) and _plain_failures(evidence):
+    if isinstance(move, StartRun) and _plain_failures(evidence):
         return replace(move, is_proof=True)
     return move
 
@@ -295,7 +341,7 @@ def _prove_blame(evidence: Evidence) -> Move:
     failures = [run for run in evidence.runs_on(1) if not run.has_passed]
     if failures and control.order <= failures[0].order:
         return _RUN_HEAD
-    if evidence.is_due(1):
+    if evidence.is_due(1) or alone[-1].is_tentative:
         return _RUN_ALONE
     last = alone[-1]
     if last.is_lasting_outage:  # the head passes only because of earlier downloads
@@ -319,8 +365,30 @@ def _prove_blame(evidence: Evidence) -> Move:
 
 
 def _may_show_early(evidence: Evidence) -> bool:
-    has_passed = evidence.is_green or evidence.is_head_warm
-    return has_passed and Doubt.EARLY in evidence.first.free and not evidence.is_flaky
+    return _may_show_any_early(evidence) and Doubt.EARLY in evidence.first.free
+
+
+def _may_show_any_early(evidence: Evidence) -> bool:
+    return bool(evidence.is_green or evidence.is_head_warm) and not evidence.is_flaky
+
+
+def _show_by_recheck(evidence: Evidence) -> Move | None:
+    """Show the first proposal's agent a failure that `recheck` repeats here; None if it does not."""
+    if (failing := evidence.shortest_failure) is None or not _may_show_early(evidence):
+        return None
+    failure = next(run for run in reversed(evidence.runs_on(failing)) if not (run.tests or run.has_passed))
+    if (guide := _choose_recheck(evidence, failure, failure.failed_tests)) is None:
+        return None
+    rechecks = [run for run in evidence.runs_on(1) if run.tests == guide.tests]
+    if not rechecks:
+        return replace(guide, prefix=1)
+    run = rechecks[-1]
+    if run.status is not CheckOutcome.FAILED or run.may_lack_tool or run.order < evidence.first.since:
+        return None
+    if move := _confirm_recheck(evidence, run):
+        return move if move.tests else None
+    run = replace(run, is_warm=failure.is_warm, is_partial=failure.is_partial)
+    return SendBack(run, Doubt.EARLY, Regressions(failed=run.failed_tests))
 
 
 def _show_early(evidence: Evidence) -> Move | None:
@@ -331,13 +399,15 @@ def _show_early(evidence: Evidence) -> Move | None:
     run = failures[-1]
     if run.order < evidence.first.since:  # the user may have removed the cause, and retried
         return _RUN_ALONE
+    if run.is_unconfirmed and _choose_recheck(evidence, run, run.failed_tests):
+        return _show_by_recheck(evidence) or _RUN_ALONE
     if run.tests and (move := _confirm_recheck(evidence, run)):
         return move
     regressions = Regressions(failed=run.failed_tests) if run.tests else evidence.regressions(1, run)
     return SendBack(run, Doubt.EARLY, regressions)
 
 
-def _confirm_recheck(evidence: Evidence, run: CheckRun) -> RunChecks | None:
+def _confirm_recheck(evidence: Evidence, run: CheckRun) -> StartRun | None:
     """Return the run that is needed before an agent sees a failed `recheck`; None if there is none.
 
     A test that relies on others fails every `recheck`. The head shows that for an old test. A new one shows
@@ -350,7 +420,7 @@ def _confirm_recheck(evidence: Evidence, run: CheckRun) -> RunChecks | None:
         arguments = tuple(sorted({run.arguments.get(test, "") for test in run.tests}))
         if _first_prefix_with_any(evidence, arguments):  # the head has none of these tests
             return None if _repeats_verdict(evidence, run) else _RUN_ALONE
-        return RunChecks((0,), run.tests, arguments) if all(arguments) else _RUN_ALONE
+        return StartRun(0, run.tests, arguments) if all(arguments) else _RUN_ALONE
     if controls[-1].junit is None:  # the tests are new in an old file
         return None if _repeats_verdict(evidence, run) else _RUN_ALONE
     return _RUN_ALONE if controls[-1].failed_tests else None
@@ -358,8 +428,8 @@ def _confirm_recheck(evidence: Evidence, run: CheckRun) -> RunChecks | None:
 
 def _repeats_verdict(evidence: Evidence, recheck: CheckRun) -> bool:
     """Return whether each test of a `recheck` has failed with the same error in a whole run."""
-    verdicts = (run for prefix in evidence.prefixes for run in evidence.verdicts(prefix))
-    errors = {(failure.test, failure.error) for run in verdicts for failure in run.failures}
+    whole = (run for prefix in evidence.prefixes for run in evidence.runs_on(prefix) if not run.tests)
+    errors = {(failure.test, failure.error) for run in whole for failure in run.failures}
     return all((failure.test, failure.error) in errors for failure in recheck.failures)
 
 

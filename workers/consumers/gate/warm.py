@@ -10,11 +10,13 @@ Caches can give a false pass, so they never have the last word:
 """
 
 from collections.abc import Container, Iterable
+from dataclasses import replace
 
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.parts.gate_records import DirectoryCheck, GateSettings
 from codeconvoy.schemas.text.globs import matches
+from codeconvoy.workers.consumers.gate.memory import CheckMemory
 from codeconvoy.workers.consumers.gate.stack import Stack
 from codeconvoy.workers.prepared.inputs import input_globs
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
@@ -37,6 +39,17 @@ def may_land_warm(stack: Stack, job: JobState | None) -> bool:
     if _edits_input(settings, paths) or any(_edits_input(other, paths) for other in settings.other_checks):
         return False
     return len(head.gate.queue) > len(stacked) or _has_more_goals(job, stacked)
+
+
+def find_warm_pass(stack: Stack, job: JobState | None, memory: CheckMemory) -> int:
+    """Return the longest prefix that may land by a warm run which began before the last goal came; or 0."""
+    if may_land_warm(stack, job):
+        return 0
+    for prefix in reversed(range(1, len(stack.items))):
+        has_passed = any(run.is_warm and run.has_passed for run in memory.runs_on(prefix))
+        if has_passed and may_land_warm(replace(stack, items=stack.items[:prefix]), job):
+            return prefix
+    return 0
 
 
 def is_head_warm(head: WorkspaceView) -> bool:

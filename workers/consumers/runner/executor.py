@@ -27,6 +27,7 @@ from codeconvoy.workers.checks.runs.cores import OWNER
 from codeconvoy.workers.consumers.gate.gate import Gate
 from codeconvoy.workers.consumers.gate.joining import join_parts
 from codeconvoy.workers.consumers.git_worker.early_commits import EarlyCommits
+from codeconvoy.workers.consumers.runner.pieces.taking import PieceTaker
 from codeconvoy.workers.consumers.runner.retests import Retests
 from codeconvoy.workers.consumers.runner.sandbox_tasks import SandboxTasks
 from codeconvoy.workers.runtime.projection.protocol import Workspaces, WorkspaceView
@@ -40,9 +41,13 @@ class RunnerTasks(Executor):
     sandboxed: SandboxTasks
     commits: EarlyCommits | None = None
     retests: Retests | None = None
+    taker: PieceTaker | None = None
 
     @override
     async def close(self) -> None:
+        if self.taker is not None:
+            await self.taker.close()
+        await self.gate.close()
         await self.sandboxed.close()
 
     @override

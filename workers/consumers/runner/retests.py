@@ -1,7 +1,6 @@
 """Runs the local check on the trial merge of a pull request. The base alone is the control run."""
 
 import asyncio
-import dataclasses
 from dataclasses import dataclass
 from functools import partial
 
@@ -19,21 +18,19 @@ from codeconvoy.workers.checks.runs.cores import WAIT_SHARE
 from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.checks.spread import OtherRunners, Spread
 from codeconvoy.workers.checks.whole_check import run_check
+from codeconvoy.workers.consumers.runner.pieces.sending import PieceSender
+from codeconvoy.workers.consumers.runner.trial_merges import TrialMerge, read_trial_merge
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.git.remote.pull_heads import merge_in_order
-from codeconvoy.workers.git.source import fetch_commits, open_commits
 from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.project_settings.choice import directory_check
 from codeconvoy.workers.project_settings.files import file_in
 from codeconvoy.workers.redact import Redact
-from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.result.last_check import Control, run_last_check
 from codeconvoy.workers.result.merge_checks import select_merge_checks
 from codeconvoy.workers.result.passes import conditions_of
-from codeconvoy.workers.runtime.projection.protocol import Workspaces
 from codeconvoy.workers.sandbox.command_log import CommandLog
-from codeconvoy.workers.snapshots.repositories import WorkspaceRepositories
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree, read_base
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.redact_results import clean_text
@@ -52,11 +49,11 @@ class Retests:
     """Does `RetestWork`. It changes neither the workspace nor any branch."""
 
     jobs: Jobs
-    workspaces: Workspaces
     files: FileReader
     preparations: Preparations
     writer: ProposalWriter
     redact: Redact
+    sender: PieceSender | None = None
 
     async def run(self, task: Task, work: RetestWork) -> None:
         """Record the verdict, unless a newer head or base replaces the retest first."""
@@ -79,14 +76,14 @@ class Retests:
 
     async def _judge(self, task: Task, work: RetestWork) -> Retest:
         retest = work.retest
-        if (view := await read_followed(self.workspaces, task.workspace)) is None:
-            raise AgentError(f"workspace {task.workspace!a} is gone")
-        merged = await asyncio.to_thread(self._read_merge, view.base.repository, view.base.ref, retest)
-        if merged is None:
+        merge = TrialMerge(retest.head, retest.base, retest.heads)
+        if (merged := await read_trial_merge(self.files, task.workspace, merge)) is None:
             return replace(retest, outcome=RetestOutcome.CONFLICT)
+        merges = {merged.repositories.source.commit: merge}
+        runners = self.sender.for_workspace(task.workspace, merges) if self.sender else None
         clock = asyncio.get_running_loop().time
         ends = clock() + task.deadline_seconds * 2 / 3
-        checked = await self._compare(task, work, merged, ends - clock())
+        checked = await self._compare(task, work, merged, runners, ends - clock())
         ended = replace(retest, outcome=RetestOutcome.PASSED)
         if not checked.passed:
             ended = replace(retest, outcome=_FAILURES[checked.effect], cause=checked.reason)
@@ -94,7 +91,7 @@ class Retests:
             return ended
         for check in await asyncio.to_thread(_list_written_checks, work, merged):
             trust = Trust(has_internet=task.internet, is_command_new=True)
-            run = partial(run_check, self._make_commands(task, trust, check), merged)
+            run = partial(run_check, self._make_commands(task, trust, runners, check), merged)
             checked = await run_last_check(run, 0, ends - clock(), None)
             if not checked.passed:
                 outcome = RetestOutcome.FAILED if checked.executed else RetestOutcome.NOT_RUN
@@ -104,7 +101,12 @@ class Retests:
         return ended
 
     def _make_commands(
-        self, task: Task, trust: Trust, own: DirectoryCheck, *others: DirectoryCheck
+        self,
+        task: Task,
+        trust: Trust,
+        runners: OtherRunners | None,
+        own: DirectoryCheck,
+        *others: DirectoryCheck,
     ) -> SnapshotCommands:
         return SnapshotCommands(
             self.preparations,
@@ -113,11 +115,14 @@ class Retests:
             max_core_wait=task.deadline_seconds / WAIT_SHARE,
             is_fresh=task.fresh_check,
             trust=trust,
+            spread=Spread(runners=runners),
         )
 
-    async def _compare(self, task: Task, work: RetestWork, merged: SnapshotTree, seconds: float) -> Checked:
+    async def _compare(
+        self, task: Task, work: RetestWork, merged: SnapshotTree, runners: OtherRunners | None, seconds: float
+    ) -> Checked:
         trust = Trust(has_internet=task.internet, users_commit=work.retest.base)
-        commands = self._make_commands(task, trust, *work.checks)
+        commands = self._make_commands(task, trust, runners, *work.checks)
 
         async def read_control() -> Control:
             alone = await asyncio.to_thread(lambda: read_base(merged.repositories.at(work.retest.base)))
@@ -125,18 +130,6 @@ class Retests:
             return Control(partial(run_check, commands, alone), deleted, has_passed=True)
 
         return await run_last_check(partial(run_check, commands, merged), 0, seconds, read_control)
-
-    def _read_merge(self, repository: str, ref: str, retest: Retest) -> SnapshotTree | None:
-        """Return the files that the base would have after the merge; None if there is a conflict."""
-        source = open_commits(repository, [retest.head, retest.base, *retest.heads], self.files.cache)
-        fetch_commits(source, [retest.base, *retest.heads])
-        repo = source.repo
-        if retest.base not in repo:
-            raise AgentError(f"the runner can't fetch that commit from {repository}")
-        if (commit := merge_in_order(repo, retest.base, retest.heads)) is None:
-            return None
-        merged = dataclasses.replace(source, commit=commit)
-        return read_base(WorkspaceRepositories(merged, ref, self.files.cache, self.files.submodule_hosts))
 
 
 def _list_written_checks(work: RetestWork, merged: SnapshotTree) -> list[DirectoryCheck]:

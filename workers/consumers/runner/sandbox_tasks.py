@@ -36,7 +36,9 @@ from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.checks.spread import Spread
 from codeconvoy.workers.checks.whole_check import passes_again, run_check
+from codeconvoy.workers.consumers.runner.pieces.sending import PieceSender
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.relocation import (
     WHOLE_TASK,
@@ -73,6 +75,7 @@ class SandboxTasks:
         outputs: CommandOutputs | None = None,
         held: HeldProposals | None = None,
         snapshots: Snapshots | None = None,
+        sender: PieceSender | None = None,
     ) -> None:
         """Call this in a running event loop. Without `outputs`, the commands' whole output is not stored."""
         self._files = files
@@ -81,6 +84,7 @@ class SandboxTasks:
         self._preparations = preparations
         self._finders = finders
         self._held = held
+        self._sender = sender
         self._snapshots = snapshots or Snapshots(files)
         places = (Path(tempfile.gettempdir()),)
         self._cleaning = asyncio.create_task(asyncio.to_thread(remove_left_over, places))
@@ -246,6 +250,7 @@ class SandboxTasks:
             max_core_wait=wait,
             report_delay=report,
             trust=Trust(has_internet=task.internet),
+            spread=Spread(runners=self._sender.for_workspace(task.workspace) if self._sender else None),
         )
 
     def _check_commands(self, task: Task, work: CheckWork, log: CommandLog) -> SnapshotCommands:

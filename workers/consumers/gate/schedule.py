@@ -1,0 +1,93 @@
+"""Decides which runs of the check go on, start or stop, given the search's next move. Pure.
+
+Suppose that changes A, B and C arrive a minute apart, and that the suite takes ten minutes.
+
+1. The run of A is *needed*, and always starts.
+2. When B arrives, the search asks for a run of A and B. The run of A still tells something, so it goes on,
+   and the new run is *spare*: it starts only if a runner is idle. So does the run of A, B and C.
+3. Each pass lands its prefix. If the third run passes first, the other two can decide nothing, and stop.
+4. If the second run fails, `recheck` finds the culprit in seconds, while the other runs go on. Without
+   `recheck`, the third run stops, and idle runners check the prefixes below the failure side by side.
+5. A run that compares the head with a suspect stops all others, so that nothing overlaps a control run. Only
+   the changes without the suspect may be checked beside it. They land as soon as the suspect has left.
+"""
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, replace
+from itertools import pairwise
+
+from codeconvoy.workers.checks.spread import Split
+from codeconvoy.workers.consumers.gate.evidence import Evidence
+from codeconvoy.workers.consumers.gate.search import StartRun
+
+
+@dataclass(frozen=True, slots=True)
+class Schedule:
+    """The runs that a stack should have now. All of its other runs are stopped."""
+
+    needed: StartRun
+    kept: tuple[StartRun, ...] = ()
+    """Runs that have begun, and may still decide something."""
+    spare: tuple[StartRun, ...] = ()
+    """Runs that start as far as runners are idle, the most useful first."""
+    welcomes_arrivals: bool = False
+    """A change that joins the queue should get a spare run."""
+    may_skip_suspect: bool = False
+    """The stack without its first proposal should get a spare run."""
+
+
+def schedule_runs(evidence: Evidence, move: StartRun, running: Collection[StartRun]) -> Schedule:
+    """Return the schedule for a move, while these runs on the stack's prefixes have not ended."""
+    if evidence.is_head_failing or evidence.first.is_slow or evidence.first.may_collide:
+        return Schedule(move)
+    whole = sorted((run for run in running if run.prefix and not run.tests), key=lambda run: run.prefix)
+    if move.tests:
+        return Schedule(move, tuple(whole))
+    failing = evidence.shortest_failure
+    if move.prefix == 0 or (failing is not None and move.prefix >= failing):
+        return Schedule(move, may_skip_suspect=move.is_proof and len(evidence.prefixes) > 1)
+    useful = [run for run in whole if failing is None or run.prefix < failing] or [move]
+    spare = [move]
+    if failing is not None and move.is_bisection:
+        checked = {0, failing, *(run.prefix for run in useful)}
+        spare = [replace(move, prefix=prefix) for prefix in _halve_gaps(checked)]
+    return Schedule(
+        needed=useful[0],
+        kept=tuple(useful[1:]),
+        spare=tuple(run for run in spare if run not in useful),
+        welcomes_arrivals=failing is None,
+    )
+
+
+def _halve_gaps(checked: set[int]) -> Iterator[int]:
+    """Yield the numbers between the `checked` ones, each in the middle of the widest gap that is left."""
+    while True:
+        low, high = max(pairwise(sorted(checked)), key=lambda gap: gap[1] - gap[0])
+        if high - low < 2:
+            return
+        checked = checked | {(low + high) // 2}
+        yield (low + high) // 2
+
+
+def is_search(evidence: Evidence, prefix: int) -> bool:
+    """Return whether a failure of a run would only be a first sign. A second run on a tree judges it."""
+    has_failed = any(not run.has_passed for run in evidence.runs[prefix])
+    return prefix > 0 and not (has_failed or evidence.is_head_failing)
+
+
+def choose_split(evidence: Evidence, prefix: int) -> Split:
+    """Return the split that a run has to repeat: that of the latest failure, if there is one.
+
+    A head that has passed may fail in shards only because a test has got other neighbours. So all further
+    runs on that head are whole.
+    """
+    failures = [run for runs in evidence.runs for run in runs if not (run.has_passed or run.tests)]
+    if not failures:
+        return Split()
+    counts = max(failures, key=lambda run: run.order).split.counts
+    head_counts = [run.split.counts for run in evidence.runs[0] if not run.has_passed]
+    if evidence.has_head_passed and any(count > 1 for counts in head_counts for count in counts.values()):
+        return Split(dict.fromkeys(counts, 1))
+    if is_search(evidence, prefix):
+        return Split(counts)
+    return Split(counts, frozenset(piece for run in failures for piece in run.split.failed))

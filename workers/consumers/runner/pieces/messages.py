@@ -1,0 +1,102 @@
+"""The records on `results` that describe the pieces of a check, and their outcomes."""
+
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from itertools import count
+
+import msgspec
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.proposals import StoredResult, Void
+from codeconvoy.schemas.text import decoding
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.checks.runs.shards import Cost
+from codeconvoy.workers.checks.spread import CheckCommand
+from codeconvoy.workers.consumers.runner.trial_merges import TrialMerge
+from codeconvoy.workers.runtime.projection.protocol import Records
+from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
+
+
+class EditedFile(msgspec.Struct, frozen=True):
+    path: str
+    entry: Entry | None
+    """None: the file is deleted."""
+    content: bytes | None
+
+
+class EditedSnapshot(msgspec.Struct, frozen=True, tag=True):
+    """A snapshot of the workspace, with the edits that are queued on it."""
+
+    number: int
+    edits: tuple[EditedFile, ...]
+
+
+class Order(msgspec.Struct, frozen=True, kw_only=True):
+    """One command on one exact tree. An offer names one of its shards."""
+
+    id: str
+    command: CheckCommand
+    tree: EditedSnapshot | TrialMerge
+    files: str
+    """The hash of the tree's files. A runner that gets another hash runs nothing."""
+
+
+class Answer(msgspec.Struct, frozen=True, kw_only=True):
+    id: str
+    """That of the offer."""
+    outcome: CommandOutcome
+    log: str
+    installs: tuple[str, ...]
+    """The reason for each run of `prepare`."""
+
+
+class Offer(msgspec.Struct, frozen=True, kw_only=True):
+    """Asks one runner to run one shard. Only this travels through Redis."""
+
+    id: str
+    workspace: str
+    owner: str
+    order_id: str
+    order_key: str
+    answer_key: str
+    shard: tuple[int, int]
+    cost: Cost | None
+
+
+@dataclass(frozen=True, slots=True)
+class PieceRecords:
+    """Stores orders and answers like drafts: under a key, in parts if they are large, and for 30 days."""
+
+    writer: ProposalWriter
+    records: Records
+    _used: set[str] = field(default_factory=set)
+
+    @contextmanager
+    def lending_key(self, workspace: str) -> Iterator[str]:
+        """Yield a key that this runner does not use now. Keys are reused, since Redis indexes each."""
+        keys = (ids.derived("piece", workspace, self.writer.source, number) for number in count())
+        key = next(key for key in keys if key not in self._used)
+        self._used.add(key)
+        try:
+            yield key
+        finally:
+            self._used.remove(key)
+
+    async def write(self, workspace: str, key: str, message: Order | Answer) -> None:
+        header = self.writer.ownerless(workspace, key, Void(reason="a piece of a check"))
+        content = json.dumps(msgspec.to_builtins(message)).encode()  # takes file names that are not UTF-8
+        await self.writer.store_draft(StoredResult(proposal=header, is_draft=True, attached=content))
+
+    async def read[Message: (Order, Answer)](self, key: str, kind: type[Message], id_: str) -> Message | None:
+        """Return a message; None if a later one has replaced it, or another version has written it."""
+        stored = await self.records.draft(key)
+        if stored is None or stored.attached is None:
+            return None
+        try:
+            message = decoding.convert(json.loads(stored.attached), kind)
+        except ValueError:
+            return None
+        return message if message.id == id_ else None

@@ -9,9 +9,9 @@ from codeconvoy.schemas.job_spec import CiSpec, PullRequestSpec, TaskSpec
 from codeconvoy.schemas.parts.project_setup import CheckCounts, CheckWrites
 from codeconvoy.schemas.parts.reports import AgentReport
 from codeconvoy.schemas.parts.votes import Ballot
-from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.results import Checked, Imported
 from codeconvoy.schemas.roles import Role
-from codeconvoy.schemas.tasks import CheckWork, EditWork, PlanWork, ReviewWork, TestWork
+from codeconvoy.schemas.tasks import CheckWork, EditWork, ImportWork, PlanWork, ReviewWork, TestWork
 from codeconvoy.workers.agents.model.prompts import build
 from codeconvoy.workers.coding.rounds.briefing import briefing_of
 from codeconvoy.workers.coding.rounds.reviewing import VOTE
@@ -69,7 +69,7 @@ def briefed(work=None, preflight=None, network=Network.REGISTRIES, goals=GOALS, 
     job = spec(files=(), tasks=tasks, pipeline=EDITS_ONLY, **usual | fields)
     world = JobWorld()
     world.say(submitted(job))
-    world.imports()
+    world.answer(world.one(ImportWork)[0], result=Imported(commit="c0ffee", files=(), has_gate=True))
     checked = preflight or Checked(passed=True, executed=True, exit_code=0, seconds=41.7)
     world.answer(world.one(CheckWork)[0], result=checked)
     task = world.one(EditWork)[0]
@@ -95,6 +95,12 @@ def test_author_of_a_step(message):
     for_script = first_message(task, task.work, briefing, calls_model=False)
     assert "in cents" not in for_script
     assert "~/convoy-plan.txt" in for_script
+
+
+@pytest.mark.parametrize("fields", [{"check": ""}, {"gate": False}], ids=str)
+def test_a_step_is_promised_no_check_of_its_merge_if_none_runs(fields):
+    task, briefing = briefed(goal="Add discounts. All amounts are in cents.", **fields)
+    assert "benchmark or comparison of your own.\n" in first_message(task, task.work, briefing)
 
 
 def test_author_in_a_folder_with_named_checks(message):

@@ -59,7 +59,7 @@ class RoundOpening:
         calls_model = run.program.preset.calls_model
         run.rules = standing_rules(self._state.may_ask)
         run.write_to_home(OTHER_GOALS_FILE, other_goals_note(run.briefing))
-        run.write_to_home(PLAN_FILE, plan_note(self._task))
+        run.write_to_home(PLAN_FILE, plan_note(self._task, run.briefing))
         description = first_message(
             self._task, self._state.work, run.briefing, calls_model, gets_notes=run.program.preset.listens
         )

@@ -124,9 +124,10 @@ def _outline(goal: str) -> str:
     return _as_line(f"{title}: {purpose}")
 
 
-def plan_note(task: Task, *, gets_notes: bool = False) -> str:
+def plan_note(task: Task, briefing: Briefing, *, gets_notes: bool = False) -> str:
     """Return the plan of a step, and how to work on it; empty for any other task."""
-    return task.plan and paragraphs(task.plan, step_rules(gets_notes=gets_notes))
+    is_checked = task.terms.is_gated and bool(briefing.checks)
+    return task.plan and paragraphs(task.plan, step_rules(is_checked=is_checked, gets_notes=gets_notes))
 
 
 def first_message(
@@ -139,7 +140,7 @@ def first_message(
     describes = briefing.has_pull_request and calls_model and not task.terms.quota
     return paragraphs(
         task.goal,
-        plan_note(task, gets_notes=gets_notes) if calls_model else work.plan and _PLAN_IN_FILE,
+        plan_note(task, briefing, gets_notes=gets_notes) if calls_model else work.plan and _PLAN_IN_FILE,
         *map(str, task.answers),
         scope_of(task, work),
         protection_notice(task),

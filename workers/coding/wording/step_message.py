@@ -12,14 +12,19 @@ NOTE_COMMAND = "convoy-note"
 _FETCH_NOTES = (
     " Without a text, it prints their notes. Run that once before you end, together with another command."
 )
+_CHECKED_LATER = ": the merged result is checked, and you are called again if it fails"
 
 
-def step_rules(*, gets_notes: bool) -> str:
-    """Return the rules for the agent of a step. `gets_notes`: its program takes messages while it runs."""
+def step_rules(*, is_checked: bool, gets_notes: bool) -> str:
+    """Return the rules for the agent of a step.
+
+    Args:
+        is_checked: a gate runs the check on the step's merged result.
+        gets_notes: the agent's program takes messages while it runs.
+    """
     rules = (
         "The user waits for the slowest step, so write your part and end. Run only tests that take seconds, "
-        "and no fuzzing, benchmark or comparison of your own: the merged result is checked, and you are "
-        "called again if it fails.",
+        f"and no fuzzing, benchmark or comparison of your own{_CHECKED_LATER if is_checked else ''}.",
         "If you need code of a step that is not done, use it as the plan and its contract describe it. Don't "
         "write that code, and write no stand-in, stub or mock for it, not even for a trial run.",
         "Add only the tests that the goal asks for or that your own part needs, and none that can't pass "

@@ -490,6 +490,11 @@ class Task(_Part, frozen=True, kw_only=True):
         return self.work.stacked_on if isinstance(self.work, EditWork | CarryWork) else ()
 
     @property
+    def is_on_joint_change(self) -> bool:
+        """Whether this round builds on the joint change of the steps that are checked together with it."""
+        return bool(self.terms.together and self.stacked_on)
+
+    @property
     def is_confirmation(self) -> bool:
         """Whether the author is to confirm or correct a merge in this round."""
         return isinstance(self.work, EditWork) and self.round in self.work.confirmations

@@ -78,7 +78,7 @@ async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) 
     is_finished = draft is not None and bool(draft.edited_by or awaits_judgement(draft, task))
     if tools.program.starts_over and not (script or is_finished):
         return None
-    if task.terms.together and task.stacked_on:  # `choose_base` moves it onto the joint change
+    if task.is_on_joint_change:  # `choose_base` moves it onto the joint change
         return draft
     if draft is not None and not is_of_round(draft, task):
         draft = await unstack_draft(tools.checkouts, tools.records, draft)
@@ -101,7 +101,7 @@ async def choose_base(
     """Return the queued proposals on which a round builds, if any, and its draft as that round sees it."""
     draft = stored.proposal.payload if stored else None
     below = tuple(one.proposal for one in draft.stacked_on) if isinstance(draft, Proposed) else ()
-    if task.terms.together and task.stacked_on not in ((), below):
+    if task.is_on_joint_change and task.stacked_on != below:
         joint = await find_joint_base(tools.workspaces, tools.records, task.workspace, task.stacked_on[0])
         checkouts = stack_checkouts(tools.checkouts, joint) if joint else tools.checkouts
         return joint, stored and await unstack_draft(checkouts, tools.records, stored)

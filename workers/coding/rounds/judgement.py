@@ -128,7 +128,7 @@ def objection_to(
 def _adds_only_words(task: Task, ended: Ended) -> bool:
     """Return whether a turn justifies the joint change below its checkout, or revises its pull request."""
     said = ended.progress.last_messages[-1]
-    if task.terms.together and task.stacked_on and said.text(Section.JUSTIFICATION):
+    if task.is_on_joint_change and said.text(Section.JUSTIFICATION):
         return True
     texts = said.text(Section.PR_TITLE, Section.PR_DESCRIPTION)
     return bool(texts) and any(message.is_follow_up for message in task.messages)

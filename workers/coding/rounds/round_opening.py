@@ -127,8 +127,7 @@ class RoundOpening:
         self._state.users_message = "" if is_committed else stored.users_message
         own = task_ids(self._task)
         outdating = [change for change in changes if change.task_id not in own and _outdates(change, read)]
-        is_on_joint_change = bool(self._task.terms.together and self._task.stacked_on)
-        if is_sent_back and (is_on_joint_change or not is_committed):
+        if is_sent_back and (self._task.is_on_joint_change or not is_committed):
             # A file that it has never read may have broken the check, so all changes are listed.
             self.sent_back_with = await self._read_unknown(draft.start)
         elif not draft.edits:  # it has asked before its first edit, and what it has searched is no read
@@ -150,7 +149,7 @@ class RoundOpening:
         checked = (task.task_id, task.round - 1)
         try:
             async with asyncio.timeout(_OUTPUT_SECONDS):
-                if task.terms.together and task.stacked_on:  # the output is stored for the carrier
+                if task.is_on_joint_change:  # the output is stored for the carrier
                     joint, _ = await read_proposed(self._tools.records, task.workspace, task.stacked_on[0])
                     checked = (joint.task_id, joint.round)
                 stored = await read_log(self._tools.records, *checked, is_gate=True)

@@ -63,7 +63,14 @@ class GoalSettings(msgspec.Struct, frozen=True, kw_only=True):
     """The file has `budget = 0`."""
     effort: str = ""
     from_file: tuple[str, ...] = ()
-    """See `GivenSettings.from_file`. If the job names its agents: the check settings that it only repeats."""
+    """The names of settings that follow convoy.toml if that file changes. They depend on the kind of job.
+
+    For a job of `goals`: those of `agent`, `model` and `effort` that the user has not given. They become
+    `GivenSettings.from_file`.
+
+    For a job that names its agents (`GivenSettings.awaits_file`): the check settings that have the same value
+    in the job and in the file, such as `check`. They leave `GivenSettings.names`, so they override nothing.
+    """
 
 
 class JobSettings(msgspec.Struct, frozen=True, kw_only=True):

@@ -121,13 +121,13 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True):
         """The job's cost with the estimates of the open calls."""
         return total(self.spent, (call.cost for call in self.open.values()))
 
-    def shown_usd(self, *, has_ended: bool) -> float:
-        """Return the cost for people. Budgets count `total`.
+    def shown(self, *, has_ended: bool) -> Amounts:
+        """Return the cost that screens and JSON report. Budgets count `total`.
 
         An estimate can be a hundred times a call's cost, so it is left out while the job runs. A call that
         is still open after the job has ended may never report its cost.
         """
-        return self.total.usd if has_ended else self.spent.usd
+        return self.total if has_ended else self.spent
 
 
 def total(first: Amounts, rest: Iterable[Amounts]) -> Amounts:

@@ -154,7 +154,7 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     @property
     def shown_usd(self) -> float:
-        return self.ledger.shown_usd(has_ended=self.status.ended)
+        return self.ledger.shown(has_ended=self.status.ended).usd
 
     @property
     def has_work(self) -> bool:

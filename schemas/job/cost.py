@@ -32,7 +32,7 @@ def job_cost(job: JobState) -> float:
 def shown_cost(job: JobState) -> float:
     """Return `job_cost` without the estimates for calls in flight, which would make it rise and fall."""
     if has_ledger(job):
-        return job.ledger.shown_usd(has_ended=job.ended)
+        return job.ledger.shown(has_ended=job.ended).usd
     return job_cost(job)
 
 

@@ -364,7 +364,7 @@ class Budget(Shape, source=job_spec.Budget, names_only=True):
 
 
 class Spending(Shape):
-    """The model calls of a job. A call whose cost is unknown is counted at its worst case."""
+    """The model calls of a job. A call adds its cost when it ends, or an estimate if the job ends first."""
 
     usd: float = "The cost in dollars."
     tokens: int = "The tokens, input and output; counted only if the job has a budget."

@@ -15,7 +15,7 @@ from codeconvoy.orchestrator.views.results.undone import UndoneFiles
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.job.branch.publication import last_check
-from codeconvoy.schemas.job.cost import has_ledger, job_cost
+from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.next_step import continuing_commands
 from codeconvoy.schemas.workspace.state import GateState
@@ -158,15 +158,15 @@ def _campaign_json(campaign: CampaignView | None) -> dict[str, Any] | None:
 
 
 def _spent_json(view: JobView) -> dict[str, Any] | None:
-    """Return the ledger in the units of a budget. A call whose cost is unknown counts with its worst case."""
+    """Return the ledger in the units of a budget, without the reservations for calls in flight."""
     job = view.job
     if not (has_ledger(job) or job.ledger.spent.usd):
         return None
-    total = job.ledger.total
+    shown = job.ledger.shown(has_ended=job.ended)
     return {
-        "usd": job_cost(job),
-        "tokens": total.tokens,
-        "seconds": total.ms / 1000,
+        "usd": view.usd,
+        "tokens": shown.tokens,
+        "seconds": shown.ms / 1000,
         "calls": job.ledger.calls,
         "assumed_usd": sum(job.ledger.assumed.values()) / NANO,
         "turns_usd": {reason: nano_usd / NANO for reason, nano_usd in job.turn_costs.calls.items()},

@@ -270,7 +270,7 @@ def test_what_is_spent_is_shown_beside_the_budget() -> None:
     world.say(CallEnded(call_id="one", spent=cost))
     told = job_json(JobView(world.state), world.now)
     no_turns = {"turns_usd": {}, "further_turns_usd": 0, "expired_caches_usd": 0}
-    amounts = {"usd": 1.1, "tokens": 110, "seconds": 2.5, "calls": 2, "assumed_usd": 0}
+    amounts = {"usd": 0.1, "tokens": 10, "seconds": 0.5, "calls": 2, "assumed_usd": 0}
     assert told["spent"] == amounts | no_turns
     caps = {"usd": 5.0, "tokens": 1_000, "seconds": 0, "task_usd": 0.0}
     assert msgspec.to_builtins(told["budget"]) == caps | {"is_unlimited": False, "is_default": False}
@@ -280,6 +280,7 @@ def test_what_is_spent_is_shown_beside_the_budget() -> None:
     assert "$1.00" not in dict(piped_rows(JobView(world.state), 0))["spent"]
     ended = JobView(msgspec.structs.replace(world.state, status=JobStatus.CANCELLED))
     assert ended.usd == 1.1
+    assert job_json(ended, world.now)["spent"] == told["spent"] | {"usd": 1.1, "tokens": 110, "seconds": 2.5}
     assert dict(piped_rows(ended, 0))["spent"] == f"{shown}, in 2 calls"
 
 

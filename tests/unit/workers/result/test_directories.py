@@ -10,7 +10,6 @@ from codeconvoy.orchestrator.actions.submit import preview
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.job_fleet import submit_job
-from codeconvoy.orchestrator.job_file import goals
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GivenSettings
@@ -35,11 +34,13 @@ def agent(task, request, files):
     path, text = request.split()
     if path == "rewrite-web":
         return {"web/page": None, "web/convoy.toml": None, "site/convoy.toml": text}
+    if task.round > 1 or task.carried:
+        text = "mended"
     if path == "move-web":
         moved = {name: content for name, content in files.items() if name.startswith("web/")}
         renamed = {name.replace("web/", "site/"): content for name, content in moved.items()}
         return {**dict.fromkeys(moved), **renamed, "server/api": text}
-    return {path: "mended" if task.round > 1 or task.carried else text}
+    return {path: text}
 
 
 @pytest.fixture
@@ -50,12 +51,6 @@ def jobs(tmp_path, monkeypatch):
     git(repo, "config", "user.email", "ann@example.org")
     with goal_jobs(repo, agent, CHECK) as running:
         yield running
-
-
-@pytest.fixture
-def ignoring_files(monkeypatch):
-    """Jobs read no convoy.toml, like a bulk edit. Otherwise their gate finds a fault before `apply` can."""
-    monkeypatch.setattr(goals, "_resolve_named_agents", lambda spec, roles: spec)
 
 
 def run(jobs, directory, goal, **fields):
@@ -221,13 +216,13 @@ def apply_checked(jobs, job):
         ("ignored", {"directory": "server", "workspace": "apart"}),
         ("sparse", {"directory": "server"}),
         ("sparse with a leftover", {"directory": "server"}),
-        ("committed", {"directory": "web", "check": ""}),
+        ("committed", {"directory": "web", "check": "", "given": GivenSettings(names=("check",))}),
         ("committed", {"check": "true"}),
     ],
     ids=str,
 )
-@pytest.mark.usefixtures("ignoring_files")
 def test_apply_runs_the_check_of_a_convoy_toml_that_the_job_has_not_used(jobs, state, fields):
+    job = jobs.run("server/api bad", **fields)  # before the file exists, or the gate would find the fault
     settings = b'check = "! grep -s bad ../server/api"'
     if state == "ignored":
         commit(jobs.repo, {".gitignore": b"convoy.toml"})
@@ -238,7 +233,6 @@ def test_apply_runs_the_check_of_a_convoy_toml_that_the_job_has_not_used(jobs, s
         (jobs.repo / "web/notes").write_text("untracked")
     if state.startswith("sparse"):
         git(jobs.repo, "sparse-checkout", "set", "server")
-    job = jobs.run("server/api bad", **fields)
     advice = "update" if job.spec.check else "tell"
     with pytest.raises(BadInput, match=rf"In web.*would make main fail.*convoy {advice}"):
         apply_checked(jobs, job)
@@ -251,14 +245,14 @@ def test_apply_runs_the_check_of_a_convoy_toml_that_the_job_has_not_used(jobs, s
     assert texts_of(jobs.repo, "main")["server/api"] == "mended"
 
 
-@pytest.mark.usefixtures("ignoring_files")
 def test_a_linked_convoy_toml_counts_outside_a_sparse_checkout(jobs):
+    job = jobs.run("server/a new", directory="server")
     (jobs.repo / "web/convoy.toml").symlink_to("../shared.toml")
     git(jobs.repo, "add", "web")
     commit(jobs.repo, {"shared.toml": b'check = "test ! -e ../server/a"'})
     git(jobs.repo, "sparse-checkout", "set", "server")
     with pytest.raises(BadInput, match=r"In web.*would make main fail"):
-        apply_checked(jobs, jobs.run("server/a new", directory="server"))
+        apply_checked(jobs, job)
 
 
 def test_the_check_of_a_job_stands_only_for_the_nearest_convoy_toml(jobs):
@@ -278,12 +272,11 @@ def test_a_directory_that_fails_by_itself_is_named_and_stops_no_merge(jobs):
 
 
 @pytest.mark.parametrize("settings", [b"check = 3", b'check = "no-such-program"'])
-@pytest.mark.usefixtures("ignoring_files")
 def test_a_check_that_cannot_run_stops_the_merge_after_all_others_have_run(jobs, settings):
+    job = jobs.run("server/a bad", directory="server")
     commit(
         jobs.repo, {"app/convoy.toml": settings, "web/convoy.toml": b'check = "! grep -s bad ../server/a"'}
     )
-    job = jobs.run("server/a bad", directory="server")
     with pytest.raises(BadInput, match=r"In web.*would make main fail"):
         apply_checked(jobs, job)
     jobs.tell(goal_ids(job)["server/a bad"], "server/a better")
@@ -313,10 +306,10 @@ def test_a_merge_that_keeps_the_check_of_a_file_leaves_it_overridden(jobs):
     assert apply_checked(jobs, jobs.run("server/convoy.toml check='false'", directory="server")).notes == ()
 
 
-@pytest.mark.usefixtures("ignoring_files")
 def test_the_check_of_a_convoy_toml_follows_a_folder_that_the_merge_renames(jobs):
-    commit(jobs.repo, {"web/convoy.toml": b'check = "test -e page && ! grep -s bad ../server/api"'})
+    commit(jobs.repo, {"web/convoy.toml": b'check = "test -e page"'})
     job = jobs.run("move-web bad", directory="server")
+    commit(jobs.repo, {"web/convoy.toml": b'check = "test -e page && ! grep -s bad ../server/api"'})
     with pytest.raises(BadInput, match=r"In web.*would make main fail"):
         apply_checked(jobs, job)
     jobs.tell(goal_ids(job)["move-web bad"], "server/api better")

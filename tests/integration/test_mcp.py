@@ -164,6 +164,54 @@ def test_a_campaign_gets_its_groundwork_and_its_retry_a_rule(fleet, repo):
     assert retried.rule_texts == ("Be brief",)
 
 
+PLANNER = b"""
+add() { cp "$1.json" ~/convoy-plan.json; echo "REASON: $2"; exit; }
+mentions() { printf %s "$prompt" | grep -q "$1"; }
+mentions 'Plan the goal' && ! mentions 'The steps:' && add db 'No doubts'
+mentions 'Add a tax' && ! mentions '^. tax ' && add tax 'The user wants a tax'
+mentions 'No step of your plan is left' && ! test -e manual && add manual 'The manual is missing'
+mentions 'Add a fee' && ! mentions '^. fee ' && add fee 'The user wants a fee'
+echo 'REASON: Nothing to add'
+"""
+"""Plans one step. It adds one for each of two messages, and one when it first sees the result."""
+
+
+def test_a_planner_adds_steps_for_messages_and_for_what_the_result_lacks(fleet, repo):
+    goals = {"db": ASKING} | {name: f"RUN touch {name}" for name in ("tax", "manual", "fee")}
+    plans = {f"{name}.json": {"tasks": [{"id": name, "goal": goal}]} for name, goal in goals.items()}
+    commit(repo, {"planner.sh": PLANNER} | {name: json.dumps(plan).encode() for name, plan in plans.items()})
+
+    async def scenario(tools):
+        job = (await tools("start", goals=["RUN sh planner.sh"], plan=True))["job"]
+        asking = await tools.wait_for(job, lambda result: "questions" in result.get("data", ()))
+        [question] = asking["data"]["questions"]
+        assert "Which database?" in question["text"]  # and not whether the user accepts the plan
+        assert asking["data"]["plan"] == {"progress": "1 of 1 step left: db", "revisions": []}
+
+        assert (await tools("tell", id=job, text="Add a tax"))["job"] == job
+        revised = await tools.wait_for(job, lambda result: result["data"]["plan"]["revisions"])
+        assert not revised["has_ended"]
+        assert revised["data"]["plan"]["revisions"] == ["revision 1 (added tax): The user wants a tax"]
+
+        await tools("tell", id=question["task"], text="PostgreSQL")
+        ended = await tools.wait_for(job)
+        assert ended["status"] == "succeeded", ended
+        assert ended["data"]["plan"]["revisions"][1:] == ["revision 2 (added manual): The manual is missing"]
+        assert ended["data"]["plan"]["verdict"] == {"missing": "", "remarks": "Nothing to add"}
+
+        later = (await tools("tell", id=job, text="Add a fee"))["job"]
+        continued = await tools.wait_for(later)
+        assert continued["status"] == "succeeded", continued
+        assert continued["data"]["plan"]["revisions"][-1].endswith("(added fee): The user wants a fee")
+        again = await tools("tell", id=job, text="Add a fee")
+        assert (again["job"], again["is_repeated"]) == (later, True)
+        return continued
+
+    continued = with_tools(make_server(repo), scenario)
+    assert {"db.txt", "tax", "manual", "fee"} <= tree_of(repo, continued["branch"]).keys()
+    assert fleet.job(continued["job"]).spec.retry.account_usd == 5
+
+
 def test_limits_and_commands_can_not_be_changed(repo):
     async def scenario(tools):
         before = (await tools("status"))["jobs"]

@@ -100,6 +100,13 @@ def _add_changing_tools(server: MCPServer[None], call: _Call) -> None:
             str | None,
             Field(description="A campaign's first task, such as a shared helper. The others see its diff."),
         ] = None,
+        plan: Annotated[
+            bool,
+            Field(
+                description="For one large request: a planner splits the goal among agents, and adds steps "
+                "until it is met. The plan starts without an approval."
+            ),
+        ] = False,
         agent: _Agent = None,
         model: _Model = None,
         effort: _Effort = None,
@@ -110,7 +117,7 @@ def _add_changing_tools(server: MCPServer[None], call: _Call) -> None:
         """
         chosen = {"agent": agent, "model": model, "effort": effort}
         work = {"until": until, "groundwork": groundwork, "include_uncommitted": include_uncommitted}
-        return await call(lambda calls: calls.start(goals, budget, **work, **chosen))
+        return await call(lambda calls: calls.start(goals, budget, plan=plan, **work, **chosen))
 
     @tool
     async def tell(
@@ -118,7 +125,8 @@ def _add_changing_tools(server: MCPServer[None], call: _Call) -> None:
     ) -> str:
         """Send the user's answer or a message to the agent of a task, or a rule to all agents of a job.
 
-        A finished agent goes on with it, within what is left of the budget. Returns the job to wait for.
+        A finished agent goes on with it, within what is left of the budget. A job's planner gets the job's
+        rule, too, also after the job has ended. Returns the job to wait for.
         """
         return await call(lambda calls: calls.tell(id, text, agent=agent, model=model, effort=effort))
 

@@ -59,9 +59,9 @@ class Tools:
         assert result.is_error, result
         return result.content[0].text
 
-    async def wait_for(self, job, is_reached=lambda result: result["has_ended"]):
+    async def wait_for(self, job, is_reached=lambda result: result["has_ended"], tool="wait"):
         async with asyncio.timeout(WAIT_SECONDS):
-            while not is_reached(result := await self("wait", job=job)):
+            while not is_reached(result := await self(tool, job=job)):
                 assert not result["has_ended"], result
         return result
 
@@ -189,7 +189,8 @@ def test_a_planner_adds_steps_for_messages_and_for_what_the_result_lacks(fleet, 
         assert asking["data"]["plan"] == {"progress": "1 of 1 step left: db", "revisions": []}
 
         assert (await tools("tell", id=job, text="Add a tax"))["job"] == job
-        revised = await tools.wait_for(job, lambda result: result["data"]["plan"]["revisions"])
+        # A revision needs nothing from the user, so `wait` would return only after its 25 seconds.
+        revised = await tools.wait_for(job, lambda result: result["data"]["plan"]["revisions"], "status")
         assert not revised["has_ended"]
         assert revised["data"]["plan"]["revisions"] == ["revision 1 (added tax): The user wants a tax"]
 

@@ -152,10 +152,10 @@ class JobOptions(TypedDict, total=False):
         str | None,
         Option(
             Panel.CHECK,
-            "The JUnit XML files that the check writes.",
+            "The test reports that the check writes, or - for its output.",
             metavar="GLOB",
             field="check_report",
-            in_file="The JUnit XML files that the check writes, so that only new failures are blamed.",
+            in_file="The check's test reports (- is its output), so that only new failures are blamed.",
             in_retry=InRetry.REREAD,
             command="check",
         ),

@@ -16,7 +16,7 @@ class Regressions:
 
     failed: frozenset[str] = frozenset()
     lost: frozenset[str] = frozenset()
-    """Tests that pass on the head, and whose whole report is missing, as when a module does not compile."""
+    """Tests that pass on the head, and did not run: their report is missing, or their module has crashed."""
 
     @property
     def names(self) -> frozenset[str]:
@@ -49,7 +49,8 @@ def find_regressions(
     new = report.failed - head.failed
     if may_reveal:
         new -= _may_be_old(new, head, report)
-    return Regressions(frozenset(map(str, new)), frozenset(map(str, _lost(head, report, deleted))))
+    lost = _lost(head, report, deleted) | _hidden(head, report)
+    return Regressions(frozenset(map(str, new)), frozenset(map(str, lost)))
 
 
 def _may_be_old(new: frozenset[ReportedTest], head: JunitReport, report: JunitReport) -> set[ReportedTest]:
@@ -69,6 +70,13 @@ def _may_be_old(new: frozenset[ReportedTest], head: JunitReport, report: JunitRe
     return excused | {
         test for test in unseen if (loads_as_much if test.is_module else test.name not in moved)
     }
+
+
+def _hidden(head: JunitReport, report: JunitReport) -> set[ReportedTest]:
+    """Return the tests that a crash keeps from running. The test that crashes may fail on the head, too."""
+    missing = head.passed - report.passed - report.failed - report.skipped
+    modules = [test for test in report.failed if test.is_module]
+    return {test for test in missing if any(module.may_hide(test) for module in modules)}
 
 
 def _lost(head: JunitReport, report: JunitReport, deleted: Collection[str]) -> set[ReportedTest]:

@@ -3,7 +3,6 @@
 import asyncio
 import math
 import os
-import posixpath
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
@@ -33,6 +32,7 @@ from codeconvoy.workers.checks.runs.reported_tests import run_tests
 from codeconvoy.workers.checks.runs.running import RunningCommands
 from codeconvoy.workers.checks.runs.toolchain_builds import TOOLCHAIN_BUILDS
 from codeconvoy.workers.checks.runs.trust import USERS_COMMAND, Trust
+from codeconvoy.workers.ecosystems.project import report_from
 from codeconvoy.workers.failure_owner import FailureVerdict, judge_download
 from codeconvoy.workers.prepared.build_caches import WarmStart
 from codeconvoy.workers.prepared.fresh_clone import FreshClone
@@ -45,7 +45,6 @@ from codeconvoy.workers.sandbox.sandbox import Sandbox, Stdio
 from codeconvoy.workers.sandbox.toolchains.shared_files import SharedFile, place_files
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
-_SIGNALLED = 128
 _PATHS_SHOWN = 3
 _ALL_ARGUMENTS = re.compile(r"\$\{?[@*]")
 
@@ -298,9 +297,7 @@ class SnapshotCommands:
                 return passed
         prepared = await part.prepare.get(self, tree)
         async with self._on_core(part.name or command):
-            outcome = await self._run(
-                command, tree, prepared, seconds, needs_junit=not part.name, is_check=True
-            )
+            outcome = await self._run(command, tree, prepared, seconds, name=part.name, is_check=True)
         return await asyncio.to_thread(passes.record, outcome, _name_of(prepared))
 
     @asynccontextmanager
@@ -325,11 +322,11 @@ class SnapshotCommands:
         stdio: Stdio | None = None,
         arguments: Sequence[str] = (),
         *,
-        needs_junit: bool = True,
+        name: str = "",
         is_check: bool = False,
     ) -> CommandOutcome:
         setup = self.setup
-        report = self.setup.check_report
+        report = report_from(setup.directory, setup.check_report)
         warm = None
         if not self.is_fresh:
             warm = await self.preparations.warm_start(
@@ -342,7 +339,6 @@ class SnapshotCommands:
         files, unneeded = await self._with_toolchain_builds(command, tree, prepared, warm)
         async with self.open(tree, seconds, files, clone=clone) as project:
             command_line = _with_arguments(command, arguments) if arguments else command
-            report_path = posixpath.normpath(posixpath.join(setup.directory, report)) if report else ""
             began_ns = await mark_time()
             async with self.watching(project.sandbox):
                 outcome = await run_tests(
@@ -350,8 +346,8 @@ class SnapshotCommands:
                     command_line,
                     directory=setup.directory,
                     stdio=stdio,
-                    junit=report_path,
-                    needs_junit=needs_junit,
+                    junit=report,
+                    name=name,
                     needs_tests=tests,
                 )
             if is_check:
@@ -362,7 +358,7 @@ class SnapshotCommands:
             for note_need in unneeded:
                 await project.sandbox.in_thread(note_need, project.sandbox)
             if warm is not None and not (stdio or arguments):
-                await warm.keep(command, project.sandbox, outcome.timed_out or outcome.exit_code > _SIGNALLED)
+                await warm.keep(command, project.sandbox, outcome.timed_out or outcome.was_killed)
         has_prepared = prepared is not None and not prepared.is_reused
         has_build_cache = bool(warm and warm.found)
         provenance = Provenance(is_fresh=is_fresh, has_prepared=has_prepared, has_build_cache=has_build_cache)

@@ -20,8 +20,9 @@ from codeconvoy.workers.checks.runs.failures import MAX_DETAIL_CHARS, ShownFailu
 from codeconvoy.workers.checks.runs.junit import JunitReport, ReportedTest, combine
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, end_of
 from codeconvoy.workers.checks.runs.passes import Reuse
-from codeconvoy.workers.checks.runs.reported_tests import overrule
+from codeconvoy.workers.checks.runs.reported_tests import NO_PRINTED_TESTS, overrule
 from codeconvoy.workers.checks.snapshot_commands import CheckPart, SharedPrepare, SnapshotCommands
+from codeconvoy.workers.ecosystems.project import PRINTED_REPORT
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree, read_base
 
 _TOP = "."
@@ -261,7 +262,8 @@ def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome
     if reports:
         junit = combine([*reports, _failures_without_tests(failed)])
         return replace(whole, junit=junit)
-    missing = JunitReport(problem=f"none of its commands wrote a report {report!r}")
+    unwritten = f"none of its commands wrote a report {report!r}"
+    missing = JunitReport(problem=NO_PRINTED_TESTS if report == PRINTED_REPORT else unwritten)
     return replace(whole if failed else overrule(whole, missing.problem), junit=missing)
 
 

@@ -15,7 +15,7 @@ from codeconvoy.workers.ecosystems.ecosystem import (
     ToolchainBuild,
 )
 from codeconvoy.workers.ecosystems.project import (
-    REPORT_FILE,
+    PRINTED_REPORT,
     ProjectFiles,
     ProjectKind,
     Reporting,
@@ -81,11 +81,8 @@ def _detect(files: ProjectFiles) -> ProjectKind | None:
 
 
 def _report_go(packages: str) -> Reporting:
-    """Return the commands for gotestsum: `go test` itself writes no JUnit XML."""
-    command = f"gotestsum --junitfile {REPORT_FILE} -- {packages}"
-    return Reporting(
-        command, REPORT_FILE, f'{command} -run "^({joined_arguments("|")})$"', program="gotestsum"
-    )
+    command = f"go test -v {packages}"
+    return Reporting(command, PRINTED_REPORT, f'{command} -run "^({joined_arguments("|")})$"')
 
 
 def _read_go(settings: ToolSettings) -> None:
@@ -133,7 +130,7 @@ GO = Ecosystem(
     installations={"pkg/tool": ("VERSION", "go.env", "api", "misc", "pkg", "src")},
     test_selections={r"(?:go test|gotestsum .*--)(?!.* -args)(?: .*)?": "-run TEST_NAME"},
     failure_headings=(r" *--- FAIL: (\S+) \(",),
-    failure_ends=(r"FAIL(?:\t|$)| *--- (?:PASS|SKIP): ",),
+    failure_ends=(r"FAIL(?:\t|$)| *--- (?:PASS|SKIP): |=== (?:RUN|CONT|NAME) ",),
     failed_tests=(
         r"(?:--- FAIL: |=== FAIL: \S+ )(\S+) \(",  # Go, gotestsum
     ),

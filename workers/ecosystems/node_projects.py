@@ -46,7 +46,7 @@ _KEEP_GOING = {
 
 
 class _Reporter(NamedTuple):
-    """Makes a test runner write JUnit XML."""
+    """Makes a test runner write a report."""
 
     variables: str
     options: str
@@ -55,13 +55,8 @@ class _Reporter(NamedTuple):
 
 
 _VITEST = _Reporter("", f"--reporter=default --reporter=junit --outputFile.junit={REPORT_FILE}", "")
-_JEST = _Reporter(
-    # By default, jest-junit names no files, and leaves out those that can't be loaded.
-    f"JEST_JUNIT_OUTPUT_FILE={REPORT_FILE} JEST_JUNIT_ADD_FILE_ATTRIBUTE=true "
-    "JEST_JUNIT_REPORT_TEST_SUITE_ERRORS=true",
-    "--reporters=default --reporters=jest-junit",
-    " --runTestsByPath",
-)
+# The report is JSON. It keeps the usual name, since one glob must match the reports of all projects.
+_JEST = _Reporter("", f"--json --outputFile={REPORT_FILE}", " --runTestsByPath")
 _NODE_TEST = _Reporter(
     # Node ignores options after the name of a file.
     "NODE_OPTIONS='--test-reporter=spec --test-reporter-destination=stdout "
@@ -312,12 +307,9 @@ def _needs_build(files: ProjectFiles, members: Mapping[str, Mapping[str, Any]]) 
 def _reporter(files: ProjectFiles, manifest: str) -> _Reporter | None:
     """Return the reporter for the runner that a package's test script ends in."""
     last = re.split(r"[;&|]", _script(files, manifest, "test"))[-1].split()
-    tables = (
-        files.table(path, key) for path in (_PACKAGE, manifest) for key in ("devDependencies", "dependencies")
-    )
     if "vitest" in last:
         return _VITEST
-    if "jest" in last and any("jest-junit" in table for table in tables):
+    if "jest" in last:
         return _JEST
     # The names in Node's report lack their files, so tests of one name count as one, and none is run alone.
     is_node = "--test" in last and not any(word.startswith("--test-reporter") for word in last)

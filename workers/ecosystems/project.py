@@ -14,6 +14,8 @@ REPORT_FILE = ".convoy-junit.xml"
 """The name of a check's report. The file is never proposed, even if an agent runs the check itself."""
 JVM_STYLE_REPORT_FILE = "TEST-convoy-junit.xml"
 """Replaces `REPORT_FILE` if one glob must also match the reports of Maven or Gradle."""
+PRINTED_REPORT = "-"
+"""The `check_report` of a check that prints its report, because its tool writes no file."""
 BUILD_FOLDER = ".convoy-build"
 """The name of a check's build folder. Its files are never proposed."""
 
@@ -32,13 +34,11 @@ class Rank(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Reporting:
-    """A variant of a project's check that writes JUnit XML, with the job fields that use it."""
+    """A variant of a project's check that reports each test, with the job fields that use it."""
 
     check: str
     check_report: str
     recheck: str
-    program: str = ""
-    """A program that the user must have installed for it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,6 +132,13 @@ class ProjectFiles:
         for key in keys:
             value = value.get(key) if isinstance(value, dict) else None
         return value if isinstance(value, dict) else {}
+
+
+def report_from(folder: str, report: str) -> str:
+    """Return the `check_report` of a check in a folder, as seen from the place where that path begins."""
+    if report in ("", PRINTED_REPORT):
+        return report
+    return posixpath.normpath(posixpath.join(folder, report))
 
 
 def is_below(path: str, folders: Iterable[str]) -> bool:

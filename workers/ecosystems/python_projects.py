@@ -11,6 +11,7 @@ from typing import Any
 
 from codeconvoy.schemas.text.globs import matches
 from codeconvoy.workers.ecosystems.project import (
+    PRINTED_REPORT,
     REPORT_FILE,
     ProjectFiles,
     ProjectKind,
@@ -288,7 +289,7 @@ def _packages_of_other_tools(files: ProjectFiles, *, wants_all: bool) -> list[st
 
 def _kind(files: ProjectFiles, name: str, prepare: str, python: str) -> ProjectKind:
     check = _check(files, python)
-    reporting = report_pytest(check) if _uses_pytest(files) else None
+    reporting = report_pytest(check) if _uses_pytest(files) else _report_unittest(files, check)
     kind = ProjectKind(name, prepare, check, reporting)
     run = f"{python} -m pytest"
     alone = ProjectKind(name, "", run, report_pytest(run))
@@ -399,9 +400,17 @@ def _check(files: ProjectFiles, python: str) -> str:
     return ""
 
 
+def _report_unittest(files: ProjectFiles, check: str) -> Reporting | None:
+    if not check:
+        return None
+    return Reporting(f"{check} -v 2" if _django_tests(files) else f"{check} -v", PRINTED_REPORT, "")
+
+
 def report_pytest(check: str) -> Reporting:
     # Otherwise one module that can't be imported hides the failures of all others.
-    command = f"{check} --continue-on-collection-errors --junitxml={REPORT_FILE}"
+    keep_going = "--continue-on-collection-errors"
+    continuing = check if keep_going in check.split() else f"{check} {keep_going}"
+    command = f"{continuing} --junitxml={REPORT_FILE}"
     recheck = command
     if hatch := re.match(r"(hatch -e .+? run) (python .*)", command):
         # Hatch expands braces in its arguments, as in a test's name. Its interpreter alone lacks `env-vars`.

@@ -13,11 +13,13 @@ from codeconvoy.schemas.text.globs import literal_glob
 from codeconvoy.workers.ecosystems.catalog import detect_kinds, gather
 from codeconvoy.workers.ecosystems.project import (
     JVM_STYLE_REPORT_FILE,
+    PRINTED_REPORT,
     REPORT_FILE,
     ProjectFiles,
     ProjectKind,
     Rank,
     is_below,
+    report_from,
 )
 
 _MANIFESTS = gather(lambda ecosystem: (*ecosystem.manifests, *ecosystem.further_manifests))
@@ -48,6 +50,9 @@ class Project:
 
     def accelerated(self) -> Project:
         return replace(self, kind=self.kind.accelerated())
+
+    def without_report(self) -> Project:
+        return replace(self, kind=replace(self.kind, reporting=None, parts=()))
 
     def from_top(self, command: str) -> str:
         folder = f"./{self.folder}" if self.folder.startswith("-") else self.folder
@@ -160,7 +165,7 @@ def join_commands(projects: Sequence[Project], *, with_reports: bool = True) -> 
     (only,) = tested
     if (reporting := only.kind.reporting) is None:
         return JoinedCommands(prepare, only.from_top(only.kind.check))
-    report = posixpath.join(literal_glob(only.folder), reporting.check_report).lstrip("/")
+    report = report_from(literal_glob(only.folder), reporting.check_report).lstrip("/")
     recheck = reporting.recheck and only.from_top(reporting.recheck)
     return JoinedCommands(prepare, only.from_top(reporting.check), report, recheck)
 
@@ -186,6 +191,9 @@ def _named_checks(prepare: str, tested: Sequence[Project]) -> JoinedCommands:
             report_file = JVM_STYLE_REPORT_FILE if has_jvm else REPORT_FILE
             command = reporting.check.replace(REPORT_FILE, report_file)
             report = f"**{_JVM_REPORTS}" if has_jvm else f"**/{REPORT_FILE}"
+        elif reporting and reporting.check_report == PRINTED_REPORT:
+            command = reporting.check
+            report = report or PRINTED_REPORT  # a named command that writes no file is read under any glob
         checks[_check_name(project, checks)] = project.from_top(command)
     return JoinedCommands(prepare, checks or "", report)
 

@@ -18,6 +18,7 @@ from codeconvoy.workers.ecosystems.ecosystem import (
     VersionManager,
 )
 from codeconvoy.workers.ecosystems.project import (
+    PRINTED_REPORT,
     ProjectFiles,
     ProjectKind,
     Reporting,
@@ -62,15 +63,17 @@ def _is_tested(files: ProjectFiles, crate: str) -> bool:
     return bool(workspace) and not is_apart
 
 
-def _report_rust(files: ProjectFiles, options: str) -> Reporting | None:
-    """Return the commands for nextest, if the project has a profile that writes a report."""
+def _report_rust(files: ProjectFiles, options: str) -> Reporting:
+    """Return the commands for nextest, if the project has a profile that writes a report, or else Cargo's."""
     for profile in ("default", "ci"):
-        if path := files.table(".config/nextest.toml", "profile", profile, "junit").get("path"):
+        path = files.table(".config/nextest.toml", "profile", profile, "junit").get("path")
+        if path and files.is_installed("cargo-nextest"):
             command = f"cargo nextest run {options} --no-fail-fast --profile {profile}"
             has_library = any(file.endswith("src/lib.rs") for file in files.paths)
             doctests = f" && cargo test {options} --doc" if has_library else ""  # nextest runs none
-            return Reporting(command + doctests, f"target/nextest/{profile}/{path}", command, "cargo-nextest")
-    return None
+            return Reporting(command + doctests, f"target/nextest/{profile}/{path}", command)
+    # Otherwise the first target that fails hides the tests of all later ones.
+    return Reporting(f"cargo test {options} --no-fail-fast", PRINTED_REPORT, "")
 
 
 def _read_cargo(settings: ToolSettings) -> None:

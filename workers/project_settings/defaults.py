@@ -22,6 +22,7 @@ from codeconvoy.schemas.parts.services import ServiceSpec
 from codeconvoy.schemas.text import decoding
 from codeconvoy.schemas.text.file_limits import MAX_PROJECT_BYTES, check_size, parse_document, read_limited
 from codeconvoy.schemas.text.globs import compile_globs, from_top
+from codeconvoy.workers.ecosystems.project import report_from
 from codeconvoy.workers.sandbox.services.ready_made import service_problems
 
 FILE_NAME = SETTINGS_FILE
@@ -87,7 +88,7 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
             **moved(prepare=self.prepare, recheck=self.recheck, start=self.start),
             prepare_inputs=tuple(from_top(glob, way).lstrip("/") for glob in self.prepare_inputs),
             check=checks.get("") or checks or "",
-            check_report=self.check_report and os.path.join(way, self.check_report),
+            check_report=report_from(way, self.check_report),
             services={
                 name: msgspec.structs.replace(service, **moved(start=service.start, ready=service.ready))
                 for name, service in self.services.items()

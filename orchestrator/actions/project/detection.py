@@ -22,7 +22,6 @@ from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.ecosystems.repository import (
     UNKNOWN_COMMANDS,
     Layout,
-    Project,
     detect_layout,
     join_commands,
 )
@@ -42,9 +41,8 @@ def detect_defaults(files: ProjectFiles, directory: str, warn: Warn) -> JobDefau
     """Return the commands, services and hooks that `convoy init --no-preflight` would write for a folder."""
     layout = detect_layout(files.inside(directory))
     report_gaps(layout, warn)
-    projects = [with_usable_report(project, warn, is_wanted=True) for project in layout.projects]
     services, _ = detect_services(files, directory)
-    return JobDefaults(services=services, hooks=detect_hooks(files), **asdict(join_commands(projects)))
+    return JobDefaults(services=services, hooks=detect_hooks(files), **asdict(join_commands(layout.projects)))
 
 
 def request_setup(files: ProjectFiles, directory: str) -> SetupRequest:
@@ -111,12 +109,3 @@ def missing_accounts(settings: Settings, agents: Iterable[str]) -> Iterator[Miss
         except BadInput as error:
             if isinstance(error, MissingAccount):
                 yield error
-
-
-def with_usable_report(project: Project, warn: Warn, *, is_wanted: bool) -> Project:
-    program = project.kind.reporting.program if project.kind.reporting else ""
-    if is_wanted and (not program or shutil.which(program)):
-        return project
-    if is_wanted:
-        warn(f"Note: {project} writes no test report, since {program} is not installed")
-    return replace(project, kind=replace(project.kind, reporting=None, parts=()))

@@ -24,6 +24,7 @@ from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.ecosystems.catalog import find_watcher
 from codeconvoy.workers.ecosystems.failures import Fault, find_symptom
 from codeconvoy.workers.ecosystems.missing_tools import find_missing_tool
+from codeconvoy.workers.ecosystems.project import PRINTED_REPORT
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree, describe_missing
 
@@ -36,7 +37,7 @@ _OUTAGE_REMEDY = "If the network or a package index is down, try again later"
 _UPLOAD_REMEDY = (
     "Commit what that request fetches and take it out of prepare, or allow the web with --internet"
 )
-_REPORT_REMEDY = "Make the check write JUnit XML there, or correct or remove check_report"
+_REPORT_REMEDY = "Make the check write that report, or correct or remove check_report"
 
 
 def check_directory(tree: SnapshotTree, directory: str) -> None:
@@ -171,6 +172,9 @@ def _judge_red(
 ) -> Checked:
     code = outcome.exit_code
     problem = outcome.junit.problem if outcome.junit else ""
+    # A check that prints its report has none while the project does not compile. That needs no other setting.
+    needs_report = bool(problem) and setup.check_report != PRINTED_REPORT
+    report_remedy = _REPORT_REMEDY if needs_report else ""
     # Tests may print any error.
     has_run_tests = outcome.has_ended_in_tests or find_failed_tests(outcome.excerpt)
     if not has_run_tests and (tool := find_missing_tool(outcome.excerpt)):
@@ -182,8 +186,8 @@ def _judge_red(
     )
     if not (diagnosis.has_started or outcome.has_ended_in_tests):
         reason = f"the check can't start (exit status {code}): {diagnosis.cause}"
-        remedy = ". ".join(filter(None, (diagnosis.remedy, problem and _REPORT_REMEDY)))
-        return red(executed=False, reason=reason, remedy=remedy, needs_report=bool(problem))
+        remedy = ". ".join(filter(None, (diagnosis.remedy, report_remedy)))
+        return red(executed=False, reason=reason, remedy=remedy, needs_report=needs_report)
     if lack := find_symptom(Fault.ENVIRONMENT, outcome.excerpt):
         reason = f"the check needs {lack.need}, which the sandbox lacks: {shorten(lack.line)}"
         return red(executed=False, reason=reason, remedy=lack.remedy)
@@ -199,8 +203,8 @@ def _judge_red(
         reason += f"\nWarning: nothing is checked by {names} until it passes: {why}"
     else:
         reason += f"\nWarning: nothing is checked until it passes: {why}, so any change lands"
-    remedy = ". ".join(filter(None, (diagnosis.remedy, problem and _REPORT_REMEDY)))
-    return red(executed=True, checks_nothing=True, reason=reason, remedy=remedy, needs_report=bool(problem))
+    remedy = ". ".join(filter(None, (diagnosis.remedy, report_remedy)))
+    return red(executed=True, checks_nothing=True, reason=reason, remedy=remedy, needs_report=needs_report)
 
 
 async def with_durations(

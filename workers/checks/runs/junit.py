@@ -6,7 +6,7 @@ Surefire's reruns. A report is untrusted, so it is parsed as a stream, without a
 
 import re
 from collections.abc import Container, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Literal
 from xml.parsers import expat
 
@@ -14,11 +14,13 @@ from codeconvoy.schemas.errors import InvalidReport
 from codeconvoy.schemas.ids import sha256
 from codeconvoy.schemas.text.file_limits import MAX_DEPTH
 
-_Result = Literal["passed", "failed", "skipped"]
+Result = Literal["passed", "failed", "skipped"]
 
 MAX_NAME_CHARS = 1_000
 """The maximum length of a test's name. A longer name is cut, and ends in its hash."""
 MAX_TESTS = 1_000_000
+INCOMPLETE = "(incomplete)"
+"""The name of a failed case for a group of tests that did not build, or did not run to its end."""
 _CONTROL = re.compile(rb"[\x01-\x08\x0b\x0c\x0e-\x1f]|&#(?:27|x1[bB]);")
 """XML forbids these characters, but reporters copy them from coloured output."""
 _COULD_NOT_RUN = re.compile(
@@ -67,7 +69,17 @@ class ReportedTest:
             case "gotestsum":
                 return self.name == "TestMain"
         is_node_file = self.group == "test" and _SCRIPT_FILE.fullmatch(self.name) is not None
-        return is_node_file or self.name in ("", "initializationError")  # JUnit
+        return is_node_file or self.name in ("", INCOMPLETE, "initializationError")  # the last: JUnit
+
+    def may_hide(self, test: ReportedTest) -> bool:
+        """Return whether this case, if it fails, stands for a module or a run that `test` belongs to."""
+        if self.project != test.project:
+            return False
+        if self.name == INCOMPLETE:
+            # unittest names a module that it can't import by only one part of the dotted name.
+            return not self.group or f".{self.group}." in f".{test.group}."
+        # For an unknown tool, a group may be more than a module: `node --test` has one for all files.
+        return bool(self.tool) and self.is_module and self.group == test.group
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +110,13 @@ class JunitReport:
     """The problem is that no file was written."""
     cases: Sequence[FailedCase] = field(default=(), compare=False)
     """The texts of the failures. An outcome keeps only their shortened form."""
+
+    @classmethod
+    def of(cls, results: Sequence[tuple[ReportedTest, Result]], cases: Sequence[FailedCase]) -> JunitReport:
+        """Sort tests by their results. If a test has several, a failure counts first, and a skip last."""
+        failed = frozenset(test for test, result in results if result == "failed")
+        passed = frozenset(test for test, result in results if result == "passed") - failed
+        return cls(passed, failed, frozenset(test for test, _ in results) - failed - passed, cases=cases)
 
     @property
     def tests(self) -> int:
@@ -165,13 +184,13 @@ class _Cases:
     path: str
     project: str
     failures: list[FailedCase] = field(default_factory=list)
-    _ended: list[tuple[ReportedTest, _Result]] = field(default_factory=list)
+    _ended: list[tuple[ReportedTest, Result]] = field(default_factory=list)
     _open: list[str] = field(default_factory=list)
     _suite: str = ""
     _tool: str = ""
     _case: ReportedTest = ReportedTest("", "")
     _attributes: dict[str, str] = field(default_factory=dict)
-    _result: _Result = "passed"
+    _result: Result = "passed"
 
     def start(self, tag: str, attributes: dict[str, str]) -> None:
         if not self._open and tag not in ("testsuites", "testsuite"):
@@ -180,7 +199,7 @@ class _Cases:
             raise InvalidReport(f"it is nested more than {MAX_DEPTH} levels deep")
         self._tool = self._tool or _tool_of(tag, attributes)
         if tag == "testsuite":
-            self._suite = _shorten(attributes.get("name", ""))
+            self._suite = shorten_name(attributes.get("name", ""))
         elif tag == "testcase":
             self._case = self._identify(attributes)
             self._attributes = attributes
@@ -212,15 +231,14 @@ class _Cases:
 
     def report(self) -> JunitReport:
         last = dict(self._ended)
-        failed = frozenset(test for test, result in self._ended if result == "failed")
-        passed = frozenset(test for test, result in self._ended if result == "passed") - failed
-        retried = (test for test in failed if last[test] == "passed" and test.tool not in _ONE_CASE_A_TEST)
-        return JunitReport(
-            passed, failed, frozenset(last) - failed - passed, frozenset(retried), cases=self.failures
+        report = JunitReport.of(self._ended, self.failures)
+        mended = (test for test in report.failed if last[test] == "passed")
+        return replace(
+            report, retried=frozenset(test for test in mended if test.tool not in _ONE_CASE_A_TEST)
         )
 
     def _identify(self, attributes: dict[str, str]) -> ReportedTest:
-        name, group, file = (_shorten(attributes.get(key, "")) for key in ("name", "classname", "file"))
+        name, group, file = (shorten_name(attributes.get(key, "")) for key in ("name", "classname", "file"))
         if self._tool == "jest":  # its classname repeats the name
             group = file
         elif not group and self._tool != "pytest":  # a Go package that does not build has no classname
@@ -239,7 +257,7 @@ def _tool_of(tag: str, attributes: dict[str, str]) -> str:
     return ""
 
 
-def _shorten(name: str) -> str:
+def shorten_name(name: str) -> str:
     if len(name) <= MAX_NAME_CHARS:
         return name
     return f"{name[:MAX_NAME_CHARS]}…{sha256(name.encode())[:12]}"
@@ -258,10 +276,12 @@ def argument_for(test: ReportedTest, files: Container[str]) -> str:
 
 
 def _argument(test: ReportedTest, files: Container[str]) -> str:
+    if test.name == INCOMPLETE:
+        return ""
     match test.tool:
         case "pytest":
             return _node_id(test, files)
-        case "gotestsum":
+        case "go" | "gotestsum":
             return test.name.partition("/")[0]
         case "jest" | "vitest" | "surefire":
             return test.group

@@ -16,6 +16,7 @@ from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
 
 OUTPUT_CHARS = 8_000
 """This many characters at the end of a command's output are kept."""
+_SIGNALLED = 128
 
 
 class Prerequisite(StrEnum):
@@ -142,6 +143,10 @@ class CommandOutcome:
     @property
     def timed_out(self) -> bool:
         return self.status is CheckOutcome.TIMED_OUT
+
+    @property
+    def was_killed(self) -> bool:
+        return self.exit_code > _SIGNALLED
 
     @property
     def counts(self) -> CheckCounts | None:

@@ -4,7 +4,7 @@ import asyncio
 import shlex
 import signal
 import time
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
@@ -60,6 +60,7 @@ class ProjectSandbox:
         label: str = "",
         stdio: Stdio | None = None,
         has_input: bool = False,
+        on_output: Callable[[bytes], None] | None = None,
     ) -> CommandOutcome:
         """Run a command to its end, or to the time limit.
 
@@ -67,6 +68,7 @@ class ProjectSandbox:
             command: arguments, or a line for /bin/sh.
             label: stands for the command in the log.
             environment, directory, stdio, has_input: see `Sandbox.start`.
+            on_output: gets the whole output, of which the outcome keeps only a part.
 
         Raises:
             ServiceFailed: the command has failed, and a service has ended.
@@ -89,6 +91,8 @@ class ProjectSandbox:
         last_output = begun
         async for chunk in session.chunks():
             printed.write(chunk)
+            if on_output is not None:
+                on_output(chunk)
             last_output = time.monotonic()
         exit_code = await session.wait()
         seconds = time.monotonic() - begun

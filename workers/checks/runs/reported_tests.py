@@ -18,10 +18,12 @@ from codeconvoy.schemas.text.file_limits import MAX_FILE_BYTES
 from codeconvoy.schemas.text.globs import is_literal, matches
 from codeconvoy.workers.checks.runs.causes import describe_failed, shorten
 from codeconvoy.workers.checks.runs.failures import find_failures
+from codeconvoy.workers.checks.runs.jest_report import parse_jest_report
 from codeconvoy.workers.checks.runs.junit import JunitReport, combine, parse_report
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, end_of
+from codeconvoy.workers.checks.runs.printed_tests import parse_output
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox
-from codeconvoy.workers.ecosystems.project import JVM_STYLE_REPORT_FILE, REPORT_FILE
+from codeconvoy.workers.ecosystems.project import JVM_STYLE_REPORT_FILE, PRINTED_REPORT, REPORT_FILE
 from codeconvoy.workers.sandbox import reporter
 from codeconvoy.workers.sandbox.directory import Directory, set_owner
 from codeconvoy.workers.sandbox.launcher.places import LIBRARY
@@ -35,6 +37,7 @@ _ENDED = re.compile(r"ended ([0-9]{1,9}) ([0-9]{1,9})")
 
 MAX_BYTES = 256 * 1024**2
 """The size of all reports of one run."""
+NO_PRINTED_TESTS = "its output lists no tests of `go test -v`, `cargo test` or `unittest -v`"
 _MAX_LEVELS = 32
 """Levels of folders that `**` matches."""
 
@@ -64,8 +67,9 @@ class JunitFiles:
                 if room < 0 or len(content) > MAX_FILE_BYTES:
                     limits = f"{MAX_FILE_BYTES >> 20} MiB a file, or {MAX_BYTES >> 20} MiB in all"
                     return JunitReport(problem=f"its reports exceed {limits}, at {path!a}")
+                parse = parse_jest_report if content.startswith(b"{") else parse_report
                 try:
-                    reports.append(parse_report(normalise(content), path, self._project_of(path)))
+                    reports.append(parse(normalise(content), path, self._project_of(path)))
                 except InvalidReport as error:
                     return JunitReport(problem=f"its report {path!a} can't be read: {error}")
         return combine(reports)
@@ -101,6 +105,28 @@ class JunitFiles:
                             yield path, status.st_mtime_ns
 
 
+class _Output:
+    """Collects a command's whole output, to read its tests from it."""
+
+    def __init__(self) -> None:
+        self._content = bytearray()
+
+    def write(self, chunk: bytes) -> None:
+        if len(self._content) <= MAX_FILE_BYTES:
+            self._content += chunk
+
+    def read(self, outcome: CommandOutcome, name: str) -> JunitReport:
+        if len(self._content) > MAX_FILE_BYTES:
+            return JunitReport(problem=f"its output exceeds {MAX_FILE_BYTES >> 20} MiB", is_absent=True)
+        text = self._content.decode(errors="replace")
+        report = parse_output(text, name, was_killed=outcome.was_killed)
+        if report is None:
+            return JunitReport(problem=NO_PRINTED_TESTS, is_absent=True)
+        if outcome.has_passed:  # a test may print anything, such as the failures of a run that it has started
+            return JunitReport(report.passed, skipped=report.skipped)
+        return report
+
+
 async def run_tests(
     project: ProjectSandbox,
     command: Sequence[str] | str,
@@ -108,27 +134,39 @@ async def run_tests(
     directory: str = "",
     stdio: Stdio | None = None,
     junit: str = "",
-    needs_junit: bool = True,
+    name: str = "",
     needs_tests: bool = False,
 ) -> CommandOutcome:
     """Run a command as `ProjectSandbox.run` does, and add what its tests have reported.
 
     Args:
-        junit: a glob of the JUnit reports that the command writes, from the top of the checkout.
-        needs_junit: the command fails if it writes none of them.
+        junit: a glob of the JUnit reports that the command writes, from the top of the checkout; or
+            `PRINTED_REPORT`.
+        name: that of the command, if the check has several. Such a command needs no report. If it writes
+            none, its output is read, since one glob must serve projects in all languages.
         needs_tests: the command fails unless unittest or pytest report a test that has passed.
     """
     sandbox = project.sandbox
-    files = await sandbox.in_thread(JunitFiles, sandbox.checkout, junit) if junit else None
+    has_files = junit not in ("", PRINTED_REPORT)
+    files = await sandbox.in_thread(JunitFiles, sandbox.checkout, junit) if has_files else None
+    output = _Output()
     with _Report(sandbox) as pipe:
-        outcome = await project.run(command, pipe.environment, directory=directory, stdio=stdio)
+        outcome = await project.run(
+            command,
+            pipe.environment,
+            directory=directory,
+            stdio=stdio,
+            on_output=output.write if junit else None,
+        )
         counts = pipe.read()
     outcome = replace(outcome, tests_passed=counts.passed)
     if outcome.timed_out:
         return outcome
     # The name of a test may hold the path of the checkout.
     report = await sandbox.in_thread(files.read, sandbox.with_usual_paths) if files else None
-    if report is not None and (needs_junit or not report.is_absent):
+    if junit and (report is None or (name and report.is_absent)):
+        report = await asyncio.to_thread(output.read, outcome, name)
+    if report is not None and not (name and report.is_absent):
         final_report = report.accepting_retries() if outcome.has_passed else replace(report, cases=())
         outcome = replace(outcome, junit=final_report)
     if outcome.has_passed and (reason := _contradiction(counts, outcome.junit, needs_tests)):

@@ -45,6 +45,7 @@ prepare_inputs = ["requirements.txt"]
 check = "export APP_ENV=test && .venv/bin/alembic upgrade head && .venv/bin/pytest --junitxml={REPORT_FILE}"
 # A glob of the JUnit XML files that the check writes in the clone, also when tests fail. If the test runner
 # can't write them, install a reporter or converter in `prepare`.
+# For `go test -v`, `cargo test --no-fail-fast` and `unittest -v`, write "-": their output is the report.
 check_report = "{REPORT_FILE}"
 
 # Servers that start empty, on localhost, before each run of the check. `postgres`, `mariadb` (also for

@@ -13,7 +13,6 @@ from codeconvoy.orchestrator.actions.project.detection import (
     detection_gap,
     files_of,
     report_gaps,
-    with_usable_report,
 )
 from codeconvoy.orchestrator.actions.project.local_commands import local_commands, local_tree
 from codeconvoy.orchestrator.fleet.connection import roles_of
@@ -124,9 +123,7 @@ def init(
         write_tried(old_file, common, offer.run(common, error.reason))
         return
     has_own_report = check is not None or check_report is not None
-    projects = [
-        with_usable_report(project, print_note, is_wanted=not has_own_report) for project in layout.projects
-    ]
+    projects = [project.without_report() if has_own_report else project for project in layout.projects]
 
     def defaults_for(detected: JoinedCommands) -> JobDefaults:
         chosen = common.overridden(**asdict(detected))

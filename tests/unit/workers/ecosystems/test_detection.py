@@ -139,14 +139,11 @@ def test_a_broken_manifest_is_named():
     ("files", "report"),
     [
         ({"uv.lock": "", **TESTS}, ".convoy-junit.xml"),
-        ({"setup.py": "", "test.py": ""}, None),
+        ({"setup.py": "", "test.py": ""}, "-"),
+        ({"go.mod": ""}, "-"),
         ({"package.json": '{"scripts": {"test": "vitest && eslint"}}'}, None),
-        ({"package.json": '{"scripts": {"test": "jest"}}'}, None),
-        (
-            {"package.json": '{"scripts": {"test": "jest"}, "dependencies": {"jest-junit": ""}}'},
-            ".convoy-junit.xml",
-        ),
-        ({"Cargo.toml": ""}, None),
+        ({"package.json": '{"scripts": {"test": "jest"}}'}, ".convoy-junit.xml"),
+        ({"Cargo.toml": ""}, "-"),
         (
             {"Cargo.toml": "", ".config/nextest.toml": "profile.ci.junit.path = 'j.xml'"},
             "target/nextest/ci/j.xml",
@@ -162,6 +159,7 @@ def test_the_report_moves_with_its_check_and_does_not_outlive_it():
     defaults = JobDefaults(check="a", check_report="r.xml", recheck="b").moved(Path("/x"), Path("/x/y"))
     assert defaults == JobDefaults(check="cd .. && a", check_report="../r.xml", recheck="cd .. && b")
     assert defaults.overridden(check="c", check_report=None) == JobDefaults(check="c")
+    assert JobDefaults(check="a", check_report="-").moved(Path("/x"), Path("/x/y")).check_report == "-"
 
 
 CMAKE = {"CMakeLists.txt": "include(CTest)\n"}

@@ -7,7 +7,7 @@ import pytest
 
 from codeconvoy.schemas.parts.named_checks import MAX_COMMANDS, validate_named_checks
 from codeconvoy.schemas.text.globs import matches
-from codeconvoy.workers.ecosystems.catalog import default_inputs
+from codeconvoy.workers.ecosystems.catalog import default_inputs, find_reporting
 from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.ecosystems.repository import detect_layout, join_commands
 
@@ -56,6 +56,42 @@ def test_only_what_the_outer_check_does_not_cover_is_a_project(files):
     assert not found.left_out
 
 
+@pytest.mark.parametrize(
+    ("files", "check", "report"),
+    [
+        (go("api"), "cd api && go test -v ./...", "-"),
+        (
+            {"Cargo.toml": "", ".config/nextest.toml": "profile.ci.junit.path = 'j.xml'"},
+            "cargo test --offline --no-fail-fast",
+            "-",
+        ),
+        ({"setup.py": "", "tests.py": ""}, ".venv/bin/python -m unittest tests.py -v", "-"),
+        (
+            {"requirements.txt": "django", "manage.py": "", **TESTS},
+            ".venv/bin/python manage.py test -v 2",
+            "-",
+        ),
+        (go("a", "b"), {"a": "cd a && go test -v ./...", "b": "cd b && go test -v ./..."}, "-"),
+        (
+            {"a/package.json": package("jest"), **go("b")},
+            {
+                "a": "cd a && npm run test -- --json --outputFile=.convoy-junit.xml",
+                "b": "cd b && go test -v ./...",
+            },
+            "**/.convoy-junit.xml",
+        ),
+    ],
+)
+def test_a_report_needs_no_further_program(files, check, report):
+    joined = commands(files)
+    assert (joined.check, joined.check_report) == (check, report)
+
+
+def test_an_option_that_a_check_has_already_is_not_repeated():
+    check = "pytest --continue-on-collection-errors"
+    assert find_reporting(check).check == f"{check} --junitxml=.convoy-junit.xml"
+
+
 def test_pytest_leaves_out_the_tests_whose_packages_another_project_installs():
     check = commands({"setup.py": "", **TESTS, "api/setup.py": "", "api/test_b.py": ""}).check
     assert "--ignore=api" in check["python"]
@@ -69,7 +105,7 @@ def test_what_is_not_set_up_is_named():
 
 def test_a_script_that_only_calls_the_projects_below_does_not_run_them_again():
     files = {"Makefile": "test:\n\tcd api && go test", "api/go.mod": "", "api/a_test.go": ""}
-    assert commands(files).check_report == "api/.convoy-junit.xml"
+    assert commands(files).check_report == "-"
     assert commands({**files, "test.sh": ""}).check.keys() == {"make", "api"}
 
 
@@ -206,7 +242,7 @@ def test_a_maven_module_that_only_a_profile_lists_is_named():
 
 def test_django_may_be_in_a_folder_below_its_requirements():
     files = {"requirements.txt": "django", "site/manage.py": "import django", "site/shop/test_cart.py": ""}
-    assert commands(files).check == ".venv/bin/python site/manage.py test site"
+    assert commands(files).check == ".venv/bin/python site/manage.py test site -v 2"
 
 
 @pytest.mark.parametrize("script", ["pnpm turbo run test", "pnpm exec turbo test", "npx turbo test"])

@@ -37,7 +37,7 @@ _OUTAGE_REMEDY = "If the network or a package index is down, try again later"
 _UPLOAD_REMEDY = (
     "Commit what that request fetches and take it out of prepare, or allow the web with --internet"
 )
-_REPORT_REMEDY = "Make the check write that report, or correct or remove check_report"
+_REPORT_REMEDY = "Make the check write JUnit XML there, or correct or remove check_report"
 
 
 def check_directory(tree: SnapshotTree, directory: str) -> None:

@@ -26,7 +26,7 @@ _CARGO_TARGET = re.compile(r" +(?:Running (?:unittests )?(.+) \(.*?([\w-]+)-[0-9
 _CARGO_TEST = re.compile(r"test (.+?)(?: - (?:should panic|compile|compile fail))? \.\.\. (.*)")
 _DOCTEST = re.compile(r"(.*?) ?\(line (\d{1,9})\)")
 
-_UNITTEST_NAME = r"(\w+) \(([^\W\d][\w.]*)\)"
+_UNITTEST_NAME = r"([\w.]+) \(([^\W\d][\w.]*)\)"
 _UNITTEST_START = re.compile(rf"{_UNITTEST_NAME}(?: \.\.\. |$)")
 _UNITTEST_FAILURE = re.compile(rf"(?:FAIL|ERROR|UNEXPECTED SUCCESS): {_UNITTEST_NAME}")
 _UNITTEST_SKIP = re.compile(r"(?:^|\.\.\. )skipped ['\"]")

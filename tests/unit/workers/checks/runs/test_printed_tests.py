@@ -141,3 +141,14 @@ def test_half_a_surrogate_pair_does_not_spoil_the_report_of_jest():
 def test_other_json_is_refused(content):
     with pytest.raises(InvalidReport, match="not the JSON of Jest"):
         parse_jest_report(content)
+
+
+def test_a_failure_of_unittest_counts_if_a_crash_prevents_the_summary():
+    assert "-m.A::test_a" in results(parse_output("test_a (m.A) ... FAIL\ntest_b (m.A) ... "))
+
+
+def test_a_module_that_discovery_cannot_import_keeps_its_dotted_name():
+    output = "shop.tests (unittest.loader._FailedTest.shop.tests) ... ERROR\n" + "=" * 70
+    output += "\nERROR: shop.tests (unittest.loader._FailedTest.shop.tests)\n"
+    output += "-" * 70 + "\nRan 1 test in 0.000s"
+    assert results(parse_output(output)) == {"-shop.tests::(incomplete)"}

@@ -1,12 +1,11 @@
 """`apply` and `update` judge a result as the gate does, with the settings that the user's branch has now."""
 
 from contextvars import ContextVar
-from functools import partial
 
 import pytest
 
 from codeconvoy.orchestrator.actions.applying.apply import ApplyOptions, prepare_apply
-from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused, check_here
+from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused, checking_here
 from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.upkeep.pull_requests.polls import HostPolls
@@ -74,7 +73,7 @@ def push_as_a_colleague(server, files):
 
 
 def apply(jobs, job):
-    check = ApplyCheck(partial(check_here, Settings(cache=jobs.fleet.cache), CommandLog()))
+    check = ApplyCheck(checking_here(Settings(cache=jobs.fleet.cache), CommandLog()))
     jobs.wait(prepare_apply(jobs.fleet, job)).apply(ApplyOptions(check))
     return texts_of(jobs.repo, "main")
 

@@ -3,7 +3,6 @@
 import asyncio
 import math
 import os
-import posixpath
 import re
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -41,6 +40,7 @@ from codeconvoy.workers.checks.runs.timings import CommandTimes
 from codeconvoy.workers.checks.runs.toolchain_builds import TOOLCHAIN_BUILDS
 from codeconvoy.workers.checks.runs.trust import USERS_COMMAND, Trust
 from codeconvoy.workers.checks.spread import CheckCommand, Spread
+from codeconvoy.workers.ecosystems.project import report_from
 from codeconvoy.workers.failure_owner import FailureVerdict, judge_download
 from codeconvoy.workers.prepared.build_caches import WarmStart
 from codeconvoy.workers.prepared.fresh_clone import FreshClone
@@ -53,7 +53,6 @@ from codeconvoy.workers.sandbox.sandbox import Sandbox, Stdio
 from codeconvoy.workers.sandbox.toolchains.shared_files import SharedFile, place_files
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
-_SIGNALLED = 128
 _PATHS_SHOWN = 3
 _ALL_ARGUMENTS = re.compile(r"\$\{?[@*]")
 
@@ -372,7 +371,7 @@ class SnapshotCommands:
             times.record_run(len(ended), measured, is_fresh=self.is_fresh)
         outcome = join_shards(ended)
         if self.setup.check_report and not part.name and outcome.junit is None and not outcome.timed_out:
-            missing = JunitReport(problem=f"none of its shards wrote a report {self.setup.check_report!r}")
+            missing = JunitReport(problem="none of its shards has reported a test")
             return replace(
                 overrule(outcome, missing.problem) if outcome.has_passed else outcome, junit=missing
             )
@@ -408,9 +407,8 @@ class SnapshotCommands:
                 await stack.enter_async_context(self._reserve_core())
             if shard == WHOLE:  # shards show their progress instead
                 await stack.enter_async_context(self.running.showing(part.name or command))
-            needs_junit = not part.name and shard == WHOLE
             return await self._run(
-                command, tree, prepared, seconds, needs_junit=needs_junit, is_check=True, shard=shard
+                command, tree, prepared, seconds, name=part.name, is_check=True, shard=shard
             )
 
     @asynccontextmanager
@@ -437,12 +435,12 @@ class SnapshotCommands:
         stdio: Stdio | None = None,
         arguments: Sequence[str] = (),
         *,
-        needs_junit: bool = True,
+        name: str = "",
         is_check: bool = False,
         shard: Shard = WHOLE,
     ) -> CommandOutcome:
         setup = self.setup
-        report = self.setup.check_report
+        report = report_from(setup.directory, setup.check_report)
         warm = None
         if not self.is_fresh:
             warm = await self.preparations.warm_start(
@@ -455,7 +453,6 @@ class SnapshotCommands:
         files, unneeded = await self._with_toolchain_builds(command, tree, prepared, warm)
         async with self.open(tree, seconds, files, clone=clone) as project:
             command_line = _with_arguments(command, arguments) if arguments else command
-            report_path = posixpath.normpath(posixpath.join(setup.directory, report)) if report else ""
             began_ns = await mark_time()
             async with self.watching(project.sandbox):
                 outcome = await run_tests(
@@ -463,8 +460,8 @@ class SnapshotCommands:
                     command_line,
                     directory=setup.directory,
                     stdio=stdio,
-                    junit=report_path,
-                    needs_junit=needs_junit,
+                    junit=report,
+                    name=name,
                     needs_tests=tests,
                     shard=shard,
                 )
@@ -476,7 +473,7 @@ class SnapshotCommands:
             for note_need in unneeded:
                 await project.sandbox.in_thread(note_need, project.sandbox)
             if warm is not None and not (stdio or arguments):
-                await warm.keep(command, project.sandbox, outcome.timed_out or outcome.exit_code > _SIGNALLED)
+                await warm.keep(command, project.sandbox, outcome.timed_out or outcome.was_killed)
         has_prepared = prepared is not None and not prepared.is_reused
         has_build_cache = bool(warm and warm.found)
         provenance = Provenance(is_fresh=is_fresh, has_prepared=has_prepared, has_build_cache=has_build_cache)

@@ -196,7 +196,8 @@ class Handlers:
             sender=sender,
         )
         jobs = self.fleet.jobs()
-        checker = SandboxChecker(snapshots, preparations, outputs, jobs, sender and sender.for_workspace)
+        runners_for = sender.for_workspace if sender else None
+        checker = SandboxChecker(snapshots, preparations, outputs, jobs, runners_for)
         checks = RecordedChecks(checker, self.writer, redact)
         quotas = QuotaRule(finders, snapshots, redact, outputs)
         are_checking = RedisActivities(self.fleet.redis, self.fleet.redis_prefix).are_checking
@@ -204,7 +205,7 @@ class Handlers:
         if pool:
             pool.follow_load(preparations.cores, gate.count_wanted)
         commits = EarlyCommits(self._access(), self.records)
-        retests = Retests(jobs, self.files, preparations, self.writer, redact, sender)
+        retests = Retests(jobs, self.workspaces, self.files, preparations, self.writer, redact, sender)
         return RunnerTasks(gate, self.workspaces, sandboxed, commits, retests, taker)
 
     def _share_pieces(
@@ -217,6 +218,7 @@ class Handlers:
             name=self.agent_id,
             preparations=preparations,
             snapshots=snapshots,
+            workspaces=self.workspaces,
             files=self.files,
             redact=self.fleet.redact,
             report_seconds=pool.report_seconds,

@@ -16,6 +16,7 @@ from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
 
 OUTPUT_CHARS = 8_000
 """This many characters at the end of a command's output are kept."""
+_SIGNALLED = 128
 
 
 class Prerequisite(StrEnum):
@@ -160,6 +161,10 @@ class CommandOutcome:
     def whole_seconds(self) -> float:
         """About the time that the command takes if it is not split."""
         return self.shard_seconds or self.seconds
+
+    @property
+    def was_killed(self) -> bool:
+        return self.exit_code > _SIGNALLED
 
     @property
     def counts(self) -> CheckCounts | None:

@@ -30,6 +30,7 @@ from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.result.last_check import Control, run_last_check
 from codeconvoy.workers.result.merge_checks import select_merge_checks
 from codeconvoy.workers.result.passes import conditions_of
+from codeconvoy.workers.runtime.projection.protocol import Workspaces
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree, read_base
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
@@ -49,6 +50,7 @@ class Retests:
     """Does `RetestWork`. It changes neither the workspace nor any branch."""
 
     jobs: Jobs
+    workspaces: Workspaces
     files: FileReader
     preparations: Preparations
     writer: ProposalWriter
@@ -76,8 +78,8 @@ class Retests:
 
     async def _judge(self, task: Task, work: RetestWork) -> Retest:
         retest = work.retest
-        merge = TrialMerge(retest.head, retest.base, retest.heads)
-        if (merged := await read_trial_merge(self.files, task.workspace, merge)) is None:
+        merge = TrialMerge(retest.head, retest.base, tuple(retest.heads))
+        if (merged := await read_trial_merge(self.workspaces, self.files, task.workspace, merge)) is None:
             return replace(retest, outcome=RetestOutcome.CONFLICT)
         merges = {merged.repositories.source.commit: merge}
         runners = self.sender.for_workspace(task.workspace, merges) if self.sender else None

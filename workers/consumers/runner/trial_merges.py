@@ -11,6 +11,7 @@ from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.remote.pull_heads import merge_in_order
 from codeconvoy.workers.git.source import fetch_commits, open_commits
 from codeconvoy.workers.result.identity import read_followed
+from codeconvoy.workers.runtime.projection.protocol import Workspaces
 from codeconvoy.workers.snapshots.repositories import WorkspaceRepositories
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree, read_base
 
@@ -24,13 +25,15 @@ class TrialMerge(msgspec.Struct, frozen=True, tag=True):
     heads: tuple[str, ...]
 
 
-async def read_trial_merge(files: FileReader, workspace: str, merge: TrialMerge) -> SnapshotTree | None:
+async def read_trial_merge(
+    workspaces: Workspaces, files: FileReader, workspace: str, merge: TrialMerge
+) -> SnapshotTree | None:
     """Return the merged files; None if there is a conflict.
 
     Raises:
         AgentError: the workspace or the base is gone.
     """
-    if (view := await read_followed(files.workspaces, workspace)) is None:
+    if (view := await read_followed(workspaces, workspace)) is None:
         raise AgentError(f"workspace {workspace!a} is gone")
     return await asyncio.to_thread(_merge, files, view.base, merge)
 

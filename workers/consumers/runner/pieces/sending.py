@@ -190,7 +190,7 @@ class _SentCommand(SentCommand):
     async def _write_order(self) -> str:
         async with self._writing:
             if not self._order_id:
-                tree = self.merge or await asyncio.to_thread(_describe_snapshot, self.tree)
+                tree = await asyncio.to_thread(lambda: self.merge or _describe_snapshot(self.tree))
                 order = Order(id=secrets.token_hex(16), command=self.command, tree=tree, files=self.files)
                 await self.sender.records.write(self.workspace, self.key, order)
                 self._order_id = order.id

@@ -28,6 +28,7 @@ from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.running_time import loop_time
 from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS
+from codeconvoy.workers.runtime.projection.protocol import Workspaces
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange, with_edits
@@ -47,6 +48,7 @@ class PieceTaker:
     name: str
     preparations: Preparations
     snapshots: Snapshots
+    workspaces: Workspaces
     files: FileReader
     redact: Redact
     report_seconds: Callable[[float], None] = lambda seconds: None
@@ -152,9 +154,9 @@ class PieceTaker:
         return await commands.run_piece(command.text, tree, command.seconds, part, shard, has_place=True)
 
     async def _read_tree(self, workspace: str, order: Order) -> SnapshotTree:
-        await self.files.workspaces.catch_up(workspace)
+        await self.workspaces.catch_up(workspace)
         if isinstance(order.tree, TrialMerge):
-            if (merged := await read_trial_merge(self.files, workspace, order.tree)) is None:
+            if (merged := await read_trial_merge(self.workspaces, self.files, workspace, order.tree)) is None:
                 raise AgentError("the merge has a conflict here")
             return merged
         tree = await self.snapshots.read(workspace, order.tree.number)

@@ -38,7 +38,7 @@ class Schedule:
 
 def schedule_runs(evidence: Evidence, move: StartRun, running: Collection[StartRun]) -> Schedule:
     """Return the schedule for a move, while these runs on the stack's prefixes have not ended."""
-    if evidence.is_head_failing or evidence.first.is_slow or evidence.first.may_collide:
+    if evidence.is_head_failing or evidence.first.is_slow:
         return Schedule(move)
     whole = sorted((run for run in running if run.prefix and not run.tests), key=lambda run: run.prefix)
     if move.tests:
@@ -48,13 +48,15 @@ def schedule_runs(evidence: Evidence, move: StartRun, running: Collection[StartR
         return Schedule(move, may_skip_suspect=move.is_proof and len(evidence.prefixes) > 1)
     useful = [run for run in whole if failing is None or run.prefix < failing] or [move]
     spare = [move]
-    if failing is not None and move.is_bisection:
+    if failing is None:  # the move checks only the first proposal if that may collide
+        spare.append(replace(move, prefix=evidence.prefixes[-1]))
+    elif move.is_bisection:
         checked = {0, failing, *(run.prefix for run in useful)}
         spare = [replace(move, prefix=prefix) for prefix in _halve_gaps(checked)]
     return Schedule(
         needed=useful[0],
         kept=tuple(useful[1:]),
-        spare=tuple(run for run in spare if run not in useful),
+        spare=tuple(run for run in dict.fromkeys(spare) if run not in useful),
         welcomes_arrivals=failing is None,
     )
 

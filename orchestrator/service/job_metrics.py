@@ -42,6 +42,8 @@ from codeconvoy.workers.runtime.engine.fold_consumer import Changes, Observer
 
 JOB_BUCKETS = (10, 30, 60, 120, 300, 600, 1_800, 3_600, 7_200, 14_400, 28_800, 86_400)
 """The bounds of the histogram of durations, in seconds."""
+WAIT_BUCKETS = (1, 2, 5, 10, 20, 30, 60, 120, 180, 300, 450, 600, 900, 1_200, 1_800, *JOB_BUCKETS[-5:])
+"""The bounds of the histogram of changes' waits, in seconds."""
 NEARLY = 0.9
 """A budget of which this share is used is nearly used up."""
 _FOR_WORKERS = (TaskStatus.DISPATCHED, TaskStatus.MERGING)
@@ -58,9 +60,10 @@ class _OpenJob:
     """The open tasks, by the queue that they wait on."""
     merging: Mapping[str, int]
     """Tasks whose proposal is being merged, with the time of the proposal."""
+    queued: Mapping[str, int]
+    """Tasks whose change waits for the gate, with the time at which it joined the queue."""
     budget_used: float
-    gate_moved_at: int | None = None
-    """When the job began to wait for the gate, or last got an answer from it; None: nothing is queued."""
+    pool: str = ""
     problems: int = 0
     """The latest count of a campaign's finder."""
     owner: str = ""
@@ -104,6 +107,16 @@ class JobMetrics(Collector, Observer[JobState]):
         )
         for status in _ENDS:
             self._seconds.labels(status)
+        self._waits = Histogram(
+            "convoy_change_wait_seconds",
+            "Seconds from the end of a change's agent to its landing through a gate, by pool",
+            ["pool"],
+            registry=registry,
+            buckets=WAIT_BUCKETS,
+        )
+        self._pools: frozenset[str] = frozenset()
+        """The pools whose waits are exposed. The scraping thread reads the set, so it is not mutated."""
+        self._expose_pool("")
         self._tasks = counter("tasks", "Tasks that have ended, by role and outcome", role=(), outcome=())
         self._roles: set[str] = set()
         """The roles whose outcomes are exposed."""
@@ -160,32 +173,33 @@ class JobMetrics(Collector, Observer[JobState]):
     def _follow(self, known: _OpenJob | None, before: JobState | None, after: JobState) -> _OpenJob:
         """Return the figures after a change. If the earlier ones are known, only changed tasks are read."""
         if known is None or before is None:
-            known = _OpenJob(after.status, {}, {}, 0.0)
+            known = _OpenJob(after.status, {}, {}, {}, 0.0)
             before = JobState(job_id=after.job_id)
         tasks = Count(known.tasks)
         merging = dict(known.merging)
-        moved_at = known.gate_moved_at or after.updated_at
+        queued = dict(known.queued)
+        self._expose_pool(after.pool)
         for task_id, (was, now) in after.tasks.changed_since(before.tasks).items():
             if was is not None and was.status.is_open:
                 tasks[_next_queue(was, after.pool), was.status] -= 1
             if now is not None and now.status.is_open:
                 tasks[_next_queue(now, after.pool), now.status] += 1
                 self._expose(queue_of(now.task, after.pool))
-            if was and now and was.status is TaskStatus.QUEUED and now.status is not TaskStatus.QUEUED:
-                moved_at = after.updated_at
+            queued.pop(task_id, None)
+            if now is not None and now.times.queued_at:
+                queued[task_id] = now.times.queued_at
             merging.pop(task_id, None)
             if now is not None and now.status is TaskStatus.MERGING and now.merge is not None:
                 merging[task_id] = now.conflict.proposed_at
         used = used_share(after.ledger.spent, after.spec.budget) if after.spec is not None else 0.0
-        is_queued = tasks[queue_name(RUNNER_ROLE, after.pool), TaskStatus.QUEUED] > 0
-        queued_since = moved_at if is_queued else None
         owner = after.spec.owner if after.spec else ""
         return _OpenJob(
             after.status,
             +tasks,
             merging,
+            queued,
             used,
-            queued_since,
+            after.pool,
             after.campaign.left,
             owner,
             after.pauses.reported.until,
@@ -198,6 +212,11 @@ class JobMetrics(Collector, Observer[JobState]):
             for outcome in (INCOMPLETE, *(status for status in TaskStatus if not status.is_open)):
                 self._tasks.labels(role, outcome)
 
+    def _expose_pool(self, pool: str) -> None:
+        if pool not in self._pools:
+            self._pools |= {pool}
+            self._waits.labels(pool)
+
     # Counters -----------------------------------------------------------------------------------
 
     def _count(self, before: JobState, after: JobState) -> None:
@@ -208,6 +227,10 @@ class JobMetrics(Collector, Observer[JobState]):
             is_new = was is None or was.status.is_open or (now and was.task.round != now.task.round)
             if now is not None and is_new and not now.status.is_open:
                 self._count_task(now, after.pool)
+            if now is not None:
+                counted = len(was.times.waits_ms) if was else 0
+                for wait_ms in now.times.waits_ms[counted:]:
+                    self._waits.labels(after.pool).observe(wait_ms / 1_000)
         if after.tally is not before.tally:
             self._count_tally(before.tally, after.tally)
         self._count_costs(before.turn_costs, after.turn_costs)
@@ -279,12 +302,7 @@ class JobMetrics(Collector, Observer[JobState]):
             "Seconds since the oldest proposal was made that is still being merged; 0: there is none",
             max(0.0, (self._now() - oldest) / 1_000),
         )
-        moved_at = min((job.gate_moved_at for job in jobs if job.gate_moved_at), default=self._now())
-        yield GaugeMetricFamily(
-            "convoy_gate_wait_seconds",
-            "The longest time for which a job has had queued proposals and no answer from its gate",
-            max(0.0, (self._now() - moved_at) / 1_000),
-        )
+        yield self._oldest_queued(jobs)
         plans = [job for job in jobs if job.width]
         yield GaugeMetricFamily(
             "convoy_plan_agents_working",
@@ -306,6 +324,15 @@ class JobMetrics(Collector, Observer[JobState]):
             f"Jobs that have not ended and have used {NEARLY:.0%} of their budget",
             sum(1 for job in jobs if job.budget_used >= NEARLY),
         )
+
+    def _oldest_queued(self, jobs: Collection[_OpenJob]) -> Metric:
+        text = "Seconds since the oldest queued change joined its gate's queue, by pool; 0: there is none"
+        ages = GaugeMetricFamily("convoy_gate_wait_seconds", text, labels=["pool"])
+        now = self._now()
+        for pool in sorted(self._pools):
+            oldest = min((at for job in jobs if job.pool == pool for at in job.queued.values()), default=now)
+            ages.add_metric([pool], max(0.0, (now - oldest) / 1_000))
+        return ages
 
 
 def _next_queue(state: TaskState, pool: str) -> str:

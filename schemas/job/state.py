@@ -236,6 +236,7 @@ class TaskState(_State, frozen=True, kw_only=True):
     paid_turns: features.PaidTurns = features.PaidTurns()
     claim: features.ClaimState = features.ClaimState()
     joint: features.SetMember = features.SetMember()
+    times: features.ChangeTimes = features.ChangeTimes()
 
     @property
     def why(self) -> Reason:

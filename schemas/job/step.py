@@ -9,6 +9,7 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.campaign_finder import quota_of
+from codeconvoy.schemas.job.change_times import times_after
 from codeconvoy.schemas.job.plan_briefing import PlanBriefing
 from codeconvoy.schemas.job.state import (
     MERGE_ROLE,
@@ -232,7 +233,8 @@ class Step:
             deadline = self.no_deadline_yet
         else:
             deadline = 0
-        moved = msgspec.structs.replace(state, status=status, deadline=deadline, **fields)
+        times = times_after(state, status, self.timestamp)
+        moved = msgspec.structs.replace(state, status=status, deadline=deadline, times=times, **fields)
         self.put_task(moved)
         return moved
 

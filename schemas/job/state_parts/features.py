@@ -332,6 +332,17 @@ class WaitState(Part, frozen=True, kw_only=True):
         return self.updated(reminders=self.reminders + 1)
 
 
+class ChangeTimes(Part, frozen=True, kw_only=True):
+    """The waits of a task's changes in a workspace with a gate. The rules are in `change_times`."""
+
+    proposed_at: int = 0
+    """When the author proposed the change that is on its way; 0 if none is."""
+    queued_at: int = 0
+    """When that change joined the gate's queue; 0 if it has not. The time stays during a merge."""
+    waits_ms: tuple[int, ...] = ()
+    """The time from proposal to landing, for each change that the task has landed."""
+
+
 class ConflictState(Part, frozen=True, kw_only=True):
     """The resolution of a task's conflict. The rules are in `rounds`."""
 

@@ -3,10 +3,8 @@
 import asyncio
 
 import pytest
-from prometheus_client import CollectorRegistry
 
 from codeconvoy.orchestrator.service import owner_metrics
-from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.events import Strategy
@@ -20,31 +18,7 @@ from tests.support.worlds.campaign_world import CampaignWorld, problems_in
 from tests.support.worlds.job_world import EDITS_ONLY, JOB, JobWorld, spec
 from tests.support.worlds.plan_world import planned, step
 from tests.support.worlds.steered_job import SteeredJob, goal
-
-PARTITION = 3
-
-
-class Watched:
-    """A job, and the metrics of a process that has its partition."""
-
-    def __init__(self, world: JobWorld) -> None:
-        self.world = world
-        self.registry = CollectorRegistry()
-        self.metrics = JobMetrics(self.registry, lambda: world.now)
-        self.seen: JobState = JobState(job_id=JOB)
-
-    def store(self) -> None:
-        """What has happened since the last batch is stored."""
-        before = self.seen
-        self.seen = self.world.state
-        asyncio.run(self.metrics.stored({PARTITION: {JOB: (before, self.seen)}}))
-
-    def take(self, state: JobState) -> None:
-        """The job waits when its partition is assigned."""
-        asyncio.run(self.metrics.stored({PARTITION: {JOB: (None, state)}}))
-
-    def __call__(self, name: str, **labels: str) -> float | None:
-        return self.registry.get_sample_value(f"convoy_{name}", labels)
+from tests.support.worlds.watched_job import PARTITION, Watched
 
 
 def edits(**fields: object) -> JobWorld:

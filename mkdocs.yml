@@ -42,6 +42,7 @@ nav:
           - guides/agents.md
           - guides/terminal.md
           - guides/gate.md
+          - guides/slow-suite.md
           - guides/conflicts.md
           - guides/agent-teams.md
           - guides/toolchains.md

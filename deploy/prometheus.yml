@@ -1,3 +1,4 @@
+# For compose.yaml; prometheus-local.yml is for the README's commands.
 # Every process serves its metrics on port 9100 of its own container.
 global:
   scrape_interval: 5s

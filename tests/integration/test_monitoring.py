@@ -244,7 +244,10 @@ def test_every_panel_has_data_after_a_job_with_a_conflict(watched: Watched, dash
     def are_empty() -> list[str]:
         empty = {title: query for title, query in PANELS[dashboard].items() if not has_data(query)}
         # This fleet has no intake, so Prometheus only has to accept the queries of tickets.
-        return [title for title, query in empty.items() if "convoy_ticket" not in query]
+        # Its job had no gate, so the quantiles of changes' waits are left to the test of the README's fleet.
+        return [
+            title for title, query in empty.items() if not re.search("_ticket|_wait_seconds_bucket", query)
+        ]
 
     until(lambda: not are_empty(), lambda: f"data of {are_empty()}")
 
@@ -268,7 +271,7 @@ def no_merge_ends(watched: Watched) -> Iterator[None]:
 def a_slow_check(watched: Watched) -> Iterator[None]:
     """A queued proposal whose check does not end until the test ends its sleep."""
     repo = repository(watched.repo.with_name("tickets"), tickets.FILES)
-    tasks = [{"role": tickets.ROLE, "goal": tickets.goal(name)} for name in "ab"]
+    tasks = [{"role": tickets.ROLE, "goal": tickets.goal("a")}]  # a second one would wait for a runner
     job_id = watched.submit(
         repository=str(repo), files=[], tasks=tasks, check=tickets.check(WAIT_SECONDS), preflight=False
     )
@@ -366,7 +369,7 @@ def bad_submissions(watched: Watched) -> Iterator[None]:
 
 FAULTS: Mapping[str, Callable[[Watched], AbstractContextManager[None]]] = {
     "ConvoyNothingLands": no_merge_ends,
-    "ConvoyGateStalled": a_slow_check,
+    "ConvoyCheckSlow": a_slow_check,
     "ConvoyPartitionStopped": an_unknown_record,
     "ConvoyComponentMissing": partial(stopped, process="projector"),
     "ConvoyRoleWithoutWorkers": no_worker,

@@ -81,6 +81,8 @@ def _figure(title: str, query: str) -> stat.Panel:
 def _panel(title: str, query: str) -> timeseries.Panel:
     grouped = re.search(r"by \((?:le, )?(.+?)\)", query)
     legend = ": ".join(f"{{{{{label}}}}}" for label in grouped[1].split(", ")) if grouped else title
+    if "{{pool}}" in legend:  # the default pool has no name
+        query = f'label_replace({query}, "pool", "(default)", "pool", "")'
     return (
         timeseries.Panel()
         .title(title)

@@ -31,7 +31,7 @@ git:
 
 # Begins the names of all topics, consumer groups and Redis keys.
 prefix: convoy
-# Of every topic, and so the most pods that one role can use. Fixed when the topics are created.
+# Of every topic, and so the most pods that a role other than `runner` can use. Fixed when the topics are created.
 partitions: 12
 
 # The text of the roles file: --set-file roles=roles.toml

@@ -82,6 +82,13 @@ def prometheus(
     options = ("--config.file=prometheus.yml", f"--web.listen-address=127.0.0.1:{port}")
     # Debian's keeps its data in /var/lib otherwise, where an earlier run's series are still fresh.
     argv = [program("prometheus"), *options, "--storage.tsdb.path=data"]
+    with started(argv, directory, port, len(targets)) as running:
+        yield running
+
+
+@contextmanager
+def started(argv: Sequence[str], directory: Path, port: int, targets: int) -> Iterator[Prometheus]:
+    """The Prometheus that a command starts on this port, once it scrapes so many targets."""
     with (directory / "log").open("w") as log:
         process = subprocess.Popen(argv, cwd=directory, stdout=log, stderr=log)
     running = Prometheus(port)
@@ -89,7 +96,7 @@ def prometheus(
     def is_scraping() -> bool:
         assert process.poll() is None, (directory / "log").read_text()
         try:
-            return running.values("sum(up)") == {"": len(targets)}
+            return running.values("sum(up)") == {"": targets}
         except OSError:
             return False
 

@@ -201,7 +201,7 @@ def test_each_pool_of_the_guide_has_its_image_and_scales_by_its_own_tasks(tmp_pa
     assert objects["Deployment"]["convoy-runner-web"]["spec"]["replicas"] == 2
     pools = Settings(pools=variables(found["orchestrator"])["CONVOY_POOLS"]).pool_map
     assert pools.pool_of("https://github.com/acme/web") == "web"
-    [trigger] = objects["ScaledObject"]["convoy-runner-api"]["spec"]["triggers"]
+    trigger, *_ = objects["ScaledObject"]["convoy-runner-api"]["spec"]["triggers"]
     assert 'role="runner.api"' in trigger["metadata"]["query"]
     with pytest.raises(Refused, match="Two Deployments"):
         render(tmp_path, REQUIRED, {"pools": values["pools"][1:] * 2})
@@ -283,3 +283,61 @@ def test_keda_counts_the_tasks_that_workers_can_take(tmp_path):
     }
     busy = {f'convoy_open_tasks{{{OURS},role="codex",status="dispatched",pod="{pod}"}}': 4 for pod in "ab"}
     evaluate(tmp_path, {"groups": []}, (idle | busy, query, [8]), (idle, query, [0]), ({}, query, []))
+
+
+def runners(*, busy=0, idle=0, pieces=0, tasks=0, queued=0, pool=""):
+    """Return the series of a pool's runners and of their tasks."""
+    role = f"runner.{pool}".rstrip(".")
+    series = {
+        f'convoy_jobs{{{OURS},status="running"}}': 1,
+        f'convoy_open_tasks{{{OURS},role="{role}",status="dispatched"}}': tasks,
+        f'convoy_open_tasks{{{OURS},role="{role}",status="queued"}}': queued,
+    }
+    for number in range(busy + idle):
+        labels = f'{OURS},pod="{role}-{number}"' + (f',pool="{pool}"' if pool else "")
+        series[f'convoy_runners{{{labels},state="busy"}}'] = int(number < busy)
+        series[f'convoy_runners{{{labels},state="idle"}}'] = int(number >= busy)
+        series[f"convoy_pieces_waiting{{{labels}}}"] = 0 if number else pieces
+    return series
+
+
+@pytest.mark.prometheus
+@pytest.mark.parametrize(("pool", "other"), [("", "api"), ("api", "")])
+def test_keda_adds_runners_only_if_they_help_and_stops_none_while_one_is_busy(tmp_path, pool, other):
+    scaled = {"runner": {"autoscaling": {"maxReplicas": 40}}}  # more than there are partitions
+    values = {"workers": scaled, "pools": [{"name": "api", "repositories": ["/srv/api"], "workers": scaled}]}
+    objects = render(tmp_path, REQUIRED, MONITORED, values)["ScaledObject"]
+    triggers = objects[f"convoy-runner-{pool}".rstrip("-")]["spec"]["triggers"]
+
+    def pods_wanted(present):
+        """Return a query that computes what Kubernetes' autoscaler makes of the triggers."""
+        factors = {"AverageValue": 1, "Value": present}
+        wishes = (
+            "ceil(({query}) / {threshold} * {0})".format(factors[one["metricType"]], **one["metadata"])
+            for one in triggers
+        )
+        labelled = (f'label_replace({wish}, "trigger", "{n}", "", "")' for n, wish in enumerate(wishes))
+        return f"max({' or '.join(labelled)})"
+
+    def case(expected, **state):
+        series = runners(pool=other, busy=9, idle=1, pieces=9, tasks=99) | runners(pool=pool, **state)
+        return series, pods_wanted(state.get("busy", 0) + state.get("idle", 0)), [expected]
+
+    evaluate(
+        tmp_path,
+        {"groups": []},
+        case(7, busy=2, pieces=5, queued=12),
+        case(1, busy=1, queued=30),  # a suite that can't be split
+        case(3, busy=2, idle=1, pieces=5),
+        case(8, busy=1, idle=7),
+        case(0, idle=8),
+        case(1, queued=30),
+        case(3, busy=1, tasks=9),
+        case(12, busy=1, tasks=500),  # tasks need a partition
+        ({}, pods_wanted(1), []),
+    )
+
+
+def test_only_runners_may_outnumber_the_partitions(tmp_path):
+    with pytest.raises(Refused, match="only one pod for each of the 12 partitions"):
+        render(tmp_path, REQUIRED, MONITORED, {"workers": {"codex": {"autoscaling": {"maxReplicas": 13}}}})

@@ -37,7 +37,14 @@ REFUSED = 'convoy_ticket_poll_failed{group="backlog",cause="access"}'
 FAILED = 'convoy_ticket_poll_failed{group="backlog",cause="other"}'
 WORKING = 'convoy_tickets{group="backlog",state="working"}'
 GIT = 'convoy_agents{role="git",state="working"}'
+BUSY = 'convoy_runners{state="busy",instance="a"}'
+IDLE = 'convoy_runners{state="idle",instance="a"}'
+PIECES = 'convoy_pieces_waiting{instance="a"}'
+LONG_WAIT = {"convoy_gate_wait_seconds": "3000+60x60"}
 HEALTHY = {
+    BUSY: "1x60",
+    IDLE: "0x60",
+    PIECES: "0x38 20 20 0x20",
     'convoy_ticket_intake_expected{owner="ann",group="backlog"}': "1x60",
     INTAKE: "1x40 stale _x5 1x10",
     REFUSED: "0x43 1 1 0x15",
@@ -83,7 +90,9 @@ FAULTS: Mapping[str, Mapping[str, str]] = {
         'convoy_proposals_total{outcome="landed"}': "7x60",
     },
     "ConvoyWorkerSick": {'convoy_worker_sick{role="runner",host="build-2"}': "0x40 1 1 0x17"},
-    "ConvoyGateStalled": {"convoy_gate_wait_seconds": "3000+60x60"},
+    "ConvoyTooFewRunners": {PIECES: "3x60"},
+    "ConvoyCheckSlow": {"convoy_gate_wait_seconds": "0+60x60", PIECES: "0x60"},
+    "ConvoyGateStalled": {**LONG_WAIT, BUSY: "0x60", IDLE: "1x60"},
     "ConvoyPartitionStopped": {'convoy_stopped_partitions{engine="detector"}': "1x60"},
     "ConvoyComponentMissing": {'convoy_healthy{component="detector"}': "1 1 stale"},
     "ConvoyRoleWithoutWorkers": {'convoy_agents{role="merge",state="working"}': "0 0 stale"},
@@ -115,6 +124,30 @@ OTHER_STOPS = {
     ),
 }
 """Further ways in which a backlog stops, each with its only alert."""
+SPARE = 'convoy_runners{state="idle",instance="b"}'
+OTHER_POOL = {
+    'convoy_runners{state="idle",pool="api"}': "1x60",
+    'convoy_runners{state="busy",pool="api"}': "0x60",
+}
+GATES = {
+    "a long wait with waiting pieces": (["ConvoyTooFewRunners"], {**LONG_WAIT, PIECES: "3x60"}),
+    "a runner that is idle between pieces": (
+        ["ConvoyTooFewRunners"],
+        {PIECES: "3x39 0 3x20", IDLE: "0x39 1 0x20", BUSY: "1x39 0 1x20"},
+    ),
+    "an idle runner in another pool": (["ConvoyTooFewRunners"], {PIECES: "3x60", **OTHER_POOL}),
+    "a runner that has just joined": ([], {PIECES: "3x43 0x16", SPARE: "_x44 1x15"}),
+    "a slow suite beside an idle runner": (["ConvoyCheckSlow"], {**LONG_WAIT, PIECES: "0x60", SPARE: "1x60"}),
+    "pieces beside an idle runner": (
+        ["ConvoyGateStalled"],
+        {**LONG_WAIT, PIECES: "3x60", SPARE: "1x60"},
+    ),
+    "a long wait in a pool without runners": (
+        ["ConvoyGateStalled"],
+        {'convoy_gate_wait_seconds{pool="api"}': "3000+60x60"},
+    ),
+}
+"""States of gates and runners, each with its alerts."""
 HANGING = {'convoy_healthy{component="projector"}': "1 1 0x58"}
 
 
@@ -181,8 +214,9 @@ def test_the_dashboards_are_as_generated() -> None:
 
 
 @pytest.mark.prometheus
-def test_the_configuration_is_valid() -> None:
-    promtool("check", "config", str(ROOT / "deploy" / "prometheus.yml"))
+@pytest.mark.parametrize("name", ["prometheus.yml", "prometheus-local.yml"])
+def test_the_configuration_is_valid(name: str) -> None:
+    promtool("check", "config", str(ROOT / "deploy" / name))
 
 
 def test_every_alert_has_a_runbook() -> None:
@@ -198,6 +232,7 @@ def test_each_alert_fires_for_its_fault_and_is_silent_without_one(tmp_path: Path
     cases = [case("healthy", {}, firing=[])]
     cases += [case(name, fault, firing=[name]) for name, fault in FAULTS.items()]
     cases += [case(title, fault, firing=[name]) for title, (name, fault) in OTHER_STOPS.items()]
+    cases += [case(title, series, firing=names) for title, (names, series) in GATES.items()]
     cases.append(case("a hanging component", HANGING, firing=["ConvoyComponentMissing"]))
     named = {"expr": 'count by (host) (ALERTS{alertstate="firing"})', "eval_time": "45m"}
     host = {**named, "exp_samples": [{"labels": '{host="build-2"}', "value": 1}]}

@@ -12,12 +12,44 @@ groups:
           summary: Proposals wait, and none has landed for 15 minutes
           runbook: docs/guides/runbook.md#nothing-lands
 
-      - alert: ConvoyGateStalled
-        expr: max(convoy_gate_wait_seconds) > 3600
+      # The next three alerts have different remedies, so their conditions exclude each other in a pool.
+      # They take averages, since a runner is idle for a moment between two pieces of a check.
+      - alert: ConvoyTooFewRunners
+        expr: >
+          sum by (pool) (avg_over_time(convoy_pieces_waiting[5m])) > 0.5
+          and sum by (pool) (avg_over_time(convoy_runners{state="idle"}[5m])) < 0.5
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Checks wait, and no runner is idle. Add runners{{ with $labels.pool }} to the pool {{ . }}{{ end }}'
+          runbook: docs/guides/runbook.md#there-are-too-few-runners
+
+      - alert: ConvoyCheckSlow
+        expr: >
+          max by (pool) (convoy_gate_wait_seconds) > 900
+          and sum by (pool) (avg_over_time(convoy_runners{state="busy"}[5m])) > 0.5
+          unless sum by (pool) (avg_over_time(convoy_pieces_waiting[5m])) > 0.5
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: A job's proposals are queued, and its gate has answered none for an hour
+          summary: >-
+            A change{{ with $labels.pool }} in the pool {{ . }}{{ end }} has been queued for
+            {{ $value | humanizeDuration }}, and more runners would not help. Split the suite with CONVOY_SHARD
+          runbook: docs/guides/runbook.md#a-check-is-slow
+
+      - alert: ConvoyGateStalled
+        # Either no runner works, or pieces wait although a runner is idle.
+        expr: >
+          max by (pool) (convoy_gate_wait_seconds) > 3600
+          unless (sum by (pool) (avg_over_time(convoy_runners{state="busy"}[5m])) > 0.5
+          unless (sum by (pool) (avg_over_time(convoy_pieces_waiting[5m])) > 0.5
+          and sum by (pool) (avg_over_time(convoy_runners{state="idle"}[5m])) >= 0.5))
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: >-
+            A change{{ with $labels.pool }} in the pool {{ . }}{{ end }} has been queued for
+            {{ $value | humanizeDuration }}, and runners are idle or missing
           runbook: docs/guides/runbook.md#a-gate-has-stalled
 
       - alert: ConvoyPartitionStopped

@@ -217,6 +217,8 @@ class MergeBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """Another task has reserved `files`. The job dispatches the merge once they are free."""
     delivered: int = 0
     """See `Worked.delivered`."""
+    agent_ended_at: int = 0
+    """See `Worked.agent_ended_at`."""
 
 
 class Queued(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Queued"):
@@ -232,6 +234,8 @@ class Queued(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvo
     """See `Worked.failed_turns`. The round's answer may lack the result."""
     delivered: int | None = None
     """See `Worked.delivered`. If it is unknown, as in old logs, no message takes the proposal back."""
+    agent_ended_at: int = 0
+    """See `Worked.agent_ended_at`."""
 
 
 class ClaimAnswered(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ClaimAnswered"):

@@ -70,6 +70,8 @@ class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """The turns of this round after which the check has sent the edits back to their agent."""
     refused_requests: tuple[str, ...] = ()
     """Those of `warnings` that are about the agent's own requests to the web."""
+    agent_ended_at: int = 0
+    """When a coding agent's last turn ended, in milliseconds since the epoch; 0: unknown. For metrics."""
 
 
 class Reviewed(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Reviewed"):

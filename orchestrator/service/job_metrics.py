@@ -61,7 +61,7 @@ class _OpenJob:
     merging: Mapping[str, int]
     """Tasks whose proposal is being merged, with the time of the proposal."""
     queued: Mapping[str, int]
-    """Tasks whose change waits for the gate, with the time at which it joined the queue."""
+    """Tasks whose change waits for the gate, with the time at which that wait began."""
     budget_used: float
     pool: str = ""
     problems: int = 0
@@ -186,8 +186,8 @@ class JobMetrics(Collector, Observer[JobState]):
                 tasks[_next_queue(now, after.pool), now.status] += 1
                 self._expose(queue_of(now.task, after.pool))
             queued.pop(task_id, None)
-            if now is not None and now.times.queued_at:
-                queued[task_id] = now.times.queued_at
+            if now is not None and now.times.queued_since:
+                queued[task_id] = now.times.queued_since
             merging.pop(task_id, None)
             if now is not None and now.status is TaskStatus.MERGING and now.merge is not None:
                 merging[task_id] = now.conflict.proposed_at
@@ -326,7 +326,7 @@ class JobMetrics(Collector, Observer[JobState]):
         )
 
     def _oldest_queued(self, jobs: Collection[_OpenJob]) -> Metric:
-        text = "Seconds since the oldest queued change joined its gate's queue, by pool; 0: there is none"
+        text = "Seconds for which the oldest queued change has waited, by pool; 0: there is none"
         ages = GaugeMetricFamily("convoy_gate_wait_seconds", text, labels=["pool"])
         now = self._now()
         for pool in sorted(self._pools):

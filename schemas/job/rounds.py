@@ -16,6 +16,7 @@ from codeconvoy.schemas.job.branch.weakening import (
 )
 from codeconvoy.schemas.job.campaign.task_goal import why_unchanged
 from codeconvoy.schemas.job.campaign.tasks import has_given_up, on_found
+from codeconvoy.schemas.job.change_times import with_agent_end
 from codeconvoy.schemas.job.cost import has_ledger, round_cost
 from codeconvoy.schemas.job.escalation import can_escalate, escalate
 from codeconvoy.schemas.job.life_cycle.beginning import field_of, on_imported, on_planned, on_preflight
@@ -88,6 +89,8 @@ def on_answered(step: Step, fact: RoundAnswered) -> None:
         state = msgspec.structs.replace(state, former=former)
     if isinstance(fact.result, Worked | Asked):
         state = with_result(state, fact.result)
+    if isinstance(fact.result, Worked) and answer.kind is AnswerKind.HELD:
+        state = with_agent_end(state, fact.result.agent_ended_at)
     _on_outcome(step, with_joint_base(step, after_round(state, fact), fact), fact)
     advance_held(step, state.author)
 

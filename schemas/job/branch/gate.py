@@ -6,6 +6,7 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
+from codeconvoy.schemas.job.change_times import with_agent_end
 from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, JobState, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job.step import Dispatch, Step
@@ -88,6 +89,7 @@ def on_queued(step: Step, state: TaskState, fact: Queued) -> None:
     if state.merge is not None and state.merge.round == fact.round and fact.merges < state.merge.merge.number:
         return
     fact = msgspec.structs.replace(fact, failed_turns=fact.failed_turns or state.failed_turns)
+    state = with_agent_end(state, fact.agent_ended_at)
     wait = state.wait.updated(reminders=0, gate_delay="")
     if step.move(state.with_delivered(fact.delivered or 0), TaskEvent.QUEUED, queued=fact, wait=wait) is None:
         return

@@ -335,12 +335,14 @@ class WaitState(Part, frozen=True, kw_only=True):
 class ChangeTimes(Part, frozen=True, kw_only=True):
     """The waits of a task's changes in a workspace with a gate. The rules are in `change_times`."""
 
-    proposed_at: int = 0
-    """When the author proposed the change that is on its way; 0 if none is."""
-    queued_at: int = 0
-    """When that change joined the gate's queue; 0 if it has not. The time stays during a merge."""
+    began_at: int = 0
+    """When the author finished the change that is on its way; 0 if none is."""
+    was_held: bool = False
+    """That change has waited for its reviewers or its set, which is not the gate's delay."""
+    queued_since: int = 0
+    """When that change began to wait for the gate; 0 until it is queued. The time stays during a merge."""
     waits_ms: tuple[int, ...] = ()
-    """The time from proposal to landing, for each change that the task has landed."""
+    """The time from `began_at` to the landing, for each change that the task has landed."""
 
 
 class ConflictState(Part, frozen=True, kw_only=True):

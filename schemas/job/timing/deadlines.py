@@ -3,6 +3,7 @@
 import msgspec
 
 from codeconvoy.schemas.job.branch.gate import on_late_gate
+from codeconvoy.schemas.job.change_times import with_agent_end
 from codeconvoy.schemas.job.life_cycle.ending import ask_to_close, give_up
 from codeconvoy.schemas.job.life_cycle.prepare_runs import on_preparing
 from codeconvoy.schemas.job.scheduling.claiming import claim_files
@@ -206,7 +207,7 @@ def on_merge_begun(step: Step, fact: MergeBegun, timestamp: int) -> None:
     fact = msgspec.structs.replace(fact, failed_turns=fact.failed_turns or state.failed_turns)
     proposed_at = state.conflict.proposed_at if state.merge is not None else timestamp
     begun = step.move(
-        state.with_delivered(fact.delivered),
+        with_agent_end(state, fact.agent_ended_at).with_delivered(fact.delivered),
         TaskEvent.MERGE_BEGUN,
         conflict=state.conflict.updated(merge=fact, proposed_at=proposed_at),
         wait=state.wait.updated(is_delayed=False, reminders=0),

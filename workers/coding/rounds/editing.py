@@ -51,6 +51,7 @@ from codeconvoy.workers.coding.rounds.drafts import (
 )
 from codeconvoy.workers.coding.rounds.finished_turns import (
     awaits_judgement,
+    is_of_round,
     may_land_as_merged,
     may_need_repair,
 )
@@ -273,6 +274,7 @@ class EditRound:
 
     async def _judge_turn(self, ended: Ended) -> Reconciled | Asked | Objection:
         self._is_unjudged = False
+        self._state.agent_ended_at = time.time_ns() // 1_000_000
         try:
             verdict = await self._judge.judge(ended)
         except (Exception, asyncio.CancelledError) as error:  # the task may wait, move or be retried
@@ -324,6 +326,8 @@ class EditRound:
         if isinstance(proposed, Proposed) and isinstance(proposed.result, Worked):
             self.run.summary = proposed.result.reply  # the reviewers have yet to read it
             self.others.merged_after = proposed.snapshot
+            if is_of_round(draft, self.task) or self.task.was_overtaken:  # else the task had ended meanwhile
+                self._state.agent_ended_at = proposed.result.agent_ended_at
         return await self._judge_draft()
 
     async def _continue_finished_turn(

@@ -48,6 +48,7 @@ class RoundProposer:
             reply=to_reviewers,
             report=await asyncio.to_thread(self._state.report_with_memory),
             failed_turns=self._state.failed_turns,
+            agent_ended_at=self._state.agent_ended_at,
         )
         result = await asyncio.to_thread(self._state.unseen.add_to, result, collected)
         answer = Edits((), "", self._run.usage, message, reply)

@@ -38,6 +38,8 @@ class RoundState:
         """The draft's earlier meetings, which no message shows."""
         self.failed_turns = 0
         """See `Worked.failed_turns`."""
+        self.agent_ended_at = 0
+        """See `Worked.agent_ended_at`."""
         self.earlier_message = ""
         """The commit message of the continued draft."""
         self.users_message = ""

@@ -62,6 +62,7 @@ def fact_of(record: ProposalRecord, verdict: Verdict, offset: int) -> JobFact | 
             merges=merges,
             failed_turns=worked.failed_turns if worked else 0,
             delivered=worked.delivered if worked else None,
+            agent_ended_at=worked.agent_ended_at if worked else 0,
         )
         return _fact(record, ids.answer_id(job_id, "queue", task_id, round_, waiting.queued), queued)
     if conflict is None:
@@ -78,6 +79,7 @@ def fact_of(record: ProposalRecord, verdict: Verdict, offset: int) -> JobFact | 
         is_deferred=conflict.is_deferred,
         failed_turns=worked.failed_turns if worked else 0,
         delivered=worked.delivered if worked else 0,
+        agent_ended_at=worked.agent_ended_at if worked else 0,
     )
     return _fact(record, fact_id, begun)
 

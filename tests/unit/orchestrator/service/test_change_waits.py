@@ -1,10 +1,13 @@
 """The metrics of changes that wait for a gate: the age of the oldest, and the wait of each that lands."""
 
+import pytest
 from msgspec.structs import replace
 
 from codeconvoy.schemas.answers import AnswerKind
-from codeconvoy.schemas.job_facts import MessageSent, StopRequested
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job_facts import MergeBegun, MessageSent, Queued, StopRequested
 from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.proposals import MergeTry
 from codeconvoy.schemas.results import Imported, Worked
 from codeconvoy.schemas.tasks import ImportWork, JoinWork
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, cast, spec
@@ -59,7 +62,7 @@ def test_the_age_grows_until_the_oldest_change_itself_leaves():
     assert (job.age, job.waits) == (0, (2, 237))
 
 
-def test_merges_count_for_the_wait_and_do_not_reset_the_age():
+def test_merges_count_for_the_wait_and_for_the_age():
     job = Gated()
     job.merges(job["a"])
     job.passes(10)
@@ -68,12 +71,30 @@ def test_merges_count_for_the_wait_and_do_not_reset_the_age():
     job.passes(60)
     job.merges(job["a"], 2)
     job.passes(5)
-    assert job.age == 65
+    assert job.age == 75
     job.queues(job["a"], merges=2)
     job.passes(60)
-    assert job.age == 125
+    assert job.age == 135
     job.lands("a")
     assert job.waits == (1, 135)
+
+
+@pytest.mark.parametrize("is_merged", [False, True])
+def test_the_time_before_a_proposal_counts_from_its_agents_end(is_merged):
+    job = Gated()
+    round_ = {"task_id": job["a"].task_id, "round": 1, "proposal": 1}
+    ended_at = job.now
+    job.passes(60)  # its worker waits for the trial run
+    if is_merged:
+        merge = MergeTry(strategy=Strategy.THREE_WAY, number=1)
+        job.say(MergeBegun(**round_, after=0, merge=merge, files=("a",), agent_ended_at=ended_at))
+        job.queues(job["a"], merges=1)
+    else:
+        job.say(Queued(**round_, agent_ended_at=ended_at))
+    job.passes(30)
+    assert job.age == 90
+    job.lands("a")
+    assert job.waits == (1, 90)
 
 
 def test_another_orchestrator_continues_the_age_and_repeats_no_wait():
@@ -121,7 +142,7 @@ def test_a_landing_counts_also_if_the_next_round_begins_at_once():
 
 def test_a_held_change_waits_from_its_agents_end_but_is_not_queued_yet():
     job = Gated(together="port")
-    job.answer(job["a"], AnswerKind.HELD, Worked(), held=1)
+    job.answer(job["a"], AnswerKind.HELD, Worked(agent_ended_at=job.now - 5_000), held=1)
     job.passes(100)
     job.answer(job["b"], AnswerKind.HELD, Worked(), held=2)
     assert job.age == 0
@@ -130,7 +151,7 @@ def test_a_held_change_waits_from_its_agents_end_but_is_not_queued_yet():
     job.passes(20)
     assert job.age == 20
     job.answer(join, result=Worked(), changed=["a", "b"])
-    assert job.waits == (2, 120 + 20)
+    assert job.waits == (2, 125 + 20)
 
 
 def test_a_stopped_change_is_not_queued_but_counts_if_it_had_landed():
@@ -145,7 +166,7 @@ def test_a_stopped_change_is_not_queued_but_counts_if_it_had_landed():
 
 def test_a_goal_without_edits_has_no_wait():
     job = Gated()
-    job.answer(job["a"], result=Worked())
+    job.answer(job["a"], result=Worked(agent_ended_at=job.now))
     assert job.waits == (0, 0)
 
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import subprocess
+import time
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, patch
 
@@ -234,6 +235,25 @@ def test_a_vanished_conflict_costs_no_turn(agent):
     assert agent.do_round(pytest.fail) is AnswerKind.LANDED
     assert agent.content("two.py") == two(2, 3)
     assert not agent.former.proposal.payload.known_changes, "it has not been told"
+
+
+def test_a_proposal_names_the_end_of_the_last_turn(agent):
+    work = agent.begin(write("two.py", two(2, 1)))
+    ended_at = asyncio.run(work.complete(None)).result.agent_ended_at
+    assert work.began_at <= ended_at <= time.time_ns() // 1_000_000
+
+
+@pytest.mark.parametrize(("was_overtaken", "expected"), [(True, 7), (False, 0)])
+def test_a_round_without_a_turn_keeps_the_agents_end_unless_its_task_was_resumed(
+    agent, was_overtaken, expected
+):
+    agent.interrupt_round(write("two.py", two(2, 1)))
+    record = agent.former.proposal
+    payload = replace(record.payload, result=replace(record.payload.result, agent_ended_at=7))
+    agent.former = replace(agent.former, proposal=replace(record, payload=payload), is_unjudged=True)
+    agent.task = replace(agent.task, work=EditWork(was_overtaken=was_overtaken))
+    agent.do_round(pytest.fail)
+    assert agent.former.proposal.payload.result.agent_ended_at == expected
 
 
 def test_a_job_that_merges_nothing_asks_the_author_anyway(agent):

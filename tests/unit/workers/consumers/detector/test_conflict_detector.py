@@ -33,6 +33,8 @@ from codeconvoy.schemas.proposals import (
 from codeconvoy.schemas.results import Planned, Reviewed, Worked
 from codeconvoy.schemas.tasks import MergeWork, Task
 from codeconvoy.schemas.topics import Topics, file_key
+from codeconvoy.schemas.workspace.landing import Verdict
+from codeconvoy.workers.consumers.detector.answers import fact_of
 from codeconvoy.workers.consumers.detector.conflict_detector import Detector
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from tests.support.samples.workspaces import WORKSPACE, ProposalLog, edit, entry, proposed, record
@@ -162,6 +164,14 @@ def test_a_conflict_is_reported_and_merged_in_a_worker() -> None:
     assert changed.event_type is EventType.CODE_MODIFIED
     answered = loop.answered()
     assert (answered.merged_by, answered.proposal, answered.changed) == (Strategy.THREE_WAY, 4, ("a", "b"))
+
+
+def test_the_job_learns_when_the_agent_of_a_merged_or_queued_proposal_ended() -> None:
+    loop, late = in_conflict(Strategy.THREE_WAY)
+    late = msgspec.structs.replace(late, result=Worked(agent_ended_at=7))
+    loop.add(late, task="later")
+    queued = fact_of(record(late), Verdict(queued=loop.state.round("later")), 0)
+    assert [fact.agent_ended_at for fact in (*loop.facts, queued.payload)] == [7, 7]
 
 
 def test_a_semantic_merge_goes_to_the_jobs_merger() -> None:

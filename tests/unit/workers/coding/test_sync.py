@@ -251,7 +251,7 @@ def test_a_round_without_a_turn_keeps_the_agents_end_unless_its_task_was_resumed
     record = agent.former.proposal
     payload = replace(record.payload, result=replace(record.payload.result, agent_ended_at=7))
     agent.former = replace(agent.former, proposal=replace(record, payload=payload), is_unjudged=True)
-    agent.task = replace(agent.task, work=EditWork(was_overtaken=was_overtaken))
+    agent.task = replace(agent.task, round=record.round + 1, work=EditWork(was_overtaken=was_overtaken))
     agent.do_round(pytest.fail)
     assert agent.former.proposal.payload.result.agent_ended_at == expected
 

@@ -98,6 +98,7 @@ class RunnerPool(NamedTuple):
     """Connects a runner to the others of its pool, and to the metrics of its process."""
 
     board: RunnerBoard
+    is_well: Callable[[], bool]
     follow_load: Callable[[Cores, Callable[[], int]], None]
     report_seconds: Callable[[float], None]
     """Receives the duration of each piece that the runner has run for another."""
@@ -221,6 +222,7 @@ class Handlers:
             workspaces=self.workspaces,
             files=self.files,
             redact=self.fleet.redact,
+            is_well=pool.is_well,
             report_seconds=pool.report_seconds,
         )
         return PieceSender(pool.board, records, self.agent_id), taker

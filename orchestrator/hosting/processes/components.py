@@ -250,7 +250,7 @@ class ComponentMaker:
                 fleet, agent_id, self._waiters, lambda: health.is_broker_down, self._find_policy
             )
             if role == RUNNER_ROLE:
-                return handlers.for_service(role, WorkspaceReport, self._runner_pool(queue))
+                return handlers.for_service(role, WorkspaceReport, self._runner_pool(queue, health))
             if declared is None:
                 return handlers.for_service(role, WorkspaceReport)
             return handlers.for_agent(declared, chain, pause)
@@ -269,11 +269,16 @@ class ComponentMaker:
             loops.append(partial(run_until_stopped, Admissions(fleet).run))
         return partial(run_all, loops)
 
-    def _runner_pool(self, queue: str) -> RunnerPool:
+    def _runner_pool(self, queue: str, health: Health) -> RunnerPool:
         _, pool = split_queue(queue)
+
+        def is_well() -> bool:
+            return not health.sickness
+
         return RunnerPool(
             board=RedisRunnerBoard(self._fleet.redis, self._fleet.redis_prefix, queue),
-            follow_load=partial(self._runners.follow, pool),
+            is_well=is_well,
+            follow_load=partial(self._runners.follow, pool, is_well),
             report_seconds=EngineMetrics(self._families, queue).task_seconds.observe,
         )
 

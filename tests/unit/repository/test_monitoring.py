@@ -22,6 +22,7 @@ from codeconvoy.orchestrator.ui.cli.intake_monitor import IntakeMonitor
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.consumers.detector.gate_metrics import GateMetrics
+from codeconvoy.workers.consumers.runner.metrics import RunnerMetrics
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.runtime.engine.metrics import Families
@@ -157,6 +158,7 @@ def exposed() -> str:
     registry = IntakeMonitor("ann", "backlog", 60, 0).registry
     Families(registry)
     GateMetrics(registry)
+    RunnerMetrics(registry)
     PullMetrics(registry, lambda: 0)
     ExpectedIntakes(registry)
     CeilingMetrics(registry)

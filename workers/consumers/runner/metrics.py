@@ -27,9 +27,11 @@ class RunnerMetrics:
             "convoy_check_seconds", "Seconds that runners have spent on commands", ["pool"], registry=registry
         )
 
-    def follow(self, pool: str, cores: Cores, count_wanted_runs: Callable[[], int]) -> None:
-        """Show the load of one pool's runner from now on."""
+    def follow(
+        self, pool: str, is_well: Callable[[], bool], cores: Cores, count_wanted_runs: Callable[[], int]
+    ) -> None:
+        """Show the load of one pool's runner from now on. A sick runner is neither busy nor idle."""
         self._runners.labels(pool, "busy").set_function(lambda: float(cores.commands > 0))
-        self._runners.labels(pool, "idle").set_function(lambda: float(cores.commands == 0))
+        self._runners.labels(pool, "idle").set_function(lambda: float(cores.commands == 0 and is_well()))
         self._waiting.labels(pool).set_function(lambda: cores.count_wanted() + count_wanted_runs())
         cores.report_seconds = self._seconds.labels(pool).inc

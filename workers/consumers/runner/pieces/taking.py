@@ -51,6 +51,8 @@ class PieceTaker:
     workspaces: Workspaces
     files: FileReader
     redact: Redact
+    is_well: Callable[[], bool] = lambda: True
+    """A runner that has left its consumer group as sick gets no offers either."""
     report_seconds: Callable[[float], None] = lambda seconds: None
     """Receives the duration of each piece."""
     _installs: WeakValueDictionary[str, SharedPrepare] = field(default_factory=WeakValueDictionary)
@@ -79,7 +81,8 @@ class PieceTaker:
                     pieces.create_task(self._take(offer, self.preparations.cores.book(offer.cost)))
 
     async def _report_room(self) -> None:
-        await self.board.report_room(self.name, self.preparations.cores.room())
+        if self.is_well():
+            await self.board.report_room(self.name, self.preparations.cores.room())
 
     async def _take(self, offer: Offer, booking: ExitStack | None) -> None:
         OWNER.set(offer.owner)

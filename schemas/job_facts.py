@@ -127,6 +127,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """See `Switches.continues_plans`. False in records from before that rule."""
     free_roles: tuple[str, ...] = ()
     """See `Switches.free_roles`. Empty in records from before that rule."""
+    waits_for_checks: bool = False
+    """See `Switches.waits_for_checks`. False in records from before that rule."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):
@@ -491,6 +493,10 @@ class TasksWaiting(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """Their wait since the last report while the worker ran only other jobs, summed over the tasks."""
 
 
+class CheckRunning(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CheckRunning"):
+    """A runner is still checking for the job, at its gate or otherwise."""
+
+
 class JobAdmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.JobAdmitted"):
     """The job's group has room for it or, if the job is queued, its owner has."""
 
@@ -722,6 +728,7 @@ FactPayload = (
     | CacheExpired
     | ModelCalled
     | NoteShared
+    | CheckRunning
 )
 
 

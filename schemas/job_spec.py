@@ -701,6 +701,11 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
             CODING_AGENT_SECONDS if JobMode.GOALS in self.mode else TASK_SECONDS
         )
 
+    @property
+    def quiet_seconds(self) -> int:
+        """Seconds without progress after which a check is stopped; 0 if the user has limited a round."""
+        return 0 if self.task_deadline_seconds else self.round_seconds * 2 // 3
+
 
 def complete(spec: JobSpec) -> JobSpec:
     """Return the spec with a workspace: its own, or one derived from repository and ref.

@@ -13,7 +13,7 @@ from codeconvoy.schemas.parts.agent_choice import AgentChoice
 from codeconvoy.schemas.parts.attachments import Attachment, joined
 from codeconvoy.schemas.parts.campaign_records import Demand, Example, Finder
 from codeconvoy.schemas.parts.carried import CarriedChange
-from codeconvoy.schemas.parts.gate_records import DirectoryCheck, GateSettings
+from codeconvoy.schemas.parts.gate_records import MAX_CHECK_SECONDS, DirectoryCheck, GateSettings
 from codeconvoy.schemas.parts.messages import TaskAnswer, UserMessage
 from codeconvoy.schemas.parts.named_checks import ProjectCheck, shell_line
 from codeconvoy.schemas.parts.plan_records import PlanProgress
@@ -430,6 +430,13 @@ class Task(_Part, frozen=True, kw_only=True):
     """See `AgentChoice.from_file`."""
     switched_round: int = 0
     """The latest round that was cut off, because a user has chosen another agent, model or effort."""
+    quiet_seconds: int = 0
+    """If set, a check may outlast `deadline_seconds`, and is stopped after this long without progress."""
+
+    @property
+    def time_limit(self) -> int:
+        """The seconds that a worker may take. A last check gets two thirds, enough for four runs."""
+        return 6 * MAX_CHECK_SECONDS if self.quiet_seconds else self.deadline_seconds
 
     @property
     def choice(self) -> AgentChoice:

@@ -96,6 +96,7 @@ def submitted_job(
         shares_messages=True,
         continues_plans=True,
         free_roles=free,
+        waits_for_checks=True,
     )
     return _fact(job_id, submitted, now)
 

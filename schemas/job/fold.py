@@ -61,6 +61,7 @@ from codeconvoy.schemas.job.timing.deadlines import (
     on_merge_begun,
     on_waiting,
 )
+from codeconvoy.schemas.job.timing.long_checks import on_check_running
 from codeconvoy.schemas.job.timing.pauses import note_running, on_paused
 from codeconvoy.schemas.job.turn_counts import count_turn_cost, on_cache_expired, on_turn_begun
 from codeconvoy.schemas.job_facts import (
@@ -69,6 +70,7 @@ from codeconvoy.schemas.job_facts import (
     CallBegun,
     CallEnded,
     CancelRequested,
+    CheckRunning,
     ClaimAnswered,
     CloseAnswered,
     CommandSubmitted,
@@ -241,6 +243,8 @@ def _on_fact(step: Step, payload: FactPayload, timestamp: int) -> None:
             on_delayed(step, payload)
         case NoteShared():
             on_note(step, payload)
+        case CheckRunning():
+            on_check_running(step)
         case TasksWaiting():
             on_waiting(step, payload)
         case CancelRequested():

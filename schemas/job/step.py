@@ -37,7 +37,16 @@ from codeconvoy.schemas.parts.reasons import MAX_FEEDBACK_CHARS, Conflicts, Reas
 from codeconvoy.schemas.parts.votes import Ballot
 from codeconvoy.schemas.persistent_map import MapBuilder
 from codeconvoy.schemas.proposals import Close, FilesClaimed, FilesReleased, MergeTry, Terms, Unmerged, Void
-from codeconvoy.schemas.tasks import AddTestsWork, EditWork, MergeWork, ReleaseWork, Task, Work
+from codeconvoy.schemas.tasks import (
+    AddTestsWork,
+    CheckWork,
+    EditWork,
+    MergeWork,
+    ReleaseWork,
+    Task,
+    TrialWork,
+    Work,
+)
 from codeconvoy.schemas.text.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.text.globs import from_top, literal_glob, matches
 from codeconvoy.schemas.topics import partition_of
@@ -155,16 +164,22 @@ class Step:
         state = self.tasks.get(preflight_id(self.job.job_id))
         return self.job.switches.overlaps_preflight and state is not None and state.status.is_open
 
+    @property
+    def quiet_seconds(self) -> int:
+        """See `JobSpec.quiet_seconds`."""
+        return self.spec.quiet_seconds if self.job.switches.waits_for_checks else 0
+
     def restart_deadline(self) -> None:
         """Give a running job its whole time again, since a wait for a person does not count against it."""
         if self.job.status is JobStatus.RUNNING:
             self.change(deadline=self.no_deadline_yet)
 
-    def extend_deadline(self) -> None:
-        """Count the default time limit from now, since a change has landed. A user's own limit stays."""
+    def extend_deadline(self, checking_since: int = 0) -> None:
+        """Count the default time limit from now, after a landing or during a check. A user's limit stays."""
         job = self.job
         if job.switches.takes_turns and self.spec.has_default_deadline and job.deadline > 0:
             self.change(deadline=max(job.deadline, job.pauses.seen_at + 1000 * self.spec.deadline_seconds))
+            self.change(gate=job.gate.updated(checking_since=checking_since))
 
     def ends(self, status: JobStatus, reason: str) -> None:
         """Decide how the job will end, once."""
@@ -318,6 +333,7 @@ class Step:
             attachments=joined(shared, attachments),
             commit_title=pull.title if pull and not pull.feedback else "",
             awaits_preflight=kind_of(work).agent_kind is not None and self.is_beside_preflight,
+            quiet_seconds=self.quiet_seconds if isinstance(work, CheckWork | TrialWork) else 0,
         )
         if choice is not None:
             task = task.with_choice(choice)

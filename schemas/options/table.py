@@ -98,7 +98,7 @@ class JobOptions(TypedDict, total=False):
         str | None,
         Option(
             Panel.AGENTS,
-            "The time limit of one attempt at a goal. A check gets two thirds. Default of `run`: 1h.",
+            "The time limit of one attempt at a goal. If set, a check gets two thirds. Default of `run`: 1h.",
             metavar="DURATION",
             field="task_deadline_seconds",
             convert=duration_seconds,

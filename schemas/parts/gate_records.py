@@ -10,6 +10,8 @@ from codeconvoy.schemas.parts.project_setup import CheckCounts
 from codeconvoy.schemas.parts.reasons import FailedTests
 from codeconvoy.schemas.parts.services import ServiceSpec
 
+MAX_CHECK_SECONDS = 6 * 3_600
+"""The time limit of a check's command that makes progress, unless the user has set the time of a round."""
 FLAKY_CHECK = "the check has failed and then passed on the same files"
 RED_HEAD = "the check fails without any change"
 OVERDUE_ADVICE = (
@@ -87,6 +89,8 @@ class GateSettings(_Record, frozen=True, kw_only=True):
     """Verdicts install and build from scratch, and reuse nothing but downloads."""
     other_checks: tuple[DirectoryCheck, ...] = ()
     """The checks of the result's other directories. They count as named commands."""
+    quiet_seconds: int = 0
+    """A command is stopped sooner if it makes no progress for this long; 0: only `seconds` count."""
 
 
 class GateConfigured(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.GateConfigured"):

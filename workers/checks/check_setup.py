@@ -33,6 +33,7 @@ class CheckSetup:
     services: Services = field(default_factory=dict)
     fresh_check: bool = False
     other_checks: tuple[DirectoryCheck, ...] = ()
+    quiet_seconds: int = field(default=0, compare=False)
 
     @classmethod
     def of_task(cls, task: Task, check: ProjectCheck = "", check_report: str = "") -> Self:
@@ -44,6 +45,7 @@ class CheckSetup:
             check_report=check_report,
             services=task.services,
             fresh_check=task.fresh_check,
+            quiet_seconds=task.quiet_seconds,
         )
 
     @classmethod
@@ -60,6 +62,7 @@ class CheckSetup:
             services=gate.services,
             fresh_check=gate.fresh_check,
             other_checks=gate.other_checks,
+            quiet_seconds=gate.quiet_seconds,
         )
 
 

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple, Self
 import msgspec
 
 from codeconvoy.schemas.errors import AgentError, NoSandbox, Outage, ServiceFailed
+from codeconvoy.schemas.parts.gate_records import MAX_CHECK_SECONDS
 from codeconvoy.schemas.proposals import CommandRun
 from codeconvoy.schemas.text.excerpts import first_names
 from codeconvoy.workers.checkouts.overlay import fill_sandbox
@@ -415,7 +416,7 @@ class SnapshotCommands:
             Unavailable: there is no sandbox, or a service has failed.
         """
         policy = self.preparations.policy.with_files(own_files)
-        limits = _limits_on(tree, seconds, policy.check_memory_megabytes << 20)
+        limits = _limits_on(tree, seconds, self.setup.quiet_seconds, policy.check_memory_megabytes << 20)
         async with sandbox_for(tree, policy, limits, self.log, prepared, tools) as project:
             await fill_sandbox(tree, prepared, project.sandbox, clone)
             if tools is not None:
@@ -473,12 +474,15 @@ def _with_arguments(command: str, arguments: Sequence[str]) -> list[str]:
     return ["/bin/sh", "-c", line, "sh", *arguments]
 
 
-def _limits_on(tree: SnapshotTree, seconds: float, memory_bytes: int) -> Limits:
+def _limits_on(tree: SnapshotTree, seconds: float, quiet_seconds: int, memory_bytes: int) -> Limits:
+    if quiet_seconds:  # the caller may have time for several runs
+        seconds = min(seconds, MAX_CHECK_SECONDS)
     return replace(
         FOR_CHECKOUTS,
         memory_bytes=memory_bytes,
         memory_setting="CONVOY_CHECK_MEMORY_MEGABYTES",
         wall_seconds=seconds,
+        quiet_seconds=quiet_seconds,
         cpu_seconds=math.ceil(seconds) * (os.cpu_count() or 1),  # one process may use all of them
         # The limits are for the files that the command writes, so the checkout is added.
         disk_bytes=max(FOR_CHECKOUTS.disk_bytes, memory_bytes) + tree.size,

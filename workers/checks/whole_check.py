@@ -78,7 +78,8 @@ async def _run_compared(
     alone = await asyncio.to_thread(lambda: read_base(tree.repositories.at(commit)))
     controls: list[CommandOutcome] = []
     while judge_head(controls, is_flaky=False) is None:
-        if (left := ends - clock()) <= outcome.seconds:
+        has_hung = any(run.timed_out for run in (outcome, *controls))
+        if has_hung or (left := ends - clock()) <= outcome.seconds:
             return outcome
         controls.append(await _run_in_directory(commands, alone, left, reuse))
     control = controls[-1]

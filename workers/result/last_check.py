@@ -30,7 +30,7 @@ ReadControl = Callable[[], Awaitable[Control]]
 async def run_last_check(
     run: RunCheck, snapshot: int, seconds: float, read_control: ReadControl | None, *, is_flaky: bool = False
 ) -> Checked:
-    """Run the check until it passes, its failure is certain, or `seconds` leave no time for another run."""
+    """Run the check until it passes, hangs or fails for certain, or `seconds` leave no time for a run."""
     clock = asyncio.get_running_loop().time
     ends = clock() + seconds
     outcomes: list[CommandOutcome] = []
@@ -39,7 +39,7 @@ async def run_last_check(
         last = await run(ends - begun, Reuse.NONE if outcomes else Reuse.SAME_TREE)
         outcomes.append(last)
         took = clock() - begun
-        if last.has_passed or clock() + took >= ends:
+        if last.has_passed or last.timed_out or clock() + took >= ends:
             return _as_checked(last, snapshot)
         # A comparison repeats the run by itself, after the control run.
         if (read_control and not is_flaky) or judge_head(outcomes, is_flaky=is_flaky) is not None:
@@ -56,7 +56,7 @@ async def _compare(
     clock = asyncio.get_running_loop().time
     runs = [ResultRun(last, has_result=True)]
     while isinstance(verdict := judge_result(runs, control.deleted, has_passed=control.has_passed), Blame):
-        if (left := ends - clock()) <= last.seconds:
+        if runs[-1].outcome.timed_out or (left := ends - clock()) <= last.seconds:
             return _as_checked(last, snapshot)
         if verdict is Blame.RUN_WITH:
             last = await run(left, Reuse.NONE)

@@ -9,6 +9,8 @@ class Limits:
 
     wall_seconds: float = 120.0
     """Elapsed time from the start of a program to its end."""
+    quiet_seconds: float = 0.0
+    """Elapsed time in which a program prints nothing and its processes are idle; 0: no limit."""
     cpu_seconds: int = 120
     """CPU time of each process."""
     memory_bytes: int = 1024**3

@@ -431,7 +431,10 @@ class Sandbox:
         if session.unset_limits and not self._lenient:
             await session.kill()
             raise Unlimited(session.unset_limits, _REMEDY)
-        session.begin(math.inf if command.is_beside else self._limits.wall_seconds)
+        if command.is_beside:
+            session.begin(math.inf)
+        else:
+            session.begin(self._limits.wall_seconds, self._limits.quiet_seconds)
         return session
 
     def has_run_out_of_memory(self) -> bool:

@@ -16,6 +16,10 @@ MAX_LINE_BYTES = 32 * 1024**2
 START_SECONDS = 60.0
 """Timeout for the launcher to start the program. On a busy machine a process may wait long to be
 scheduled."""
+IDLE_SHARE = 0.05
+"""The share of a processor below which a program counts as idle. Waiting uses some, too."""
+_QUIET_LOOKS = 20
+"""How often a program's progress is read within its `quiet_seconds`."""
 _END_SECONDS = 15.0
 """Timeout for the launcher to exit after SIGTERM."""
 _CHUNK = 64 * 1024
@@ -63,6 +67,10 @@ class Session:
         self.unset_limits: tuple[str, ...] = ()
         """The limits that could not be enforced: `files`, `memory`, `processes`."""
         self.timed_out = False
+        self.is_stalled = False
+        """It has timed out early, because it made no progress."""
+        self._has_printed = False
+        self._watching: asyncio.Task[None] | None = None
         self._errors = bytearray()
         self._reading = asyncio.create_task(self._read_errors())
         self._timer = asyncio.get_running_loop().call_later(START_SECONDS, self._time_out)
@@ -77,10 +85,26 @@ class Session:
     def has_ended(self) -> bool:
         return self._process.returncode is not None
 
-    def begin(self, wall_seconds: float) -> None:
+    def begin(self, wall_seconds: float, quiet_seconds: float = 0.0) -> None:
         """Note that the program has started. All of its processes are killed after `wall_seconds`."""
         self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_later(wall_seconds, self._time_out)
+        if 0 < quiet_seconds < wall_seconds:
+            self._watching = asyncio.create_task(self._stop_if_stalled(quiet_seconds))
+
+    async def _stop_if_stalled(self, seconds: float) -> None:
+        clock = asyncio.get_running_loop().time
+        active_at = clock()
+        cpu_then = 0.0
+        while clock() - active_at < seconds:
+            await asyncio.sleep(seconds / _QUIET_LOOKS)
+            cpu = self.cpu_seconds()
+            if self._has_printed or cpu - cpu_then > IDLE_SHARE * seconds:
+                self._has_printed = False
+                active_at = clock()
+                cpu_then = cpu
+        self.is_stalled = True
+        self._time_out()
 
     def _time_out(self) -> None:
         self.timed_out = True
@@ -105,6 +129,7 @@ class Session:
     async def chunks(self) -> AsyncGenerator[bytes]:
         """Yield the program's stdout as it arrives. The program blocks if it is not read."""
         while chunk := await self._output.reader.read(_CHUNK):
+            self._has_printed = True
             yield chunk
 
     async def lines(self) -> AsyncIterator[bytes]:
@@ -170,6 +195,8 @@ class Session:
 
     async def _finish(self) -> int:
         self._timer.cancel()
+        if self._watching is not None:
+            self._watching.cancel()
         await self._reading
         code = self._process.returncode or 0
         if code >= 0:

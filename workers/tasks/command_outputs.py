@@ -49,7 +49,7 @@ class CommandOutputs:
     @asynccontextmanager
     async def recording(self, task: Task) -> AsyncIterator[CommandLog]:
         clock = asyncio.get_running_loop().time
-        ends = clock() + task.deadline_seconds
+        ends = clock() + task.time_limit
         log = self.counting_installs(task)
         seconds = STORE_SECONDS
         try:

@@ -9,6 +9,7 @@ from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.errors import TooLarge
 from codeconvoy.schemas.job_facts import (
     CacheExpired,
+    CheckRunning,
     FactPayload,
     JobFact,
     ModelCalled,
@@ -180,6 +181,9 @@ class ProposalWriter:
     async def report_pause(self, task: Task, pause: WorkPaused) -> None:
         """Write to the log of a task's job that its deadlines are to wait."""
         await self._report(task, ids.derived("pause", task.task_id, self.source, self.now()), pause)
+
+    async def report_checking(self, task: Task) -> None:
+        await self._report(task, ids.derived("check", task.task_id, self.source, self.now()), CheckRunning())
 
     async def report_commit(self, task: Task, commit: str) -> None:
         """Write to the log of a task's job that its ref has a new commit."""

@@ -56,7 +56,8 @@ class QueueReports:
     def running(self, record: Record, task: Task) -> Iterator[None]:
         """Note that a task has a slot. The gate keeps its slot for as long as it has changes to check."""
         lane = record.partition, record.key
-        seconds = math.inf if kind_of(task.work).is_shared else HANGS_AFTER * _round_seconds(task)
+        is_gate = kind_of(task.work).is_shared
+        seconds = math.inf if is_gate else HANGS_AFTER * (task.time_limit + GRACE_SECONDS)
         self._hangs_at[lane] = asyncio.get_running_loop().time() + seconds
         self._running.append(record)
         self._served.add(record.headers.get(JOB_HEADER))
@@ -102,7 +103,7 @@ class QueueReports:
         for job, task in due:
             job.waited_ms = 0
             job.reported_at = now
-            job.due_at = now + _round_seconds(task) / REPORTS_PER_DEADLINE
+            job.due_at = now + (task.deadline_seconds + GRACE_SECONDS) / REPORTS_PER_DEADLINE
         self._jobs = {job_id: self._jobs.get(job_id) or _WaitingJob({}, now, now) for job_id in waiting}
         for job_id, job in self._jobs.items():
             job.records = waiting[job_id]
@@ -125,7 +126,3 @@ class QueueReports:
         if kind_of(task.work).follows_close:
             return True
         return not await self._writer.workspaces.has_ended(task.workspace, task.job_id)
-
-
-def _round_seconds(task: Task) -> int:
-    return task.deadline_seconds + GRACE_SECONDS

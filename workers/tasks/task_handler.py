@@ -323,12 +323,12 @@ class TaskHandler(Handler):
             Unavailable: it can't be done now.
         """
         clock = asyncio.get_running_loop().time
-        ends = clock() + task.deadline_seconds
+        ends = clock() + task.time_limit
         try:
             payload = await run_while(
                 lambda: is_awaited(self.workspaces, task),
                 self.executor.execute(task),
-                task.deadline_seconds,
+                task.time_limit,
                 is_paused=partial(self._pauses.is_paused, task),
             )
         except AgentError as error:

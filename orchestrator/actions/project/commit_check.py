@@ -8,6 +8,7 @@ from codeconvoy.orchestrator.actions.project.local_commands import check_setup_o
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.parts.gate_records import MAX_CHECK_SECONDS
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.runs.trust import USERS_COMMAND, Trust
@@ -24,10 +25,11 @@ def check_commit(
     trust: Trust = USERS_COMMAND,
 ) -> CommandOutcome:
     """Run `prepare` and the check of a job from scratch, on a commit of the repository at `root`."""
-    setup = check_setup_of(spec, spec.directory)
+    setup = replace(check_setup_of(spec, spec.directory), quiet_seconds=spec.quiet_seconds)
+    seconds = spec.task_deadline_seconds or MAX_CHECK_SECONDS
     commands = replace(local_commands(settings, setup, log), is_fresh=True, trust=trust)
     tree = local_tree(settings, str(root), commit)
     try:
-        return asyncio.run(run_check(commands, tree, spec.round_seconds, Reuse.NONE))
+        return asyncio.run(run_check(commands, tree, seconds, Reuse.NONE))
     except AgentError as error:
         raise Unavailable("prepare", error.reason, "Try it in `convoy shell`") from error

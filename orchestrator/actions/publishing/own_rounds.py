@@ -40,11 +40,12 @@ async def has_gate(fleet: Fleet, workspace: str) -> bool:
 
 
 async def wait_for_answer(
-    fleet: Fleet, workspace: str, task_id: str, round_: int, seconds: float
+    fleet: Fleet, workspace: str, task_id: str, round_: int, seconds: float, *, is_check: bool = False
 ) -> Answer | None:
     """Wait for the answer to a round, and have the gate check its proposal if that is queued.
 
-    Return None if there is no answer within `seconds`. The time in which the gate works does not count.
+    Return None if there is no answer within `seconds`. The time in which the gate works does not count,
+    if the proposal is queued or the round `is_check`.
 
     Raises:
         Unavailable: the proposal is queued, and the gate does not work.
@@ -67,9 +68,11 @@ async def wait_for_answer(
         return None
 
     runs = None
-    while (answer := await wait_for(look, seconds)) is None and asked != NOT_QUEUED:
+    while (answer := await wait_for(look, seconds)) is None:
         view = await workspaces.view(workspace)
         if view is None or view.base.gate is None:
+            break
+        if asked == NOT_QUEUED and not (is_check and view.gate.running):
             break
         overdue = fleet.now() - 1000 * (view.base.gate.seconds + seconds)
         if view.gate.runs == runs and all(run.since < overdue for run in view.gate.running):
@@ -89,7 +92,15 @@ ANSWER_SECONDS = 120.0
 
 
 async def run_task(
-    fleet: Fleet, workspace: str, work: Work, after: int, seconds: int = 0, *, group: str = "", goal: str = ""
+    fleet: Fleet,
+    workspace: str,
+    work: Work,
+    after: int,
+    seconds: int = 0,
+    *,
+    group: str = "",
+    goal: str = "",
+    quiet_seconds: int = 0,
 ) -> tuple[str, Answer]:
     """Send a task, and return its id and its answer. `seconds` is the deadline of one that takes long."""
     task_id = ids.derived("by-hand", workspace, type(work).__name__, uuid.uuid4().hex)
@@ -110,10 +121,11 @@ async def run_task(
         ),
         deadline_seconds=seconds or TASK_SECONDS,
         work=work,
+        quiet_seconds=quiet_seconds,
     )
     queue = await send_task(fleet, task)
     wait = ANSWER_SECONDS + seconds
-    answer = await wait_for_answer(fleet, workspace, task_id, 1, wait)
+    answer = await wait_for_answer(fleet, workspace, task_id, 1, wait, is_check=quiet_seconds > 0)
     if answer is None:
         remedy = f"Is `convoy worker {queue}` running? The task stays on its queue"
         raise Unavailable(f"{task.role} worker", f"it has not answered within {wait:.0f} s", remedy)

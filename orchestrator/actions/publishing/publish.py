@@ -125,5 +125,7 @@ async def _check_head(fleet: Fleet, workspace: str, pull_request: PullRequestSpe
     work = CheckWork(
         command=view.base.check, prepare=view.base.gate.prepare, is_fresh=view.base.gate.fresh_check
     )
-    await run_task(fleet, workspace, work, view.changes, 2 * view.base.gate.seconds)
+    quiet = view.base.gate.quiet_seconds
+    seconds = 2 * (quiet or view.base.gate.seconds)
+    await run_task(fleet, workspace, work, view.changes, seconds, quiet_seconds=quiet)
     return True

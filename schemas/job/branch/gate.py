@@ -13,7 +13,13 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import JobMode, JobSpec
 from codeconvoy.schemas.old_logs.unmerged_paths import names_in_reason
-from codeconvoy.schemas.parts.gate_records import OVERDUE_ADVICE, SLOW_ADVICE, DirectoryCheck, GateSettings
+from codeconvoy.schemas.parts.gate_records import (
+    MAX_CHECK_SECONDS,
+    OVERDUE_ADVICE,
+    SLOW_ADVICE,
+    DirectoryCheck,
+    GateSettings,
+)
 from codeconvoy.schemas.parts.reasons import FailsAtGate, Reason
 from codeconvoy.schemas.queues import queue_name
 from codeconvoy.schemas.tasks import GateWork, PublishWork, Task
@@ -33,23 +39,28 @@ def gate_settings(step: Step) -> GateSettings | None:
     others = tuple(other for other in spec.retry.other_checks if other.directory != spec.directory)
     if not step.job.gate.is_wanted:
         return None
-    return gate_for(spec, others, is_fresh=step.job.switches.has_fresh_check)
+    return gate_for(
+        spec, others, is_fresh=step.job.switches.has_fresh_check, quiet_seconds=step.quiet_seconds
+    )
 
 
-def gate_for(spec: JobSpec, others: tuple[DirectoryCheck, ...], *, is_fresh: bool) -> GateSettings | None:
+def gate_for(
+    spec: JobSpec, others: tuple[DirectoryCheck, ...], *, is_fresh: bool, quiet_seconds: int
+) -> GateSettings | None:
     """Return the gate of a job that wants one; None if it would have nothing to run."""
     if not (spec.check or spec.finder or others):
         return None
     return GateSettings(
         prepare=spec.prepare,
         directory=spec.directory,
-        seconds=max(1, spec.round_seconds * 2 // 3),
+        seconds=MAX_CHECK_SECONDS if quiet_seconds else max(1, spec.round_seconds * 2 // 3),
         check_report=spec.check_report,
         recheck=spec.recheck,
         services=spec.services,
         prepare_inputs=spec.prepare_inputs,
         fresh_check=is_fresh,
         other_checks=others,
+        quiet_seconds=quiet_seconds,
     )
 
 

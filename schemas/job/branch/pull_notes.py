@@ -60,6 +60,7 @@ def on_retest_asked(step: Step, asked: RetestAsked) -> None:
         priority=asked.priority,
         fresh_check=job.spec.fresh_check,
         owner=job.spec.owner,
+        quiet_seconds=step.quiet_seconds,
     )
     step.commands.append(Dispatch(task))
 

@@ -88,6 +88,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """A coding agent that has planned the job gets further turns, until the request is met."""
     free_roles: tuple[str, ...] = ()
     """The coding agents that call no model. Their goals reserve no money."""
+    waits_for_checks: bool = False
+    """A check that makes progress may outlast the default time limits. The rules are in `long_checks`."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):
@@ -147,6 +149,8 @@ class GateUse(Part, frozen=True, kw_only=True):
     """A change has landed through the gate since that task was dispatched."""
     has_landed_warm: bool = False
     """A change of the job has landed after a run with caches."""
+    checking_since: int = 0
+    """When a check first moved the job's deadline after the latest landing, in milliseconds; 0: not yet."""
 
 
 class TaskSet(Part, frozen=True, kw_only=True):

@@ -6,12 +6,13 @@ from codeconvoy.schemas.job.branch.gate import on_late_gate
 from codeconvoy.schemas.job.life_cycle.ending import ask_to_close, give_up
 from codeconvoy.schemas.job.life_cycle.prepare_runs import on_preparing
 from codeconvoy.schemas.job.scheduling.claiming import claim_files
-from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
+from codeconvoy.schemas.job.state import RUNNER_ROLE, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job.state_parts.delay_causes import most_frequent
 from codeconvoy.schemas.job.state_parts.features import NEVER
 from codeconvoy.schemas.job.steering.conversations import on_late_answer
 from codeconvoy.schemas.job.step import Dispatch, Propose, Step, more, task_for_worker
+from codeconvoy.schemas.job.timing.long_checks import extend_while_checking
 from codeconvoy.schemas.job.work_kinds import queue_of
 from codeconvoy.schemas.job_facts import (
     DeadlinePassed,
@@ -67,6 +68,8 @@ def on_waiting(step: Step, fact: TasksWaiting) -> None:
     if fact.waited_ms and roles and 0 < step.job.deadline < NEVER:
         # Each worker reports its own tasks. If all tasks wait, the shares add up to the time that has passed.
         step.change(deadline=step.job.deadline + fact.waited_ms // len(dispatched))
+    elif fact.waited_ms and fact.role == RUNNER_ROLE:  # its queued changes wait for the checks of other jobs
+        extend_while_checking(step)
 
 
 def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:

@@ -8,6 +8,7 @@ from functools import partial
 import msgspec
 
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.parts.gate_records import MAX_CHECK_SECONDS
 from codeconvoy.schemas.parts.named_checks import check_commands, shell_line
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checks.check_setup import CheckSetup
@@ -141,7 +142,8 @@ def _judge_stopped(outcome: CommandOutcome, seconds: float, checked: partial[Che
     if prompt := find_symptom(Fault.WATCH_MODE, last_lines):
         reason = f"{_WATCH_MODE}: {shorten(prompt.line)}"
         return checked(executed=False, reason=reason, remedy=prompt.remedy)
-    reason = f"the check starts; it was stopped after {seconds:.0f} s, without a result"
+    stopped = f"stopped after {seconds:.0f} s" if seconds < MAX_CHECK_SECONDS else outcome.cause
+    reason = f"the check starts; it was {stopped}, without a result"
     return checked(executed=True, reason=reason, timed_out=True)
 
 

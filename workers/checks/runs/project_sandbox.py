@@ -99,6 +99,8 @@ class ProjectSandbox:
         if session.timed_out:
             status = CheckOutcome.TIMED_OUT
             cause = f"stopped after {round(self.limits.wall_seconds, 2):g} s, its time limit"
+            if session.is_stalled:
+                cause = f"stopped after {self.limits.quiet_seconds:g} s without output or use of a processor"
             output = f"{output.rstrip()}\n{cause}"
         elif exit_code and (cause := self._memory_advice(exit_code)):
             status = CheckOutcome.FAILED

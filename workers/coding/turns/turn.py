@@ -22,7 +22,7 @@ from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.first_message import paragraphs
 from codeconvoy.workers.llm.prompt_store import EntryKind
 from codeconvoy.workers.presets.presets import Preset, encode_message
-from codeconvoy.workers.sandbox.session import Session
+from codeconvoy.workers.sandbox.session import IDLE_SHARE, Session
 
 LOOK_SECONDS = 1.0
 """The usual interval between two inspections of a running agent."""
@@ -41,8 +41,6 @@ ENDED_SECONDS = 120.0
 """How long a program may be silent after it has reported its end: its subagents may still work."""
 BACKGROUND_SECONDS = 5.0
 """How long commands in the background may keep a finished agent's program running."""
-IDLE_SHARE = 0.05
-"""The share of a processor below which a program counts as idle. Waiting uses some, too."""
 MAX_INTERRUPTS = 3
 """A program that accepts no messages while it runs is interrupted with news at most this many times."""
 

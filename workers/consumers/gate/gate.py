@@ -327,7 +327,7 @@ class Gate:
             return Checked(
                 snapshot=green, passed=True, executed=True, exit_code=0, detail="It has passed the gate."
             )
-        seconds = task.deadline_seconds * 2 / 3
+        seconds = task.time_limit * 2 / 3
         runs: list[CheckRun] = []
         stack = Stack.on(self._workspaces, head)
 

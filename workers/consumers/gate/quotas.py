@@ -177,7 +177,7 @@ class QuotaRule:
         assert stack.head.base.gate is not None, "only a workspace with a gate has a stack"
         log = self.outputs.counting_installs(task_for(stack, 0)) if self.outputs else CommandLog()
         try:
-            seconds = stack.head.base.gate.seconds
+            seconds = stack.head.base.gate.quiet_seconds or stack.head.base.gate.seconds
             if is_head:
                 return await count_or_relocate(self.finders, finder, tree, seconds, log, is_fresh=is_fresh)
             return await self.finders.count(finder, tree, seconds, log, is_fresh=is_fresh)

@@ -203,8 +203,9 @@ async def _with_needed_gate(
     has_folders = former is not None and any(check.control for check in former.other_checks)
     if not has_folders and latest_by_directory(pending).keys() <= {base.directory}:
         return base
-    seconds = former.seconds if former else max(1, task.deadline_seconds * 2 // 3)
-    return msgspec.structs.replace(base, gate=GateSettings(directory=base.directory, seconds=seconds))
+    limits = former or GateSettings(seconds=max(1, task.deadline_seconds * 2 // 3))
+    gate = GateSettings(directory=base.directory, seconds=limits.seconds, quiet_seconds=limits.quiet_seconds)
+    return msgspec.structs.replace(base, gate=gate)
 
 
 async def _stay(

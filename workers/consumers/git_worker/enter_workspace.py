@@ -135,9 +135,13 @@ def _new_settings(base: Base, task: Task, work: ImportWork) -> GateConfigured | 
         return GateConfigured(settings=work.gate)
     if not work.replaces_check:  # such as a campaign without a check of its own
         return None
-    seconds = base.gate.seconds if base.gate else TASK_SECONDS
+    limits = base.gate or GateSettings(seconds=TASK_SECONDS)
     settings = work.gate or GateSettings(
-        prepare=work.prepare or "", directory=task.directory, services=task.services, seconds=seconds
+        prepare=work.prepare or "",
+        directory=task.directory,
+        services=task.services,
+        seconds=limits.seconds,
+        quiet_seconds=limits.quiet_seconds,
     )
     return GateConfigured(settings=settings, replaces_check=True, check=work.check)
 

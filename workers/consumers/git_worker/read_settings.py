@@ -140,12 +140,13 @@ def _settle(task: Task, work: ImportWork, choice: SettingsChoice) -> SettledImpo
     spec = choice.spec
     others = choice.checks_besides(spec.directory)
     replaces_check = spec.retry.replaces_check
+    gate = gate_for(spec, others, is_fresh=spec.fresh_check, quiet_seconds=spec.quiet_seconds)
     work = replace(
         work,
         check=spec.check,
         protect=spec.protect,
         prepare=spec.prepare if work.chooses_workspace or replaces_check else None,
-        gate=gate_for(spec, others, is_fresh=spec.fresh_check) if wants_gate(spec) else None,
+        gate=gate if wants_gate(spec) else None,
         replaces_check=replaces_check,
     )
     return SettledImport(replace(task, directory=spec.directory, services=spec.services), work, choice)

@@ -27,6 +27,7 @@ from codeconvoy.workers.checks.runs.cores import OWNER
 from codeconvoy.workers.consumers.gate.gate import Gate
 from codeconvoy.workers.consumers.gate.joining import join_parts
 from codeconvoy.workers.consumers.git_worker.early_commits import EarlyCommits
+from codeconvoy.workers.consumers.runner.heartbeat import reporting_checks
 from codeconvoy.workers.consumers.runner.retests import Retests
 from codeconvoy.workers.consumers.runner.sandbox_tasks import SandboxTasks
 from codeconvoy.workers.runtime.projection.protocol import Workspaces, WorkspaceView
@@ -48,6 +49,12 @@ class RunnerTasks(Executor):
     @override
     async def execute(self, task: Task) -> Proposed | None:
         OWNER.set(task.owner)
+        if isinstance(task.work, GateWork | FollowWork | CheckWork | TrialWork):
+            async with reporting_checks(self.gate.checks.writer, task):
+                return await self._execute(task)
+        return await self._execute(task)
+
+    async def _execute(self, task: Task) -> Proposed | None:
         match work := task.work:
             case GateWork():
                 await self.gate.serve(task.workspace, work.proposal)

@@ -64,7 +64,7 @@ class Retests:
         if not await is_awaited():
             return
         try:
-            ended = await run_while(is_awaited, self._judge(task, work), task.deadline_seconds)
+            ended = await run_while(is_awaited, self._judge(task, work), task.time_limit)
         except (AgentError, BadInput) as error:
             ended = replace(work.retest, outcome=RetestOutcome.NOT_RUN, cause=error.reason)
         if ended is not None:
@@ -85,7 +85,7 @@ class Retests:
         if merged is None:
             return replace(retest, outcome=RetestOutcome.CONFLICT)
         clock = asyncio.get_running_loop().time
-        ends = clock() + task.deadline_seconds * 2 / 3
+        ends = clock() + task.time_limit * 2 / 3
         checked = await self._compare(task, work, merged, ends - clock())
         ended = replace(retest, outcome=RetestOutcome.PASSED)
         if not checked.passed:
@@ -108,7 +108,7 @@ class Retests:
     ) -> SnapshotCommands:
         return SnapshotCommands(
             self.preparations,
-            CheckSetup(check=own.check, other_checks=others, **own.setup),
+            CheckSetup(check=own.check, other_checks=others, quiet_seconds=task.quiet_seconds, **own.setup),
             CommandLog(),
             max_core_wait=task.deadline_seconds / WAIT_SHARE,
             is_fresh=task.fresh_check,

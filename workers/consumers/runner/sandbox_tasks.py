@@ -138,7 +138,7 @@ class SandboxTasks:
         reuse = iter([Reuse.SAME_TREE])  # blame needs new runs
 
         async def run(files: SnapshotTree) -> CommandOutcome:
-            return await run_check(commands, files, task.deadline_seconds / 4, next(reuse, Reuse.NONE))
+            return await run_check(commands, files, task.time_limit / 4, next(reuse, Reuse.NONE))
 
         baselines = (
             partial(self._tree_of, task, work.untested),
@@ -146,12 +146,13 @@ class SandboxTasks:
             partial(self._snapshots.read, task.workspace, work.held.snapshot),
         )
         async with self.recording(task) as log:
-            commands = self._commands(task, log).with_setup(check=work.command)
+            quiet = min(task.quiet_seconds, task.deadline_seconds // 4)
+            commands = self._commands(task, log).with_setup(check=work.command, quiet_seconds=quiet)
             return self.propose(task, head, await _compare(run, tree, baselines, commands))
 
     async def preflight(self, task: Task, work: CheckWork) -> Proposed:
         tree = await self._snapshots.read(task.workspace, await self._head(task))
-        seconds = task.deadline_seconds * 2 / 3
+        seconds = task.time_limit * 2 / 3
         trial_seconds = min(seconds, CHECK_SECONDS)
         async with self.recording(task) as log:
             commands = self._check_commands(task, work, log)
@@ -174,13 +175,13 @@ class SandboxTasks:
         tree = await self._snapshots.read(task.workspace, await self._head(task))
         async with self.recording(task) as log:
             commands = self._check_commands(task, work, log)
-            seconds = task.deadline_seconds * 2 / 3
+            seconds = task.time_limit * 2 / 3
             control = self.control(task, work, head, log) if head else None
             checked = await run_last_check(partial(run_check, commands, tree), tree.number, seconds, control)
             if checked.passed:
                 note_success(_CHECK_STEP)
             else:
-                self_test = partial(passes_again, commands, tree, seconds)
+                self_test = partial(passes_again, commands, tree, task.deadline_seconds * 2 / 3)
                 is_unstarted = checked.exit_code in NOT_STARTED_STATUSES
                 if not is_unstarted and await self._is_unexplained(task, checked, commands):
                     suspect_worker(_CHECK_STEP, checked.reason, self_test)

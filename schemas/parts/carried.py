@@ -71,6 +71,8 @@ class CarriedChange(msgspec.Struct, frozen=True, kw_only=True):
     """The user has dropped or reordered goals, so the files differ not only by new commits."""
     reads_meetings: bool = False
     """If the new commits have changed one of its functions, its author reads the merge before it lands."""
+    follows_false_pass: bool = False
+    """It is carried only because the result has passed with caches, and has failed from scratch."""
 
     @property
     def numbers(self) -> tuple[int, ...]:

@@ -56,7 +56,7 @@ def after_landing(gate: GateState, stamp: Stamp, head: int) -> GateState:
     if stamp.is_warm and gate.first_warm is None:
         gate = replace(gate, first_warm=head)
     if stamp.is_green:
-        return _on_pass(gate, head, stamp.is_fresh)
+        gate = _on_pass(gate, head, stamp.is_fresh)
     if stamp.red_output:  # the next agent must not be shown failures that this batch has mended
         return after_check(gate, head, stamp.red_output, stamp.red_cause, stamp.red_counts, has_passed=False)
     return gate

@@ -24,6 +24,7 @@ from codeconvoy.schemas.job.state import GIT_ROLE, JobState, Stage, TaskStatus, 
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_settings import listed_tasks
 from codeconvoy.schemas.parts.agent_choice import AgentChoice
+from codeconvoy.schemas.parts.carried import CarriedChange
 from codeconvoy.schemas.parts.findings import silenced_label
 from codeconvoy.schemas.parts.messages import UserMessage
 from codeconvoy.schemas.parts.reasons import TakenOver, short_form
@@ -33,7 +34,6 @@ from codeconvoy.schemas.text.titles import title_of
 NOT_PUBLISHED = "finished, but not on the result branch"
 BLOCKED = "blocked, needs you"
 MESSAGE_PENDING = "message pending"
-BEING_UPDATED = "being updated for your branch"
 
 
 class GoalState(StrEnum):
@@ -489,7 +489,7 @@ def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> 
     wait = author.wait
     state = author.state
     if state.task.carried is not None and state.task.role == GIT_ROLE:
-        return _Standing(GoalState.LANDING, BEING_UPDATED)
+        return _Standing(GoalState.LANDING, describe_carrying([state.task.carried]))
     if check := author.observed.checks.get(state.task.task_id):
         return _Standing(GoalState.LANDING, check)
     if wait is not None and not (wait.cause is WaitCause.START and state.reason):
@@ -608,3 +608,9 @@ def _describe_landing(authors: Sequence[TaskView], files: str) -> str:
     )
     other = max(earlier, key=lambda one: one.change, default=None)
     return f"merged with {other.name or short_goal(title_of(other.task.goal)) if other else 'other work'}"
+
+
+def describe_carrying(changes: Sequence[CarriedChange]) -> str:
+    if changes and all(change.follows_false_pass for change in changes):
+        return "being checked again, from scratch"
+    return "being updated for your branch"

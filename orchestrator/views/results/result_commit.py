@@ -28,6 +28,8 @@ def result_commit(job_changes: JobChanges, source: Source) -> ResultCommit:
     view = job_changes.workspace
     short = job_changes.latest.job_id[:SHORT_ID]
     if view is None or view.published is None or view.published.change < job_changes.own[0].number:
+        if not job_changes.latest.ended:  # such as one whose goals go through the gate again
+            raise BadInput("job", f"nothing of {short} is on its branch yet", f"Wait: convoy watch {short}")
         raise BadInput("job", f"nothing of {short} is on its branch", f"Try `convoy publish {short}`")
     branch = view.base.branch
     last = min(_last_needed(job_changes), view.published.change)

@@ -103,6 +103,8 @@ class AgentCheck:
     """Called each second with the running commands, and the check's start in milliseconds since the epoch."""
     round_ends: float = math.inf
     """The task's deadline on the loop's clock."""
+    is_head_in_doubt: bool = False
+    """The head has landed warm, or caches have misled its result. Only the gate then runs from scratch."""
     _warm_causes: set[str] = field(default_factory=set)
     _repeated: set[Hashable] = field(default_factory=set)
     """The keys of the rejected edits that have already been checked again in this round."""
@@ -182,11 +184,12 @@ class AgentCheck:
             commands = replace(commands, is_fresh=setup.fresh_check)
         elif self.is_gated and setup.fresh_check and self.agents == 1 and due == named:
             # Nobody shares the gate's run, so this one replaces it. Warm runs show a failure sooner there.
-            if is_much_cheaper(max(self.job.durations.values(), default=0.0), self.job.scratch_seconds):
+            warm_seconds = max(self.job.durations.values(), default=0.0)
+            if self.is_head_in_doubt or is_much_cheaper(warm_seconds, self.job.scratch_seconds):
                 return None
             commands = replace(commands, is_fresh=True)
         elif setup.fresh_check and self.caches is not None and not await self.caches.is_trusted():
-            if self.job.scratch_seconds >= self._allowance:
+            if self.is_head_in_doubt or self.job.scratch_seconds >= self._allowance:
                 return None
             commands = replace(commands, is_fresh=True)
         elif self.is_gated and await commands.estimate_prepare(edited) >= self._allowance:

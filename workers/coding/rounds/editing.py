@@ -130,6 +130,7 @@ async def _check_for(runs: AgentRuns, run: AgentRun, ends: float) -> AgentCheck:
     job.learn(briefing.durations, max(briefing.scratch_seconds, view.gate.usual_seconds if view else 0.0))
     # A campaign's briefing leaves out its other tasks, which are many.
     agents = math.inf if task.terms.quota else 1 + len(briefing.other_goals) + briefing.more_goals
+    is_in_doubt = view is not None and (view.gate.distrusts_caches or view.gate.is_warm_at(view.changes))
     return AgentCheck(
         # Without a gate, no later run could send back a change that only breaks a fresh clone.
         replace(commands, is_fresh=task.fresh_check and not task.terms.is_gated),
@@ -142,6 +143,7 @@ async def _check_for(runs: AgentRuns, run: AgentRun, ends: float) -> AgentCheck:
         may_be_slow=task.terms.may_be_slow,
         show=run.reporter.show_check,
         round_ends=ends,
+        is_head_in_doubt=task.terms.is_gated and is_in_doubt,
     )
 
 

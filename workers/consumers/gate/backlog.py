@@ -121,6 +121,10 @@ class Backlog:
     def has_failed_warm(self, entry: QueueEntry) -> bool:
         return self._tickets[entry.proposal].edits in self._failed_warm
 
+    def may_tell_early(self, entry: QueueEntry) -> bool:
+        is_first_time = (entry.task_id, Doubt.EARLY) not in self._asked
+        return bool(entry.job_id) and is_first_time and self._early_in_a_row < MAX_EARLY_IN_A_ROW
+
     def standing_of(self, item: Stacked, now: float, patience: float) -> Standing:
         entry = item.entry
         ticket = self._tickets[entry.proposal]
@@ -128,7 +132,7 @@ class Backlog:
         has_waited = was_postponed and now - self._blocked.get(entry.job_id, now) >= patience
         has_agent = not item.proposed.terms.may_be_slow or (entry.task_id, Doubt.SLOW) in self._asked
         free = {doubt for doubt in Doubt if has_agent and (entry.task_id, doubt) not in self._asked}
-        if self._early_in_a_row >= MAX_EARLY_IN_A_ROW:
+        if not self.may_tell_early(entry):
             free.discard(Doubt.EARLY)
         return Standing(
             since=ticket.since,

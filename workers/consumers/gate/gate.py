@@ -62,7 +62,7 @@ from codeconvoy.workers.consumers.gate.rejections import rejection_of
 from codeconvoy.workers.consumers.gate.search import LandBatch, Postpone, RunChecks, SendBack, next_move
 from codeconvoy.workers.consumers.gate.stack import Stack
 from codeconvoy.workers.consumers.gate.stacking import stack_queue
-from codeconvoy.workers.consumers.gate.warm import is_head_warm, may_land_warm
+from codeconvoy.workers.consumers.gate.warm import find_false_pass, is_head_new, is_head_warm, may_land_warm
 from codeconvoy.workers.consumers.git_worker.early_commits import MergedCommit
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.job_projection.protocol import Jobs
@@ -328,6 +328,10 @@ class Gate:
                 snapshot=green, passed=True, executed=True, exit_code=0, detail="It has passed the gate."
             )
         seconds = task.time_limit * 2 / 3
+        if control and work.is_fresh and (known := find_false_pass(head, await self._job(task.job_id))):
+            alone = await (await control()).run(seconds, Reuse.SAME_TREE)
+            if alone.has_passed:
+                return known
         runs: list[CheckRun] = []
         stack = Stack.on(self._workspaces, head)
 
@@ -519,7 +523,9 @@ class Gate:
             await self._note_wrong_caches(stack, memory, size)
             if size == 1:  # in a batch, another change may have added the program
                 note_success(_change_step(stack))
-        elif verdicts := [run for run in memory.runs_on(size) if run.is_verdict]:
+        verdicts = [run for run in memory.runs_on(size) if run.is_verdict]
+        has_head_failed = bool(latest_failures([run for run in memory.runs_on(0) if run.is_verdict]))
+        if verdicts and (basis is not Basis.PASSED or (is_warm and has_head_failed)):
             run = verdicts[-1]
             output = self.checks.quote_failure(run)
             stack = replace(stack, red_output=output, red_cause=run.cause, red_counts=run.counts)
@@ -581,6 +587,9 @@ class Gate:
         gate = head.gate
         first = stack.items[0]
         standing = memory.backlog.standing_of(first, loop_time(), patience_within(_settings(head).seconds))
+        if gate.distrusts_caches and memory.backlog.may_tell_early(first.entry):
+            # After a false pass, one goal is expected to fail, so git need not prove that to its author.
+            standing = replace(standing, free={*standing.free, Doubt.EARLY})
         is_pass_inherited = await self._is_pass_inherited(head, first.entry.job_id)
         if is_pass_inherited and all(run.failed_prerequisite is None for run in memory.runs_on(0)):
             # The user's commits have made the head red, so there is no outage to wait for.
@@ -644,7 +653,9 @@ class Gate:
             seconds = memory.time_limit(prefix, settings.seconds, is_slow=is_slow)
             is_shortened = seconds < settings.seconds
             prepare_seconds = seconds if is_shortened else None
-            reuse = Reuse.SAME_TREE if prefix else Reuse.NONE  # a control run is never from memory
+            # A control run is never from memory. The first look at a new head is none.
+            is_control = prefix == 0 and not (is_head_new(stack.head) and not memory.runs_on(0))
+            reuse = Reuse.NONE if is_control else Reuse.SAME_TREE
             request = CheckRequest(
                 stack,
                 prefix,

@@ -7,6 +7,8 @@ Caches can give a false pass, so they never have the last word:
    passed from scratch. Only a local branch gets such a snapshot, and `convoy apply` checks it first.
 3. If the head is still warm after a job's work, the job checks it from scratch. If that fails, the goals are
    carried through the gate as in an update, and the result trusts no cache any more.
+4. If the last batch has failed from scratch because of the warm head, it lands warm with that failure in its
+   stamp. The job's check then runs only on the user's branch, and the search reuses that pass.
 """
 
 from collections.abc import Container, Iterable
@@ -14,6 +16,7 @@ from collections.abc import Container, Iterable
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.parts.gate_records import DirectoryCheck, GateSettings
+from codeconvoy.schemas.results import Checked, Effect
 from codeconvoy.schemas.text.globs import matches
 from codeconvoy.workers.consumers.gate.stack import Stack
 from codeconvoy.workers.prepared.inputs import input_globs
@@ -44,6 +47,32 @@ def is_head_warm(head: WorkspaceView) -> bool:
     gate = head.gate
     is_half_landed = gate.next_in_batch is not None and gate.next_in_batch.head == head.changes
     return gate.is_warm_at(head.changes) and (gate.green == head.changes or is_half_landed)
+
+
+def find_false_pass(head: WorkspaceView, job: JobState | None) -> Checked | None:
+    """Return the result of a last check if the gate has seen the warm head fail from scratch.
+
+    That failure needs no proof if the job goes on to carry its goals, since the gate then checks them again.
+    """
+    gate = head.gate
+    goes_on = job is not None and _can_repair(job) and job.ends_as is None and not job.is_closed
+    if not (goes_on and is_head_warm(head) and gate.red == head.changes and not gate.flaky):
+        return None
+    return Checked(
+        snapshot=head.changes,
+        passed=False,
+        executed=True,
+        exit_code=1,
+        detail=gate.red_output,
+        reason=gate.red_cause,
+        effect=Effect.WORSE,
+        needs_pass=True,
+    )
+
+
+def is_head_new(head: WorkspaceView) -> bool:
+    """Return whether goals are carried onto the head after a false pass, and it has no verdict yet."""
+    return head.gate.distrusts_caches and head.gate.green is None and head.gate.red is None
 
 
 def _can_repair(job: JobState) -> bool:

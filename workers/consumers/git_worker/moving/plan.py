@@ -240,9 +240,10 @@ class _Planner:
             self.source.repo, self.source.commit, [kept.ledger.view.base.commit, *known], kept.paths
         )
         has_moved = self.source.commit not in (kept.ledger.view.base.commit, *known)
+        follows_false_pass = kept.ledger.view.gate.distrusts_caches and not (has_moved or choice)
         if choice:
             cause = f"{choice}\n\n{cause}" if has_moved else choice
-        elif kept.ledger.view.gate.distrusts_caches and not has_moved:
+        elif follows_false_pass:
             cause = _FAILS_FROM_SCRATCH
         if resolution := resolution_of(kept, self.lacking):
             cause += "\n\nYour change includes a person's resolution of an earlier conflict. Keep it."
@@ -263,6 +264,7 @@ class _Planner:
             resolution=resolution,
             is_first=is_first,
             follows_choice=bool(choice),
+            follows_false_pass=follows_false_pass,
             may_stack=resolution is None,
             earlier=tuple(revised.number for revised in kept.earlier),
             revisions=tuple(revision.number for revision in kept.revisions),

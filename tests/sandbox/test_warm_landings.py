@@ -255,3 +255,13 @@ def test_sound_work_of_a_cancelled_job_is_pushed_after_its_run(jobs, server, ins
     published = jobs.wait(publish_work_of(jobs.fleet, job, PullRequestSpec()))
     assert not published.has_failed, published.phrase
     assert ("a" in texts_of(server, job.published.branch), installs) == (True, [False, True])
+
+
+@pytest.mark.parametrize("first", [("one", "lib"), ("lib", "one")], ids=" and ".join)
+def test_a_false_pass_costs_at_most_ten_installs_for_five_goals(jobs, installs, first):
+    needs = dict.fromkeys(first, ()) | {"after": ("lib",), "two": ("one",), "three": ("two", "after")}
+    tasks = tuple(TaskSpec(role=ROLE, goal=goal, id=goal, needs=needs[goal]) for goal in needs)
+    job = jobs.finish(replace(jobs.spec(**SETTINGS), tasks=tasks))
+    assert job.status is JobStatus.SUCCEEDED, job.reason
+    assert [task.goal for task in jobs.rounds].count("lib") == 2
+    assert len(installs) <= 10

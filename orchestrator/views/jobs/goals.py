@@ -24,7 +24,6 @@ from codeconvoy.schemas.job.state import GIT_ROLE, JobState, Stage, TaskStatus, 
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_settings import listed_tasks
 from codeconvoy.schemas.parts.agent_choice import AgentChoice
-from codeconvoy.schemas.parts.carried import CarriedChange
 from codeconvoy.schemas.parts.findings import silenced_label
 from codeconvoy.schemas.parts.messages import UserMessage
 from codeconvoy.schemas.parts.reasons import TakenOver, short_form
@@ -34,6 +33,8 @@ from codeconvoy.schemas.text.titles import title_of
 NOT_PUBLISHED = "finished, but not on the result branch"
 BLOCKED = "blocked, needs you"
 MESSAGE_PENDING = "message pending"
+BEING_UPDATED = "being updated for your branch"
+_CHECKED_AGAIN = "being checked again, from scratch"
 
 
 class GoalState(StrEnum):
@@ -360,6 +361,9 @@ def goals_of(view: JobView, *, with_uncarried: bool = True) -> list[GoalView]:
             continue  # only the plan lists it, unless it settles the goal of an earlier job
         key = goal.goal_id or unit_id
         goals[key] = _joined(goals[key], goal) if key in goals else goal
+    for change in job.following.pending if job.ends_as is None else ():
+        if change.follows_false_pass and (own := goals.get(change.goal_key)) and own.state.is_done:
+            goals[change.goal_key] = replace(own, state=GoalState.LANDING, reason=_CHECKED_AGAIN)
     uncarried = uncarried_goals(job, goals.keys())
     if with_uncarried:
         goals |= uncarried
@@ -489,7 +493,8 @@ def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> 
     wait = author.wait
     state = author.state
     if state.task.carried is not None and state.task.role == GIT_ROLE:
-        return _Standing(GoalState.LANDING, describe_carrying([state.task.carried]))
+        is_checked_again = state.task.carried.follows_false_pass
+        return _Standing(GoalState.LANDING, _CHECKED_AGAIN if is_checked_again else BEING_UPDATED)
     if check := author.observed.checks.get(state.task.task_id):
         return _Standing(GoalState.LANDING, check)
     if wait is not None and not (wait.cause is WaitCause.START and state.reason):
@@ -608,9 +613,3 @@ def _describe_landing(authors: Sequence[TaskView], files: str) -> str:
     )
     other = max(earlier, key=lambda one: one.change, default=None)
     return f"merged with {other.name or short_goal(title_of(other.task.goal)) if other else 'other work'}"
-
-
-def describe_carrying(changes: Sequence[CarriedChange]) -> str:
-    if changes and all(change.follows_false_pass for change in changes):
-        return "being checked again, from scratch"
-    return "being updated for your branch"

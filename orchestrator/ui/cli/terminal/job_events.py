@@ -14,9 +14,9 @@ from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_progress
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
 from codeconvoy.orchestrator.views.jobs.gate import describe_passing
 from codeconvoy.orchestrator.views.jobs.goals import (
+    BEING_UPDATED,
     GoalState,
     GoalView,
-    describe_carrying,
     goals_of,
     progress,
     uncarried_goals,
@@ -27,7 +27,6 @@ from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.tasks.waiting import WaitCause, describe_activity, trouble_of
 from codeconvoy.orchestrator.views.titles import label_of, reason_of, short_goal, subject_of
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.life_cycle.preflight import is_preflight
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.delay_causes import cause_of
@@ -127,7 +126,7 @@ def _list_goals(view: JobView) -> Iterator[GoalView]:
     uncarried = uncarried_goals(view.job, ())
     for goal in goals_of(view):
         if goal.is_carried and goal.state.is_done and goal.goal_id in uncarried:
-            yield replace(goal, state=GoalState.LANDING, reason=describe_carrying(lacking_goals(view.job)))
+            yield replace(goal, state=GoalState.LANDING, reason=BEING_UPDATED)
         else:
             yield goal
 

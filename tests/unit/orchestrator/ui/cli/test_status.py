@@ -6,12 +6,14 @@ from dataclasses import replace
 from itertools import pairwise
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from codeconvoy.orchestrator.ui.cli import status_results
 from codeconvoy.orchestrator.ui.cli.commands import jobs, status, tasks
 from codeconvoy.orchestrator.ui.cli.groups import names as group_names
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
+from codeconvoy.orchestrator.views.jobs.goals import goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
 from codeconvoy.orchestrator.views.results.result_goals import follow_goals
@@ -28,6 +30,7 @@ from codeconvoy.workers.coding.turns.activities import Activity
 from tests.support.samples.screens import land, started
 from tests.support.samples.submitted import old_log, submitted
 from tests.support.samples.summaries import status_screen
+from tests.support.worlds.begun_jobs import kept_change
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 CEILING = "ceiling: waiting until 2024-10-05 00:00 UTC: the daily ceiling of $1.00 does not cover a call"
@@ -223,3 +226,11 @@ def test_only_an_open_job_is_shown_as_looking_for_settings(has_ended, monkeypatc
     )
     asyncio.run(status_results._print_results(None, [job], [], has_other_projects=False))
     assert ("looks for settings" in capsys.readouterr().out) is not has_ended
+
+
+def test_after_a_false_pass_no_goal_is_ready_before_its_run_from_scratch():
+    world, (task,) = started("Add paging")
+    world.answer(task, result=Worked(), changed=("a",))
+    again = kept_change(task.task_id, 1, "a", follows_false_pass=True)
+    job = msgspec.structs.replace(world.state, following=world.state.following.updated(pending=(again,)))
+    assert [goal.reason for goal in goals_of(JobView(job))] == ["being checked again, from scratch"]

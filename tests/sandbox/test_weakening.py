@@ -94,6 +94,9 @@ class Shop:
         while log.workspace.gate.queue:
             asyncio.run(gate.serve(log.workspace.name, log.workspace.gate.queue[0].proposal))
 
+    async def count_room(self, stack):
+        return 0
+
     async def run(self, request):
         self.requests.append(request)
         return await self._checker.run(request)

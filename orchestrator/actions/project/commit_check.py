@@ -12,6 +12,7 @@ from codeconvoy.schemas.parts.gate_records import MAX_CHECK_SECONDS
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.runs.trust import USERS_COMMAND, Trust
+from codeconvoy.workers.checks.spread import Spread
 from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
@@ -23,11 +24,14 @@ def check_commit(
     root: Path | str,
     commit: str,
     trust: Trust = USERS_COMMAND,
+    spread: Spread | None = None,
 ) -> CommandOutcome:
     """Run `prepare` and the check of a job from scratch, on a commit of the repository at `root`."""
     setup = replace(check_setup_of(spec, spec.directory), quiet_seconds=spec.quiet_seconds)
     seconds = spec.task_deadline_seconds or MAX_CHECK_SECONDS
-    commands = replace(local_commands(settings, setup, log), is_fresh=True, trust=trust)
+    commands = replace(
+        local_commands(settings, setup, log), is_fresh=True, trust=trust, spread=spread or Spread()
+    )
     tree = local_tree(settings, str(root), commit)
     try:
         return asyncio.run(run_check(commands, tree, seconds, Reuse.NONE))

@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.actions.applying.apply import (
     find_apply_target,
     prepare_apply,
 )
-from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, check_here
+from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, checking_here
 from codeconvoy.orchestrator.actions.applying.record_applied import after_apply
 from codeconvoy.orchestrator.actions.applying.record_refusal import after_refusal
 from codeconvoy.orchestrator.actions.applying.selection import apply_together, prepare_goal, prepare_whole
@@ -189,7 +189,7 @@ async def _apply(visit: Visit, form: Form, job: JobState, parts: Sequence[Pendin
     commits = "-".join(part.plan.commit for part in parts)
     if form.has("commit") and commits != form.text("commit"):  # a script may leave it out
         raise BadInput("job", "its result has changed since the page was loaded", "Read the page again")
-    check = ApplyCheck(partial(check_here, visit.options.settings, CommandLog()))
+    check = ApplyCheck(checking_here(visit.options.settings, CommandLog()))
     options = ApplyOptions(check, leaves_conflicts=False)
     action = parts[-1].take_out if form.has("take_out") else partial(apply_together, parts)
     try:

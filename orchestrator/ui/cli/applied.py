@@ -1,6 +1,5 @@
 """Shows how `convoy apply` or `convoy undo` checks and changes the user's branch."""
 
-from functools import partial
 from typing import NoReturn
 
 import typer
@@ -10,7 +9,7 @@ from codeconvoy.orchestrator.actions.applying.merge_check import (
     ApplyCheck,
     GoalRefused,
     MergeRefused,
-    check_here,
+    checking_here,
 )
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import load_settings
@@ -26,7 +25,7 @@ lazy from codeconvoy.orchestrator.ui.cli.run.update import run_update
 
 def terminal_options(*, can_ask: bool) -> ApplyOptions:
     """Return the options with which the check prints its output. Only a script gets conflict markers."""
-    check = ApplyCheck(partial(check_here, load_settings(), printed_log()), print_note)
+    check = ApplyCheck(checking_here(load_settings(), printed_log()), print_note)
     return ApplyOptions(check, leaves_conflicts=not can_ask, may_prompt=is_attended())
 
 

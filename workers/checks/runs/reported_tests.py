@@ -23,6 +23,7 @@ from codeconvoy.workers.checks.runs.junit import JunitReport, combine, parse_rep
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, end_of
 from codeconvoy.workers.checks.runs.printed_tests import parse_output
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox
+from codeconvoy.workers.checks.runs.shards import WHOLE, Shard
 from codeconvoy.workers.ecosystems.project import JVM_STYLE_REPORT_FILE, PRINTED_REPORT, REPORT_FILE
 from codeconvoy.workers.sandbox import reporter
 from codeconvoy.workers.sandbox.directory import Directory, set_owner
@@ -136,6 +137,7 @@ async def run_tests(
     junit: str = "",
     name: str = "",
     needs_tests: bool = False,
+    shard: Shard = WHOLE,
 ) -> CommandOutcome:
     """Run a command as `ProjectSandbox.run` does, and add what its tests have reported.
 
@@ -153,7 +155,7 @@ async def run_tests(
     with _Report(sandbox) as pipe:
         outcome = await project.run(
             command,
-            pipe.environment,
+            pipe.environment | shard.variables,
             directory=directory,
             stdio=stdio,
             on_output=output.write if junit else None,
@@ -166,7 +168,8 @@ async def run_tests(
     report = await sandbox.in_thread(files.read, sandbox.with_usual_paths) if files else None
     if junit and (report is None or (name and report.is_absent)):
         report = await asyncio.to_thread(output.read, outcome, name)
-    if report is not None and not (name and report.is_absent):
+    may_lack_report = bool(name) or shard != WHOLE  # a shard may have no test
+    if report is not None and not (may_lack_report and report.is_absent):
         final_report = report.accepting_retries() if outcome.has_passed else replace(report, cases=())
         outcome = replace(outcome, junit=final_report)
     if outcome.has_passed and (reason := _contradiction(counts, outcome.junit, needs_tests)):

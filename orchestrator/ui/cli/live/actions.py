@@ -12,7 +12,7 @@ from prompt_toolkit.document import Document
 from rich.text import Text
 
 from codeconvoy.orchestrator.actions.applying.apply import ApplyOptions
-from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, check_here
+from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, checking_here
 from codeconvoy.orchestrator.actions.applying.record_applied import after_apply
 from codeconvoy.orchestrator.actions.applying.record_refusal import after_refusal
 from codeconvoy.orchestrator.actions.applying.selection import apply_together, prepare_wanted
@@ -235,7 +235,7 @@ class Actions:
         async def act(steering: Steering) -> str:
             fleet = steering.fleet
             parts = await prepare_wanted(fleet, wanted, Path.cwd())
-            check = ApplyCheck(partial(check_here, steering.settings, CommandLog()), steering.on_note)
+            check = ApplyCheck(checking_here(steering.settings, CommandLog()), steering.on_note)
             options = ApplyOptions(check, leaves_conflicts=False)
             try:
                 applied = await asyncio.to_thread(apply_together, parts, options)

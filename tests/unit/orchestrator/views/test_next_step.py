@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, check_here
+from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, checking_here
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.ui.board.pages.result import ShownResult
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
@@ -75,7 +75,7 @@ def step(jobs):
 
 
 def check_with(jobs, spec, root, commit, trust):
-    return check_here(Settings(cache=jobs.fleet.cache), CommandLog(), spec, root, commit, trust)
+    return checking_here(Settings(cache=jobs.fleet.cache), CommandLog())(spec, root, commit, trust)
 
 
 def after_refusal(jobs, wanted=None, run=check_with):

@@ -1,10 +1,8 @@
 """The gate runs the check of each directory in which a result has goals."""
 
-from functools import partial
-
 import pytest
 
-from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, check_here
+from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, checking_here
 from codeconvoy.orchestrator.actions.project.overrides import with_uncommitted_settings
 from codeconvoy.orchestrator.actions.submit import preview
 from codeconvoy.orchestrator.fleet.client_records import current_owner
@@ -205,7 +203,7 @@ def test_a_part_of_a_result_must_pass_the_checks_of_those_before_it(jobs, apart)
 
 
 def apply_checked(jobs, job):
-    check = ApplyCheck(partial(check_here, Settings(cache=jobs.fleet.cache), CommandLog()))
+    check = ApplyCheck(checking_here(Settings(cache=jobs.fleet.cache), CommandLog()))
     return jobs.apply(job.job_id, check=check)
 
 

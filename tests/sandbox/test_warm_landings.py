@@ -257,7 +257,21 @@ def test_sound_work_of_a_cancelled_job_is_pushed_after_its_run(jobs, server, ins
 
 
 @pytest.mark.parametrize("first", [("one", "lib"), ("lib", "one")], ids=" and ".join)
-def test_a_false_pass_costs_at_most_ten_installs_for_five_goals(jobs, installs, first):
+def test_a_false_pass_costs_at_most_ten_installs_for_five_goals(jobs, installs, monkeypatch, first):
+    execute = world._Coder.execute
+
+    async def in_order(self, task):
+        """The goals are searched in the order in which they have landed."""
+
+        async def has_first_arrived():
+            view = await jobs.fleet.workspaces().view(task.workspace)
+            return view.gate.queue or view.changes
+
+        if task.goal == first[1]:
+            await jobs.memory.until(has_first_arrived)
+        return await execute(self, task)
+
+    monkeypatch.setattr(world._Coder, "execute", in_order)
     needs = dict.fromkeys(first, ()) | {"after": ("lib",), "two": ("one",), "three": ("two", "after")}
     tasks = tuple(TaskSpec(role=ROLE, goal=goal, id=goal, needs=needs[goal]) for goal in needs)
     job = jobs.finish(replace(jobs.spec(**SETTINGS), tasks=tasks))

@@ -1,11 +1,22 @@
 """On a local branch, a batch lands after a warm run if further goals are to come."""
 
+import asyncio
 from random import Random
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.schemas.parts.gate_records import CacheMisled, DirectoryCheck, GateConfigured, HeadChecked
+from codeconvoy.schemas.parts.gate_records import (
+    CacheMisled,
+    CheckOutcome,
+    DirectoryCheck,
+    GateConfigured,
+    HeadChecked,
+)
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.result.last_check import Control
 from tests.simulation.gate_job import GateJob, Goal
 from tests.simulation.gate_project import Project, Trait
 
@@ -84,6 +95,20 @@ def test_the_last_goal_is_not_shown_the_failure_of_a_warm_head():
     assert (job.shown_early, job.state.green, job.state.pushable) == ([], 2, 0)
     assert not job.last_check(is_fresh=True).passed
     assert job.state.distrusts_caches
+
+
+@pytest.mark.parametrize(
+    ("is_closed", "branch", "runs"),
+    [(False, CheckOutcome.PASSED, 0), (True, CheckOutcome.PASSED, 2), (False, CheckOutcome.FAILED, 2)],
+)
+def test_a_failure_that_the_gate_has_seen_is_not_shown_again_before_the_search(is_closed, branch, runs):
+    job = a_job(Goal("stale", 0, [Trait.STALE_PASS]), LAST).play()
+    state = SimpleNamespace(**vars(asyncio.run(job.job("j"))), ends_as=None, is_closed=is_closed)
+    job.job = AsyncMock(return_value=state)
+    control = Control(AsyncMock(return_value=CommandOutcome(branch, "")), (), has_passed=True)
+    job.requests.clear()
+    assert not job.last_check(AsyncMock(return_value=control), is_fresh=True).passed
+    assert len(job.requests) == runs
 
 
 def test_a_broken_last_goal_is_shown_its_failure_once_the_warm_head_has_passed():

@@ -34,6 +34,7 @@ NOT_PUBLISHED = "finished, but not on the result branch"
 BLOCKED = "blocked, needs you"
 MESSAGE_PENDING = "message pending"
 BEING_UPDATED = "being updated for your branch"
+_CHECKED_AGAIN = "being checked again, from scratch"
 
 
 class GoalState(StrEnum):
@@ -360,6 +361,9 @@ def goals_of(view: JobView, *, with_uncarried: bool = True) -> list[GoalView]:
             continue  # only the plan lists it, unless it settles the goal of an earlier job
         key = goal.goal_id or unit_id
         goals[key] = _joined(goals[key], goal) if key in goals else goal
+    for change in job.following.pending if job.ends_as is None else ():
+        if change.follows_false_pass and (own := goals.get(change.goal_key)) and own.state.is_done:
+            goals[change.goal_key] = replace(own, state=GoalState.LANDING, reason=_CHECKED_AGAIN)
     uncarried = uncarried_goals(job, goals.keys())
     if with_uncarried:
         goals |= uncarried
@@ -489,7 +493,8 @@ def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> 
     wait = author.wait
     state = author.state
     if state.task.carried is not None and state.task.role == GIT_ROLE:
-        return _Standing(GoalState.LANDING, BEING_UPDATED)
+        is_checked_again = state.task.carried.follows_false_pass
+        return _Standing(GoalState.LANDING, _CHECKED_AGAIN if is_checked_again else BEING_UPDATED)
     if check := author.observed.checks.get(state.task.task_id):
         return _Standing(GoalState.LANDING, check)
     if wait is not None and not (wait.cause is WaitCause.START and state.reason):

@@ -42,6 +42,7 @@ from codeconvoy.schemas.workspace.gate import after_check
 from codeconvoy.schemas.workspace.stacked_reworks import find_finished_reworks
 from codeconvoy.schemas.workspace.state import QueueEntry
 from codeconvoy.workers.backoff import poll
+from codeconvoy.workers.checks.blame import latest_failures
 from codeconvoy.workers.checks.missing_tools import suspect_tools
 from codeconvoy.workers.checks.runs.cores import WAIT_SHARE
 from codeconvoy.workers.checks.runs.passes import Reuse
@@ -75,7 +76,12 @@ from codeconvoy.workers.consumers.gate.search import (
 )
 from codeconvoy.workers.consumers.gate.stack import Stack
 from codeconvoy.workers.consumers.gate.stacking import stack_queue
-from codeconvoy.workers.consumers.gate.warm import find_warm_pass, is_head_warm, may_land_warm
+from codeconvoy.workers.consumers.gate.warm import (
+    find_false_pass,
+    find_warm_pass,
+    is_head_warm,
+    may_land_warm,
+)
 from codeconvoy.workers.consumers.git_worker.early_commits import MergedCommit
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.job_projection.protocol import Jobs
@@ -368,7 +374,11 @@ class Gate:
             return Checked(
                 snapshot=green, passed=True, executed=True, exit_code=0, detail="It has passed the gate."
             )
-        seconds = task.deadline_seconds * 2 / 3
+        seconds = task.time_limit * 2 / 3
+        if control and work.is_fresh and (known := find_false_pass(head, await self._job(task.job_id))):
+            alone = await (await control()).run(seconds, Reuse.SAME_TREE)
+            if alone.has_passed:
+                return known
         runs: list[CheckRun] = []
         stack = Stack.on(self._workspaces, head)
 
@@ -611,7 +621,9 @@ class Gate:
             await self._note_wrong_caches(stack, memory, size)
             if size == 1:  # in a batch, another change may have added the program
                 note_success(_change_step(stack))
-        elif verdicts := [run for run in memory.runs_on(size) if run.is_verdict]:
+        verdicts = [run for run in memory.runs_on(size) if run.is_verdict]
+        has_head_failed = bool(latest_failures([run for run in memory.runs_on(0) if run.is_verdict]))
+        if verdicts and (basis is not Basis.PASSED or (is_warm and has_head_failed)):
             run = verdicts[-1]
             output = self.checks.quote_failure(run)
             stack = replace(stack, red_output=output, red_cause=run.cause, red_counts=run.counts)
@@ -675,6 +687,9 @@ class Gate:
         gate = head.gate
         first = stack.items[0]
         standing = memory.backlog.standing_of(first, loop_time(), patience_within(_settings(head).seconds))
+        if gate.distrusts_caches and memory.backlog.may_tell_early(first.entry):
+            # After a false pass, one goal is expected to fail, so git need not prove that to its author.
+            standing = replace(standing, free={*standing.free, Doubt.EARLY})
         is_pass_inherited = await self._is_pass_inherited(head, first.entry.job_id)
         if is_pass_inherited and all(run.failed_prerequisite is None for run in memory.runs_on(0)):
             # The user's commits have made the head red, so there is no outage to wait for.

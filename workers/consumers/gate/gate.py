@@ -736,7 +736,7 @@ class Gate:
             needed.is_needed = True
         else:
             prefix = schedule.needed.prefix
-            split = choose_split(evidence, prefix)
+            split = choose_split(evidence, schedule.needed)
             runs.start(stack, schedule.needed, split, is_search=is_search(evidence, prefix), is_needed=True)
         spare = await self._list_spare(stack, runs, schedule)
         # A later restart would cost the stack more time than it saves the reworks.
@@ -798,7 +798,7 @@ class Gate:
         if has_arrival and room > 0:  # its run also covers the whole of this stack
             return True
         for other, move in spare[: max(0, room)]:
-            split = Split(choose_split(evidence, move.prefix).counts)
+            split = Split(choose_split(evidence, move).counts)
             runs.start(other, move, split, is_search=True, is_needed=False)
         runs.wanted = min(MAX_OPEN_RUNS - len(runs.runs), max(0, len(spare) - room, has_arrival))
         return False

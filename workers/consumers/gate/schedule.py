@@ -75,7 +75,7 @@ def is_search(evidence: Evidence, prefix: int) -> bool:
     return prefix > 0 and not (has_failed or evidence.is_head_failing)
 
 
-def choose_split(evidence: Evidence, prefix: int) -> Split:
+def choose_split(evidence: Evidence, move: StartRun) -> Split:
     """Return the split that a run has to repeat: that of the latest failure, if there is one.
 
     A head that has passed may fail in shards only because a test has got other neighbours. So all further
@@ -86,8 +86,9 @@ def choose_split(evidence: Evidence, prefix: int) -> Split:
         return Split()
     counts = max(failures, key=lambda run: run.order).split.counts
     head_counts = [run.split.counts for run in evidence.runs[0] if not run.has_passed]
-    if evidence.has_head_passed and any(count > 1 for counts in head_counts for count in counts.values()):
+    has_failed_in_shards = any(count > 1 for counts in head_counts for count in counts.values())
+    if move.is_unsplit or (evidence.has_head_passed and has_failed_in_shards):
         return Split(dict.fromkeys(counts, 1))
-    if is_search(evidence, prefix):
+    if is_search(evidence, move.prefix):
         return Split(counts)
     return Split(counts, frozenset(piece for run in failures for piece in run.split.failed))

@@ -5,6 +5,7 @@
    If `recheck` points to a later proposal, that one is put first, so that its agent need not wait.
 3. The first run that fails with only that proposal on a green head goes to its agent, once for free.
    After that, it is blamed if it fails, a new run of the head does not, and it fails again alone.
+   If only shards fail, `recheck` or a run without shards has to fail too.
 4. If it is slow, it waits behind the others. If it hangs or can't be installed, its agent gets a free round.
 5. On a red head, a change that breaks no further test of the report lands. Without a report, nothing else
    lands if the workspace has ever passed. If it has not, changes land one at a time. Goals that were carried
@@ -49,6 +50,8 @@ class StartRun:
     """The arguments with which `recheck` selects them."""
     is_warm: bool = False
     """The whole check may use caches."""
+    is_unsplit: bool = False
+    """No command is split into shards."""
     is_proof: bool = field(default=False, compare=False)
     """The run only decides whether the first proposal is to blame, so a user's message may stop it."""
     is_bisection: bool = field(default=False, compare=False)
@@ -361,7 +364,25 @@ def _prove_blame(evidence: Evidence) -> Move:
         return _RUN_HEAD
     if evidence.is_flaky and doubt is None and len(alone) < FLAKY_FAILURES:
         return _RUN_ALONE
-    return SendBack(last, doubt, evidence.regressions(1, last))
+    return _rule_out_neighbours(evidence, last) or SendBack(last, doubt, evidence.regressions(1, last))
+
+
+def _rule_out_neighbours(evidence: Evidence, last: CheckRun) -> StartRun | None:
+    """Return the run that shows whether a failure of shards is only due to the split; None if it is not.
+
+    A new test moves others to other shards, where an old one may miss a test on which it relies. `recheck`
+    rules that out in seconds, if the tests fail with the change and not on the head. Otherwise it takes a run
+    without shards, as the agent would make it.
+    """
+    counts = [shard.count for _, shard in last.split.failed]
+    if last.status is not CheckOutcome.FAILED or min(counts, default=1) == 1:
+        return None
+    if guide := _choose_recheck(evidence, last, last.failed_tests):
+        rechecks = [run for run in evidence.runs_on(1) if run.tests == guide.tests]
+        move = _confirm_recheck(evidence, rechecks[-1]) if rechecks else replace(guide, prefix=1)
+        if move is None or move.tests:
+            return move
+    return StartRun(1, is_unsplit=True)
 
 
 def _may_show_early(evidence: Evidence) -> bool:

@@ -762,7 +762,8 @@ class Gate:
             return True
 
         try:
-            await self._start_spare(stack, runs, evidence, spare, has_arrival=False)
+            if needed:  # a new run has not taken its places yet, so they would count as idle
+                await self._start_spare(stack, runs, evidence, spare, has_arrival=False)
             has_ended = await run_while(is_wanted, runs.wait_for_one(), math.inf)
         finally:
             runs.wanted = 0

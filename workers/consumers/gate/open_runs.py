@@ -23,7 +23,7 @@ from codeconvoy.workers.consumers.gate.search import StartRun
 from codeconvoy.workers.consumers.gate.stack import Stack
 from codeconvoy.workers.running_time import loop_time
 from codeconvoy.workers.snapshots.snapshots import Snapshots
-from codeconvoy.workers.tasks.run_while import run_while
+from codeconvoy.workers.tasks.run_while import LOOK_SECONDS, run_while
 
 
 @dataclass(eq=False, slots=True)
@@ -149,7 +149,9 @@ class OpenRuns:
         return ended[0]
 
     async def wait_for_one(self) -> bool:
-        await asyncio.wait([run.task for run in self.runs], return_when=asyncio.FIRST_COMPLETED)
+        """Wait until a run has ended, which may be one that starts meanwhile."""
+        while (tasks := [run.task for run in self.runs]) and not any(task.done() for task in tasks):
+            await asyncio.wait(tasks, timeout=LOOK_SECONDS, return_when=asyncio.FIRST_COMPLETED)
         return True
 
     def collect(self) -> None:

@@ -768,7 +768,8 @@ class Gate:
         finally:
             runs.wanted = 0
         runs.collect()
-        return bool(has_ended)
+        # Further spare runs with a withdrawn proposal would each be stopped at once.
+        return bool(has_ended) and await self._is_current(stack, len(stack.items))
 
     async def _list_spare(
         self, stack: Stack, runs: OpenRuns, schedule: Schedule

@@ -173,7 +173,7 @@ class Gate:
             chosen = memory.backlog.choose(head.gate.queue, loop_time())
             if chosen and memory.slowest is None:
                 await self._recall_durations(head, chosen[0].job_id, memory)
-            is_checking = bool((await self._runs_of(head, memory)).runs)
+            is_checking = bool((await self._runs_of(head, memory)).runs) or memory.has_pass_beside_stack
             if not chosen or (not is_checking and await self._expects_more(head, chosen, memory)):
                 await asyncio.sleep(LOOK_SECONDS / 2)
                 continue

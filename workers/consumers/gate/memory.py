@@ -104,6 +104,12 @@ class CheckMemory:
         elif gate.red == self.head and has_passed:
             self.runs[tree] = []
 
+    @property
+    def has_pass_beside_stack(self) -> bool:
+        """Whether the changes without a suspect have passed, and so need not wait for another run."""
+        others = (run for tree, runs in self.runs.items() if tree not in self.trees for run in runs)
+        return any(run.has_passed and run.is_verdict for run in others)
+
     def runs_on(self, prefix: int) -> list[CheckRun]:
         return self.runs[self.trees[prefix]]
 

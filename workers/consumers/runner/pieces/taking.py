@@ -34,6 +34,8 @@ from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange, with_edits
 
 RENEW_SECONDS = 1.0
+READ_SECONDS = 300.0
+"""The time for getting a piece's files, which may need a clone. Its sender has no limit for a first run."""
 _REPORT_END_SECONDS = 3.0
 
 logger = logging.getLogger(__name__)
@@ -137,7 +139,8 @@ class PieceTaker:
         """Run a piece. If its `prepare` fails, it has no outcome: only its sender can judge that."""
         command = order.command
         prepare = self._installs.setdefault(command.run_id, SharedPrepare())
-        tree = await self._read_tree(offer.workspace, order)
+        async with asyncio.timeout(READ_SECONDS):
+            tree = await self._read_tree(offer.workspace, order)
         if await asyncio.to_thread(hash_files, tree) != order.files:
             raise AgentError("this runner gets other files, such as fewer submodules")
         commands = SnapshotCommands(

@@ -241,7 +241,7 @@ class Pieces:
         else:
             self._ended[shard] = outcome
             spread.note_outcome(self.command.key, shard, outcome, loop_time() - began)
-            spread.is_unconfirmed |= runner != _HERE and not outcome.timed_out
+            spread.is_unconfirmed |= runner != _HERE
 
     def _may_count(self, failure: CommandOutcome, runner: str) -> bool:
         """Return whether another runner's failure needs no second run here. No time is left for that

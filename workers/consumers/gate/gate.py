@@ -179,7 +179,7 @@ class Gate:
             chosen = memory.backlog.choose(head.gate.queue, loop_time())
             if chosen and memory.slowest is None:
                 await self._recall_durations(head, chosen[0].job_id, memory)
-            is_checking = bool((await self._runs_of(head, memory)).runs)
+            is_checking = bool((await self._runs_of(head, memory)).runs) or memory.has_pass_beside_stack
             if not chosen or (not is_checking and await self._expects_more(head, chosen, memory)):
                 await asyncio.sleep(LOOK_SECONDS / 2)
                 continue
@@ -751,7 +751,7 @@ class Gate:
             needed.is_needed = True
         else:
             prefix = schedule.needed.prefix
-            split = choose_split(evidence, prefix)
+            split = choose_split(evidence, schedule.needed)
             runs.start(stack, schedule.needed, split, is_search=is_search(evidence, prefix), is_needed=True)
         spare = await self._list_spare(stack, runs, schedule)
         # A later restart would cost the stack more time than it saves the reworks.
@@ -777,12 +777,14 @@ class Gate:
             return True
 
         try:
-            await self._start_spare(stack, runs, evidence, spare, has_arrival=False)
+            if needed:  # a new run has not taken its places yet, so they would count as idle
+                await self._start_spare(stack, runs, evidence, spare, has_arrival=False)
             has_ended = await run_while(is_wanted, runs.wait_for_one(), math.inf)
         finally:
             runs.wanted = 0
         runs.collect()
-        return bool(has_ended)
+        # Further spare runs with a withdrawn proposal would each be stopped at once.
+        return bool(has_ended) and await self._is_current(stack, len(stack.items))
 
     async def _list_spare(
         self, stack: Stack, runs: OpenRuns, schedule: Schedule
@@ -813,7 +815,7 @@ class Gate:
         if has_arrival and room > 0:  # its run also covers the whole of this stack
             return True
         for other, move in spare[: max(0, room)]:
-            split = Split(choose_split(evidence, move.prefix).counts)
+            split = Split(choose_split(evidence, move).counts)
             runs.start(other, move, split, is_search=True, is_needed=False)
         runs.wanted = min(MAX_OPEN_RUNS - len(runs.runs), max(0, len(spare) - room, has_arrival))
         return False

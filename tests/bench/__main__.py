@@ -53,6 +53,7 @@ from tests.bench import (
 from tests.bench.figures import Figure, Setting, Wrong, json_line, show
 from tests.bench.meeting import scenario as meeting
 from tests.bench.real_projects import PROJECTS
+from tests.bench.runners import scenario as runners
 from tests.bench.testbed import BenchTestbed
 from tests.bench.tickets import scenario as tickets
 
@@ -73,6 +74,7 @@ ALL: Mapping[str, Measure] = {
     "gate-red": partial(gate.measure_red, has_recheck=True),
     "gate-no-report": partial(gate.measure_red, has_recheck=False),
     "gate-campaign": gate.measure_campaign,
+    "runners": runners.measure,
     "bytecode": bytecode.measure,
     "second-job": waiting.measure_second_job,
     "looking": waiting.measure_looking,
@@ -157,6 +159,7 @@ def _options(arguments: Sequence[str]) -> argparse.Namespace:
         help="another version's command, for `commands`, `pulled`, `start` and `no-fleet`",
     )
     parser.add_argument("--repository", type=Path, metavar="PATH", help="a Python project, for `crowd`")
+    runners.add_options(parser)
     given = parser.parse_args(arguments)
     unknown = [name for name in given.names if name not in ALL]
     if unknown:
@@ -170,7 +173,8 @@ def _measure(name: str, given: argparse.Namespace, say: Callable[[str], None]) -
     # A fleet on demand outlives its command by a moment, and may still write there.
     temporary = TemporaryDirectory(prefix="convoy-bench-", ignore_cleanup_errors=True)
     with temporary as directory, ExitStack() as services:
-        yield from ALL[name](BenchTestbed(Path(directory), given.scale, say, services, against, repository))
+        testbed = BenchTestbed(Path(directory), given.scale, say, services, against, repository, given)
+        yield from ALL[name](testbed)
 
 
 def _commit() -> str:

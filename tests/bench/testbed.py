@@ -4,6 +4,7 @@ Every measurement has a prefix of its own, and leaves nothing behind. What is me
 processes, so that this one neither slows it down nor is counted with it.
 """
 
+import argparse
 import asyncio
 import contextlib
 import multiprocessing
@@ -12,7 +13,7 @@ import time
 import uuid
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from multiprocessing.process import BaseProcess
 from pathlib import Path
@@ -45,6 +46,8 @@ class BenchTestbed:
     """The command of another version, to compare with."""
     repository: Path | None = None
     """A real project, to use in place of a generated one."""
+    options: argparse.Namespace = field(default_factory=argparse.Namespace)
+    """The command line, for a benchmark that has options of its own."""
 
     @cached_property
     def kafka(self) -> str:

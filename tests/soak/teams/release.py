@@ -18,10 +18,10 @@ runpy.run_module("codeconvoy.orchestrator", run_name="__main__")
 
 
 class Release:
-    def __init__(self, directory):
+    def __init__(self, directory, commit=COMMIT):
         self._source = directory
         directory.mkdir()
-        command = ["git", "archive", "--prefix=codeconvoy/", COMMIT, "orchestrator", "schemas", "workers"]
+        command = ["git", "archive", "--prefix=codeconvoy/", commit, "orchestrator", "schemas", "workers"]
         archive = subprocess.check_output(command, cwd=ROOT)
         subprocess.run(["tar", "--extract", "-C", directory], input=archive, check=True)
         # The release reads its number from the package's metadata, and would otherwise find today's.
@@ -30,11 +30,11 @@ class Release:
         (metadata / "METADATA").write_text(f"Name: codeconvoy\nVersion: {VERSION}\n")
 
     def program(self, host):
-        return executed(*self._argv(host))
+        return executed(*self.argv(host))
 
     def convoy(self, fleet, *arguments):
         done = subprocess.run(
-            [*self._argv("laptop"), *arguments],
+            [*self.argv("laptop"), *arguments],
             cwd=fleet.directory,
             env=fleet.environment,
             capture_output=True,
@@ -44,5 +44,5 @@ class Release:
         )
         return Done(done.returncode, done.stdout, done.stderr)
 
-    def _argv(self, host):
+    def argv(self, host):
         return sys.executable, "-c", _MAIN.format(source=str(self._source), host=host)

@@ -337,6 +337,11 @@ class ProcessFleet:
                 self.members[name] = self._member(name, environment)
             self.members[name].start()
 
+    def launch_with(self, program: Program, name: str) -> None:
+        """Start one process with another program than the fleet's."""
+        self.members[name] = self._member(name, {}, program)
+        self.members[name].start()
+
     def start(self, *names: str, **environment: str) -> None:
         """The same, and wait until each of them is healthy."""
         self.launch(*names, **environment)
@@ -353,15 +358,23 @@ class ProcessFleet:
         self.launch_shared(*names)
         self.members[SHARED].wait_ready()
 
-    def _member(self, name: str, environment: Mapping[str, str]) -> Member:
+    def _member(self, name: str, environment: Mapping[str, str], program: Program | None = None) -> Member:
         role, _, number = name.partition("/")
         what = (role,) if role in FOLDS else ("worker", role)
-        return self._process(name, what, number or "0", environment)
+        return self._process(name, what, number or "0", environment, program)
 
-    def _process(self, name: str, what: Sequence[str], number: str, environment: Mapping[str, str]) -> Member:
+    def _process(
+        self,
+        name: str,
+        what: Sequence[str],
+        number: str,
+        environment: Mapping[str, str],
+        program: Program | None = None,
+    ) -> Member:
         options = ("--instance", f"test-{number}", "--metrics-port", "0", "--supervised")
         log = self.directory / f"{name.replace('/', '-')}.log"
-        return Member(name, self._program, (*what, *options), {**self.environment, **environment}, log)
+        variables = {**self.environment, **environment}
+        return Member(name, program or self._program, (*what, *options), variables, log)
 
     def __getitem__(self, name: str) -> Member:
         """The process of this name, else the shared one."""

@@ -23,7 +23,6 @@ from codeconvoy.workers.checks.runs.cores import Cores
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.running import RunningCommands
 from codeconvoy.workers.checks.runs.shards import (
-    WHOLE,
     Cost,
     Room,
     Shard,
@@ -203,10 +202,10 @@ class Pieces:
         return outcome
 
     def _late_after(self, shard: Shard) -> float | None:
-        """Return the seconds after which another runner loses a piece. Shards may be unequal."""
-        if self.cost is None:
+        """Return the seconds after which another runner loses a piece. A shard may have most of the work."""
+        if self.cost is None or self.cost.is_minimum:
             return None
-        expected = min(self.cost.seconds_of(WHOLE), 2 * self.cost.seconds_of(shard))
+        expected = self.cost.seconds_of(Shard(count=min(shard.count, 2)))
         return overdue_after(expected + self.install_seconds)
 
     def _log_of(self, shard: Shard, runner: str) -> AbstractContextManager[CommandLog]:

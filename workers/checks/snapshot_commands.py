@@ -364,11 +364,11 @@ class SnapshotCommands:
                 log=self.log,
                 running=self.running,
             ).run()
-        is_complete = any(len(ended) == shard.count for shard in ended)
-        if not is_complete and all(one.has_passed for one in ended.values()):
+        count = next(iter(ended), WHOLE).count
+        if len(ended) < count and all(one.has_passed for one in ended.values()):
             return CommandOutcome(CheckOutcome.CANCELLED)
-        if is_complete and (measured := measure_run(ended.values())):
-            times.record_run(len(ended), measured, is_fresh=self.is_fresh)
+        if measured := measure_run(ended.values(), count):
+            times.record_run(count, measured, is_fresh=self.is_fresh)
         outcome = join_shards(ended)
         if self.setup.check_report and not part.name and outcome.junit is None and not outcome.timed_out:
             missing = JunitReport(problem="none of its shards has reported a test")

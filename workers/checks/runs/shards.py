@@ -56,6 +56,8 @@ class MeasuredRun:
     """The sum over the shards."""
     usage: Usage
     """That of one shard."""
+    is_minimum: bool = False
+    """The run has failed or was stopped, perhaps long before its end."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +70,8 @@ class Cost:
     """The time that each shard needs, such as a build."""
     cores: int = 1
     memory_bytes: int = 0
+    is_minimum: bool = False
+    """No run has passed here, so the command may take much longer."""
 
     @property
     def is_quick(self) -> bool:
@@ -101,6 +105,8 @@ def estimate_cost(runs: Mapping[int, MeasuredRun]) -> Cost | None:
     """
     if not runs:
         return None
+    longest = max(runs, key=lambda shards: runs[shards].seconds)
+    runs = {shards: run for shards, run in runs.items() if not run.is_minimum} or {longest: runs[longest]}
     fewest, most = min(runs), max(runs)
     growth = (runs[most].seconds - runs[fewest].seconds) / (most - fewest) if most > fewest else 0.0
     start = min(max(0.0, growth), runs[fewest].seconds / fewest)
@@ -111,6 +117,7 @@ def estimate_cost(runs: Mapping[int, MeasuredRun]) -> Cost | None:
         start_seconds=start,
         cores=math.ceil(cores - WAITING_CORES),
         memory_bytes=max(run.usage.memory_bytes for run in runs.values()),
+        is_minimum=runs[fewest].is_minimum,
     )
 
 
@@ -152,16 +159,17 @@ def count_shards(cost: Cost | None, places_here: int, places: int, install_secon
     return max(1, here, min(places, count_useful_shards(cost, install_seconds)))
 
 
-def measure_run(outcomes: Collection[CommandOutcome]) -> MeasuredRun | None:
-    """Return what a run's shards have taken; None if one has failed before its tests, perhaps at once."""
+def measure_run(outcomes: Collection[CommandOutcome], shards: int) -> MeasuredRun | None:
+    """Estimate a run from the shards that have ended; None if one has failed before its tests."""
     if any(one.status is not CheckOutcome.PASSED and not _has_run_tests(one) for one in outcomes):
         return None
-    seconds = sum(one.seconds for one in outcomes)
+    seconds = shards * sum(one.seconds for one in outcomes) / len(outcomes)
+    is_minimum = not all(one.has_passed for one in outcomes)
     sampled = [one.usage for one in outcomes if one.usage is not None]
     if not sampled:
-        return MeasuredRun(seconds, Usage(cores=1.0))
+        return MeasuredRun(seconds, Usage(cores=1.0), is_minimum)
     cores = sum(usage.cores for usage in sampled) / len(sampled)
-    return MeasuredRun(seconds, Usage(cores, max(usage.memory_bytes for usage in sampled)))
+    return MeasuredRun(seconds, Usage(cores, max(usage.memory_bytes for usage in sampled)), is_minimum)
 
 
 def _has_run_tests(outcome: CommandOutcome) -> bool:

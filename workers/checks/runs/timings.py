@@ -48,8 +48,11 @@ class CommandTimes:
         return estimate_cost(self._read_runs(is_fresh) or self._read_runs(not is_fresh))
 
     def record_run(self, shards: int, run: MeasuredRun, *, is_fresh: bool) -> None:
-        earlier = [item for item in self._read_runs(is_fresh).items() if item[0] != shards]
-        latest = dict([*earlier, (shards, run)][-KEPT_RUNS:])
+        runs = self._read_runs(is_fresh)
+        if run.is_minimum and not all(earlier.is_minimum for earlier in runs.values()):
+            return
+        runs.pop(shards, None)
+        latest = dict([*runs.items(), (shards, run)][-KEPT_RUNS:])
         self._write(self._runs_path(is_fresh), msgspec.json.encode(latest))
 
     def _read_runs(self, is_fresh: bool) -> dict[int, MeasuredRun]:

@@ -75,15 +75,21 @@ def test_a_command_needs_the_most_cores_and_memory_that_it_has_used(used, cores)
 
 def test_a_run_is_measured_by_the_sum_of_its_times_and_the_usage_of_one_shard():
     shards = [passed(seconds=10, usage=Usage(1.0, 5)), failed("a", seconds=20, usage=Usage(2.0, 3)), HUNG]
-    assert measure_run(shards) == MeasuredRun(90, Usage(1.5, 5))
+    assert measure_run(shards, len(shards)) == MeasuredRun(90, Usage(1.5, 5), is_minimum=True)
 
 
 def test_a_command_that_was_too_short_to_be_sampled_counts_as_one_core():
-    assert measure_run([passed(seconds=1)]) == MeasuredRun(1, ONE_CORE)
+    assert measure_run([passed(seconds=1)], 1) == MeasuredRun(1, ONE_CORE)
 
 
 def test_a_run_that_has_crashed_before_its_tests_is_not_measured():
-    assert measure_run([passed(seconds=10), CRASHED]) is None
+    assert measure_run([passed(seconds=10), CRASHED], 2) is None
+
+
+def test_a_stopped_run_is_a_minimum_that_counts_only_until_a_run_has_passed():
+    stopped = measure_run([CommandOutcome(CheckOutcome.TIMED_OUT, seconds=180)], 3)
+    assert estimate_cost({3: stopped}) == Cost(540, is_minimum=True)
+    assert estimate_cost({3: stopped, 1: MeasuredRun(60, ONE_CORE)}) == Cost(60)
 
 
 @pytest.mark.parametrize(

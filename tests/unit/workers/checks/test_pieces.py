@@ -62,7 +62,7 @@ class TwoRunners:
             tree=MemoryTree(0, {}),
             spread=self.spread,
             cost=Cost(60),
-            install_seconds=0,
+            install_seconds=20,
             run_here=lambda shard, log, has_place: self._run("here", shard),
             cores=self.cores,
             log=CommandLog(),
@@ -85,6 +85,7 @@ class TwoRunners:
         return nullcontext(self)
 
     async def run(self, runner, shard, log, seconds):
+        self.late_after = seconds
         self._is_other_busy = True
         try:
             return await self._run(runner, shard)
@@ -102,6 +103,31 @@ def test_each_idle_place_gets_a_shard():
     assert virtually(runners.check) == {1: CheckOutcome.PASSED, 2: CheckOutcome.PASSED}
     assert (sorted(runners.begun), runners.seconds) == ([("here", 1), ("other", 2)], 10)
     assert runners.spread.split == Split({COMMAND.key: 2})
+
+
+def test_a_piece_of_another_runner_is_late_after_three_times_its_work_and_install():
+    runners = TwoRunners()
+    virtually(runners.check)
+    assert runners.late_after == 3 * (60 / 2 + 20)
+
+
+def test_the_places_of_the_workspaces_earlier_runs_count_for_the_split():
+    runners = TwoRunners()
+    with runners.cores.lending("w", ["an earlier piece"]):
+        assert len(virtually(runners.check)) == 3
+
+
+@pytest.mark.parametrize(("is_needed", "locks"), [(True, {"0", "0.booked"}), (False, {"0.booked"})])
+def test_only_a_needed_run_reserves_its_core(is_needed, locks):
+    runners = TwoRunners(is_needed=lambda: is_needed)
+
+    async def look_during_run():
+        checking = asyncio.create_task(runners.check())
+        await asyncio.sleep(1)
+        assert runners.cores.locked == locks
+        await checking
+
+    virtually(look_during_run)
 
 
 def test_a_given_split_is_repeated_even_if_there_are_fewer_places():

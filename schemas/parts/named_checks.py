@@ -10,6 +10,8 @@ from codeconvoy.schemas.old_logs.packed_checks import unpack_check
 MAX_COMMANDS = 32
 SHARD_VARIABLE = "CONVOY_SHARD"
 SHARDS_VARIABLE = "CONVOY_SHARDS"
+PYTEST_SHARD_VARIABLE = "CONVOY_PYTEST_SHARD"
+"""A command sets this to a shard, such as `2/3`, for the sandbox's plug-in of pytest."""
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
 
 ProjectCheck = str | dict[str, str]

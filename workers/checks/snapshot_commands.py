@@ -54,6 +54,7 @@ from codeconvoy.workers.sandbox.toolchains.shared_files import SharedFile, place
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 _PATHS_SHOWN = 3
+_NO_TESTS_IN_SHARDS = "none of its shards has reported a test"
 _ALL_ARGUMENTS = re.compile(r"\$\{?[@*]")
 
 
@@ -319,6 +320,9 @@ class SnapshotCommands:
             outcome = await self._run_spread(command, tree, seconds, part, self.spread, passes.times)
         if outcome.status is CheckOutcome.CANCELLED:
             return outcome
+        # A command that lets an empty shard pass would also pass if a change kept it from finding any test.
+        if can_split(command) and outcome.has_passed and outcome.junit == JunitReport():
+            outcome = overrule(outcome, _NO_TESTS_IN_SHARDS)
         return await asyncio.to_thread(passes.record, outcome, part.prepare.name)
 
     async def _run_spread(
@@ -371,7 +375,7 @@ class SnapshotCommands:
             times.record_run(len(ended), measured, is_fresh=self.is_fresh)
         outcome = join_shards(ended)
         if self.setup.check_report and not part.name and outcome.junit is None and not outcome.timed_out:
-            missing = JunitReport(problem="none of its shards has reported a test")
+            missing = JunitReport(problem=_NO_TESTS_IN_SHARDS)
             return replace(
                 overrule(outcome, missing.problem) if outcome.has_passed else outcome, junit=missing
             )

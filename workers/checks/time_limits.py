@@ -70,11 +70,14 @@ def pause_after(waited_seconds: float) -> float:
     return min(MAX_PAUSE_SECONDS, max(MIN_PAUSE_SECONDS, waited_seconds))
 
 
+def is_silent(stopped: CommandOutcome) -> bool:
+    return stopped.last_output_seconds < (1 - SILENT_SHARE) * stopped.seconds
+
+
 def is_overdue(stopped: CommandOutcome, without: CommandOutcome) -> bool:
     """Return whether a run seems to hang, and a later one shows that the machine is not the cause."""
     has_ended = without.status in (CheckOutcome.PASSED, CheckOutcome.FAILED)
-    is_silent = stopped.last_output_seconds < (1 - SILENT_SHARE) * stopped.seconds
-    return has_ended and is_silent and MIN_SLOWDOWN * without.seconds <= stopped.seconds
+    return has_ended and is_silent(stopped) and MIN_SLOWDOWN * without.seconds <= stopped.seconds
 
 
 def describe_overdue(stopped: CommandOutcome, without: CommandOutcome) -> str:

@@ -20,7 +20,7 @@ from codeconvoy.workers.ecosystems.ruby import RUBY
 from codeconvoy.workers.ecosystems.rust import RUST
 
 ECOSYSTEMS = (GO, RUST, JVM, PYTHON, NODE, NATIVE, RUBY, PHP, OTHERS)
-_SIMPLE_COMMAND = re.compile(r"""(?:\w+=\S* )*((?:[^'"`()<>|;&#\\\n]|'[^']*'|"[^"]*")+)""")
+_SIMPLE_COMMAND = re.compile(r"""(?:\w+=\S* )*((?:[^'"`()<>|;&#\\\n]|'[^']*'|"[^"]*"|(?<=\$)\([^()]*\))+)""")
 """Matches a command to which arguments can be appended. The group leaves out its variables."""
 _IF_INSTALLED = re.compile(r"if command -v \w+ >/dev/null; then (.+?); else (.+?); fi")
 _NEXT_STEP = re.compile(r"(?: &&)?\n\s*")

@@ -16,6 +16,8 @@ from codeconvoy.workers.ecosystems.ecosystem import (
 )
 from codeconvoy.workers.ecosystems.project import (
     PRINTED_REPORT,
+    SHARD,
+    SHARDS,
     ProjectFiles,
     ProjectKind,
     Reporting,
@@ -82,7 +84,11 @@ def _detect(files: ProjectFiles) -> ProjectKind | None:
 
 def _report_go(packages: str) -> Reporting:
     command = f"go test -v {packages}"
-    return Reporting(command, PRINTED_REPORT, f'{command} -run "^({joined_arguments("|")})$"')
+    recheck = f'{command} -run "^({joined_arguments("|")})$"'
+    # With -e, a broken package is listed too, and fails in its shard.
+    own_packages = f'$(go list -e {packages} | awk "NR % {SHARDS} == {SHARD} - 1")'
+    # Without any package, Go would test the current one. Its own package `unsafe` has no tests.
+    return Reporting(command, PRINTED_REPORT, recheck, f"go test -v unsafe {own_packages}")
 
 
 def _read_go(settings: ToolSettings) -> None:

@@ -9,7 +9,15 @@ from typing import Any, NamedTuple
 
 from codeconvoy.schemas.text.globs import matches
 from codeconvoy.workers.ecosystems.node_watching import certain_steps, option_to_run_once
-from codeconvoy.workers.ecosystems.project import REPORT_FILE, ProjectFiles, ProjectKind, Rank, Reporting
+from codeconvoy.workers.ecosystems.project import (
+    REPORT_FILE,
+    SHARD,
+    SHARDS,
+    ProjectFiles,
+    ProjectKind,
+    Rank,
+    Reporting,
+)
 
 _PACKAGE = "package.json"
 _PNPM_WORKSPACE = "pnpm-workspace.yaml"
@@ -52,11 +60,28 @@ class _Reporter(NamedTuple):
     options: str
     recheck: str | None
     """The text before the arguments of a recheck; None if the report does not name them."""
+    shard_options: str = ""
+
+    def for_shard(self, command: str) -> str:
+        """Return the variant for one shard of a command that ends in `options`; empty if there is none."""
+        return self.shard_options and f"{command} {self.shard_options}"
 
 
-_VITEST = _Reporter("", f"--reporter=default --reporter=junit --outputFile.junit={REPORT_FILE}", "")
+_SHARD = f"--shard={SHARD}/{SHARDS}"
+_SHARD_OF_FILES = f"--passWithNoTests {_SHARD}"
+"""Jest and Vitest split by files, and there may be fewer files than shards."""
+_VITEST = _Reporter(
+    "", f"--reporter=default --reporter=junit --outputFile.junit={REPORT_FILE}", "", _SHARD_OF_FILES
+)
 # The report is JSON. It keeps the usual name, since one glob must match the reports of all projects.
-_JEST = _Reporter("", f"--json --outputFile={REPORT_FILE}", " --runTestsByPath")
+_JEST = _Reporter("", f"--json --outputFile={REPORT_FILE}", " --runTestsByPath", _SHARD_OF_FILES)
+_PLAYWRIGHT = _Reporter(
+    # Otherwise a test has the same name in each browser.
+    f"PLAYWRIGHT_JUNIT_OUTPUT_FILE={REPORT_FILE} PLAYWRIGHT_JUNIT_INCLUDE_PROJECT_IN_TEST_NAME=1",
+    "--reporter=list,junit",
+    None,
+    _SHARD,
+)
 _NODE_TEST = _Reporter(
     # Node ignores options after the name of a file.
     "NODE_OPTIONS='--test-reporter=spec --test-reporter-destination=stdout "
@@ -139,9 +164,8 @@ def _with_member_reports(kind: ProjectKind, files: ProjectFiles, manager: str, p
     # The project's own command is preferred, since it also finds the members that are added later.
     if common and (commands := _keep_going(files, manager, kind.check.removeprefix(prefix), steps)):
         tests = prefix + f"{common.variables} {commands[-1]} {common.options}".strip()
-        return replace(
-            kind, reporting=Reporting(" && ".join((*commands[:-1], tests)), f"**/{REPORT_FILE}", "")
-        )
+        check = " && ".join((*commands[:-1], tests))
+        return replace(kind, reporting=Reporting(check, f"**/{REPORT_FILE}", "", common.for_shard(check)))
     others = [step for step in steps if not _TESTS_ALL_MEMBERS.fullmatch(step)]
     others += (f"{manager} run {name}" for name in ("pretest", "posttest") if _script(files, _PACKAGE, name))
     if not all(re.fullmatch(rf"{manager} (?!.*\btest\b)[\w :-]+", step) for step in others):
@@ -311,6 +335,8 @@ def _reporter(files: ProjectFiles, manifest: str) -> _Reporter | None:
         return _VITEST
     if "jest" in last:
         return _JEST
+    if "playwright" in last and "test" in last:
+        return _PLAYWRIGHT
     # The names in Node's report lack their files, so tests of one name count as one, and none is run alone.
     is_node = "--test" in last and not any(word.startswith("--test-reporter") for word in last)
     if is_node:
@@ -324,4 +350,4 @@ def _report_node(check: str, manager: str, reporter: _Reporter | None) -> Report
     separator = "--" if manager == "npm" and reporter.options and " -- " not in check else ""
     command = " ".join(filter(None, (reporter.variables, check, separator, reporter.options)))
     recheck = "" if reporter.recheck is None else command + reporter.recheck
-    return Reporting(command, REPORT_FILE, recheck)
+    return Reporting(command, REPORT_FILE, recheck, reporter.for_shard(command))

@@ -8,6 +8,7 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.parts.named_checks import SHARD_VARIABLE, SHARDS_VARIABLE
 from codeconvoy.schemas.text.file_limits import parse_document
 
 REPORT_FILE = ".convoy-junit.xml"
@@ -18,6 +19,9 @@ PRINTED_REPORT = "-"
 """The `check_report` of a check that prints its report, because its tool writes no file."""
 BUILD_FOLDER = ".convoy-build"
 """The name of a check's build folder. Its files are never proposed."""
+SHARD = f"${{{SHARD_VARIABLE}:-1}}"
+SHARDS = f"${{{SHARDS_VARIABLE}:-1}}"
+"""The shell's expressions for a shard's number and for the count. In the user's own shell, both are 1."""
 
 
 class Rank(IntEnum):
@@ -39,6 +43,8 @@ class Reporting:
     check: str
     check_report: str
     recheck: str
+    split_check: str = ""
+    """The check for one shard of the tests; empty if none is known. `convoy init` tries it first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +82,13 @@ class ProjectKind:
         wider = self.with_all_packages.accelerated() if self.with_all_packages else None
         return replace(self, prepare=self.fast_prepare or self.prepare, with_all_packages=wider)
 
+    def in_shards(self) -> ProjectKind:
+        """Return the kind with the commands that can be split, as far as they are known."""
+        reporting = self.reporting
+        if reporting is not None and reporting.split_check:
+            reporting = replace(reporting, check=reporting.split_check)
+        return replace(self, reporting=reporting, parts=tuple(part.in_shards() for part in self.parts))
+
     def after(self, build: str) -> ProjectKind:
         """Return the kind with a step before each command that runs tests."""
 
@@ -86,7 +99,8 @@ class ProjectKind:
 
         reporting = self.reporting
         if reporting is not None:
-            reporting = replace(reporting, check=extend(reporting.check), recheck=extend(reporting.recheck))
+            check, recheck, split = map(extend, (reporting.check, reporting.recheck, reporting.split_check))
+            reporting = replace(reporting, check=check, recheck=recheck, split_check=split)
         parts = tuple(part.after(build) for part in self.parts)
         return replace(self, check=extend(self.check), reporting=reporting, parts=parts)
 

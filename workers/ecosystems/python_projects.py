@@ -9,10 +9,13 @@ from dataclasses import replace
 from pathlib import PurePosixPath
 from typing import Any
 
+from codeconvoy.schemas.parts.named_checks import PYTEST_SHARD_VARIABLE
 from codeconvoy.schemas.text.globs import matches
 from codeconvoy.workers.ecosystems.project import (
     PRINTED_REPORT,
     REPORT_FILE,
+    SHARD,
+    SHARDS,
     ProjectFiles,
     ProjectKind,
     Rank,
@@ -118,7 +121,8 @@ def _detect_tox(files: ProjectFiles) -> ProjectKind | None:
     check = f"{tox} --skip-pkg-install"
     takes_options = re.search(r"(?m)\bpytest\b.*\{posargs\}", str(settings["commands"]))
     has_report = takes_options and not settings.keys() & {"changedir", "change_dir"}
-    reporting = report_pytest(f"{check} --") if has_report else None
+    # tox keeps the sandbox's variables from pytest, and with them the plug-in that runs one shard.
+    reporting = replace(report_pytest(f"{check} --"), split_check="") if has_report else None
     kind = ProjectKind("Python with tox", prepare, check, reporting)
     return with_rebuild(kind, files, ".tox/py/bin/python")
 
@@ -415,4 +419,4 @@ def report_pytest(check: str) -> Reporting:
     if hatch := re.match(r"(hatch -e .+? run) (python .*)", command):
         # Hatch expands braces in its arguments, as in a test's name. Its interpreter alone lacks `env-vars`.
         recheck = f"""printf '%s\\0' "$@" | {hatch[1]} xargs -0 {hatch[2]}"""
-    return Reporting(command, REPORT_FILE, recheck)
+    return Reporting(command, REPORT_FILE, recheck, f"{PYTEST_SHARD_VARIABLE}={SHARD}/{SHARDS} {command}")

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from itertools import count
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.parts.named_checks import MAX_COMMANDS, ProjectCheck
+from codeconvoy.schemas.parts.named_checks import MAX_COMMANDS, ProjectCheck, check_commands
 from codeconvoy.schemas.text.globs import literal_glob
 from codeconvoy.workers.ecosystems.catalog import detect_kinds, gather
 from codeconvoy.workers.ecosystems.project import (
@@ -156,7 +156,7 @@ def join_commands(projects: Sequence[Project], *, with_reports: bool = True) -> 
     )
     prepare = " && ".join(prepare_steps)
     tested = [project for project in projects if project.kind.check]
-    if len(members := [member for project in tested for member in _split(project)]) <= MAX_COMMANDS:
+    if len(members := [member for project in tested for member in _list_members(project)]) <= MAX_COMMANDS:
         tested = members
     if not with_reports:
         tested = [replace(project, kind=replace(project.kind, reporting=None)) for project in tested]
@@ -170,7 +170,14 @@ def join_commands(projects: Sequence[Project], *, with_reports: bool = True) -> 
     return JoinedCommands(prepare, only.from_top(reporting.check), report, recheck)
 
 
-def _split(project: Project) -> Iterator[Project]:
+def find_splits(projects: Sequence[Project]) -> dict[str, str]:
+    """Return, for each command of the projects' check that has one, its variant for one shard."""
+    sharded = [replace(project, kind=project.kind.in_shards()) for project in projects]
+    whole, split = (check_commands(join_commands(variant).check) for variant in (projects, sharded))
+    return {whole[name]: command for name, command in split.items() if command != whole[name]}
+
+
+def _list_members(project: Project) -> Iterator[Project]:
     if not project.kind.parts:
         yield project
     for part in project.kind.parts:

@@ -19,6 +19,8 @@ from codeconvoy.workers.ecosystems.ecosystem import (
 )
 from codeconvoy.workers.ecosystems.project import (
     PRINTED_REPORT,
+    SHARD,
+    SHARDS,
     ProjectFiles,
     ProjectKind,
     Reporting,
@@ -69,9 +71,13 @@ def _report_rust(files: ProjectFiles, options: str) -> Reporting:
         path = files.table(".config/nextest.toml", "profile", profile, "junit").get("path")
         if path and files.is_installed("cargo-nextest"):
             command = f"cargo nextest run {options} --no-fail-fast --profile {profile}"
-            has_library = any(file.endswith("src/lib.rs") for file in files.paths)
-            doctests = f" && cargo test {options} --doc" if has_library else ""  # nextest runs none
-            return Reporting(command + doctests, f"target/nextest/{profile}/{path}", command)
+            check = command
+            split = f"{command} --no-tests=pass --partition=hash:{SHARD}/{SHARDS}"
+            if any(file.endswith("src/lib.rs") for file in files.paths):
+                doctests = f"cargo test {options} --doc"  # nextest runs none
+                check += f" && {doctests}"
+                split += f" && if [ {SHARD} = 1 ]; then {doctests}; fi"
+            return Reporting(check, f"target/nextest/{profile}/{path}", command, split)
     # Otherwise the first target that fails hides the tests of all later ones.
     return Reporting(f"cargo test {options} --no-fail-fast", PRINTED_REPORT, "")
 

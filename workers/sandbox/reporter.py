@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
 PIPE = "CODECONVOY_TEST_REPORT"
 """Environment variable with the path of the report."""
+SHARD_PLUGIN = "codeconvoy_pytest_shard"
+"""The name of the module `pytest_shard` in a sandbox."""
 
 
 class _Reporter:
@@ -168,3 +170,7 @@ if _reporter.pipe:
         _reporter.announce()
     os.environ["PYTEST_PLUGINS"] = __name__
     sys.meta_path.insert(0, _UnittestFinder())
+
+# The workers of pytest-xdist have no pipe, but it is they who collect the tests.
+if os.environ.get("CONVOY_PYTEST_SHARD", "1/1") != "1/1":
+    os.environ["PYTEST_PLUGINS"] = f"{__name__},{SHARD_PLUGIN}" if _reporter.pipe else SHARD_PLUGIN

@@ -25,7 +25,7 @@ from codeconvoy.workers.checks.runs.printed_tests import parse_output
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox
 from codeconvoy.workers.checks.runs.shards import WHOLE, Shard
 from codeconvoy.workers.ecosystems.project import JVM_STYLE_REPORT_FILE, PRINTED_REPORT, REPORT_FILE
-from codeconvoy.workers.sandbox import reporter
+from codeconvoy.workers.sandbox import pytest_shard, reporter
 from codeconvoy.workers.sandbox.directory import Directory, set_owner
 from codeconvoy.workers.sandbox.launcher.places import LIBRARY
 from codeconvoy.workers.sandbox.sandbox import Sandbox, Stdio
@@ -220,6 +220,7 @@ class _Report:
     def __init__(self, sandbox: Sandbox) -> None:
         library = sandbox.root / LIBRARY
         sandbox.add_to_library("sitecustomize.py", Path(reporter.__file__).read_bytes())
+        sandbox.add_to_library(f"{reporter.SHARD_PLUGIN}.py", Path(pytest_shard.__file__).read_bytes())
         os.mkfifo(library / _REPORT, 0o600)
         self._pipe = os.open(library / _REPORT, os.O_RDWR | os.O_NONBLOCK)
         fcntl.fcntl(self._pipe, fcntl.F_SETPIPE_SZ, MAX_REPORT_BYTES)

@@ -93,14 +93,15 @@ def write_detected(
 ) -> None:
     detected.require_start(f"{OTHER_WAYS}; --no-preflight writes the file without trying them")
     setup_trial.report(detected)
-    rows = list(command_rows(detected.setup.settings))
+    chosen = setup_trial.split_slow_commands(detected.defaults)
+    rows = list(command_rows(ProjectSettings.of(chosen)))
     if detected.defaults.check and not detected.result.timed_out:
         rows += trial_rows(detected.setup, detected.result.detail)
     if advises_agent:
         rows.append(
             ("advice", f"if CI tests more, let an agent write the file: convoy init --force {AGENT_SETUP}")
         )
-    write_defaults(old, detected.defaults, rows)
+    write_defaults(old, chosen, rows)
 
 
 def write_tried(old: ReplacedFile, proposed: JobDefaults, setup: ProjectSetup) -> None:

@@ -18,6 +18,7 @@ from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.command_text import readable, status_log
 from codeconvoy.orchestrator.ui.cli.common import stderr
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.parts.named_checks import check_commands
 from codeconvoy.schemas.parts.project_setup import ProjectSettings, ProjectSetup
 from codeconvoy.schemas.parts.services import ServiceSpec
 from codeconvoy.schemas.results import Checked
@@ -26,12 +27,13 @@ from codeconvoy.workers.checks.hooks.managers import manager_of
 from codeconvoy.workers.checks.hooks.runner import HookRunner, with_hook_trial
 from codeconvoy.workers.checks.preflight.preflight import CHECK_SECONDS, run_preflight
 from codeconvoy.workers.checks.preflight.settings_trial import as_measured, shortfall_of
+from codeconvoy.workers.checks.preflight.split_trial import TRIED_SHARDS, find_obstacle, is_slow, try_split
 from codeconvoy.workers.checks.runs.failures import quote_failure
 from codeconvoy.workers.checks.runs.outcome import OUTPUT_CHARS, CommandOutcome
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.ecosystems.catalog import gather
-from codeconvoy.workers.ecosystems.repository import JoinedCommands, Project, join_commands
+from codeconvoy.workers.ecosystems.repository import JoinedCommands, Project, find_splits, join_commands
 from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults, render_defaults
 from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.sandbox.command_log import CommandLog
@@ -109,6 +111,8 @@ class SetupTrial:
     _results: dict[str, Checked] = field(default_factory=dict)
     _outcomes: dict[str, CommandOutcome] = field(default_factory=dict)
     _logs: dict[str, CommandLog] = field(default_factory=dict)
+    _splits: dict[str, str] = field(default_factory=dict)
+    """The variant for one shard of each detected command that has one."""
 
     def run(self, projects: Sequence[Project], detected_services: Iterable[str]) -> DetectedSetup:
         """Return the best settings, and show their failure before the user is asked anything."""
@@ -200,6 +204,32 @@ class SetupTrial:
         for warning in detected.warnings:
             _print(f"Warning: {warning}")
 
+    def split_slow_commands(self, chosen: JobDefaults) -> JobDefaults:
+        """Return tried settings in which each slow command is split, if that works."""
+        outcome = self._outcomes.get(render_defaults(chosen))
+        named = dict(check_commands(chosen.check))
+        for name, whole in named.items():
+            if outcome is None or whole not in self._splits or not is_slow(outcome, name):
+                continue
+            title = f"the check {name!r}" if name else "the check"
+            if not (obstacle := find_obstacle(outcome, name)):
+                _print(f"Trying {title} in shards, since it is slow. Ctrl-C keeps it whole…")
+                obstacle = self._try_split(chosen, name)
+            if obstacle:
+                _print(f"Note: {title} stays whole, since {readable(obstacle)}")
+            else:
+                _print(f"Split: {title} runs each test once in {TRIED_SHARDS} shards, so cores can share it")
+                named[name] = self._splits[whole]
+        return msgspec.structs.replace(chosen, check=named.get("", named))
+
+    def _try_split(self, chosen: JobDefaults, name: str) -> str:
+        whole = check_commands(chosen.check)[name]
+        try:
+            with self._commands(chosen) as commands:
+                return asyncio.run(try_split(commands, self.tree, name, whole, self._splits[whole]))
+        except KeyboardInterrupt:
+            return "you have stopped the trial of its shards"
+
     def _is_in_doubt(self, result: Checked) -> bool:
         """Return whether trying each project alone may show that one is set up wrongly."""
         if not result.executed:
@@ -240,6 +270,7 @@ class SetupTrial:
 
     def _try(self, projects: Sequence[Project]) -> _Attempt:
         chosen = self.defaults_for(join_commands(projects))
+        self._splits.update(find_splits(projects))
         without_report = self.defaults_for(join_commands(projects, with_reports=False))
         if self._preflight(chosen).needs_report and chosen != without_report:
             chosen = without_report

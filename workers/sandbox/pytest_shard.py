@@ -45,7 +45,7 @@ def pytest_collection_modifyitems(config: Any, items: list[Any]) -> None:
 pytest_collection_modifyitems.pytest_impl = {"trylast": True}  # type: ignore[attr-defined]
 
 
-def pytest_sessionfinish(session: Any, exitstatus: int) -> None:
+def pytest_sessionfinish(session: Any) -> None:
     """Hook of pytest: the run has ended. A shard may have no test."""
-    if exitstatus == _NO_TESTS_COLLECTED:
+    if session.exitstatus == _NO_TESTS_COLLECTED:  # unless another plug-in has failed the run
         session.exitstatus = 0

@@ -74,11 +74,8 @@ def test_a_split_check_still_runs_whole_in_the_users_shell(fleet):
 
 
 def test_a_suite_that_outlasts_the_trial_run_is_run_to_its_end(fleet):
-    slow = "import time\ndef test_slow():\n    for _ in range(20): print(time.sleep(0.1), flush=True)\n"
-    with (
-        patch.object(init_trial, "run_preflight", partial(init_trial.run_preflight, seconds=1)),
-        patch.object(split_trial, "is_silent", return_value=False),
-    ):
+    slow = "import time\ndef test_slow(): time.sleep(2)\n"
+    with patch.object(init_trial, "run_preflight", partial(init_trial.run_preflight, seconds=1)):
         check, printed = init(fleet, PYTEST | {"test_b.py": slow}, "--prepare", PREPARE)
     assert "it was stopped" in printed
     assert can_split(check), printed

@@ -25,8 +25,8 @@ from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 SLOW_SECONDS = 60.0
 """A command that takes longer is worth splitting."""
 TRIED_SHARDS = 3
-RUN_SECONDS = 3 * 3600.0
-"""The time limit of the whole command, and of each shard."""
+_RUN_SECONDS = 3 * 3600.0
+_SILENT_SECONDS = 1800.0
 _SMALLEST = Shard(MAX_SHARDS, MAX_SHARDS)
 
 
@@ -34,13 +34,16 @@ def is_slow(trial: CommandOutcome, name: str) -> bool:
     return trial.durations.get(name, 0.0) > SLOW_SECONDS
 
 
-def find_obstacle(trial: CommandOutcome, name: str) -> str:
-    """Return why the trial run of a check rules out trying one of its commands in shards, if it does."""
-    if trial.timed_out:
-        return "it had stopped printing, and may hang" if is_silent(trial) else ""
-    if trial.has_passed or name in trial.passed_commands:
-        return ""
-    return "it fails. When it passes, run `convoy init --force`"
+def has_failed(trial: CommandOutcome, name: str) -> bool:
+    return not (trial.has_passed or trial.timed_out or name in trial.passed_commands)
+
+
+def choose_time_limit(trial: CommandOutcome) -> float:
+    """Return the time limit of the whole command, and of each shard.
+
+    A trial run that was silent when it was stopped may hang. But Go is silent, too, until a package has ended.
+    """
+    return _SILENT_SECONDS if trial.timed_out and is_silent(trial) else _RUN_SECONDS
 
 
 def find_split_fault(whole: JunitReport, shards: Mapping[Shard, CommandOutcome]) -> str:
@@ -64,19 +67,22 @@ def find_split_fault(whole: JunitReport, shards: Mapping[Shard, CommandOutcome])
     return ""
 
 
-async def try_split(commands: SnapshotCommands, tree: SnapshotTree, name: str, whole: str, split: str) -> str:
+async def try_split(
+    commands: SnapshotCommands, tree: SnapshotTree, name: str, whole: str, split: str, seconds: float
+) -> str:
     """Return why the command `split` can't replace `whole`; empty if it can."""
     part = CheckPart(name, Reuse.SAME_TREE, SharedPrepare())
     try:
-        smallest = await commands.run_piece(split, tree, RUN_SECONDS, part, _SMALLEST)
+        smallest = await commands.run_piece(split, tree, seconds, part, _SMALLEST)
         if not smallest.has_passed:
             return f"{_SMALLEST} fails: {smallest.cause}"
-        unsplit = await commands.run(whole, tree, RUN_SECONDS, part=part)
+        unsplit = await commands.run(whole, tree, seconds, part=part)
         if not unsplit.has_passed:
             return f"it fails: {unsplit.cause}"
         if not (unsplit.junit and unsplit.junit.passed):
             return "it reports no test that passes"
-        shards = await _run_shards(commands, tree, split, part._replace(turn=_limit_shards(unsplit)))
+        part = part._replace(turn=_limit_shards(unsplit))
+        shards = await _run_shards(commands, tree, split, seconds, part)
     except (AgentError, NoSandbox, ServiceFailed) as error:
         return f"a shard could not start: {shorten(str(error))}"
     if fault := find_split_fault(unsplit.junit, shards):
@@ -96,8 +102,8 @@ def _limit_shards(whole: CommandOutcome) -> asyncio.Semaphore:
 
 
 async def _run_shards(
-    commands: SnapshotCommands, tree: SnapshotTree, command: str, part: CheckPart
+    commands: SnapshotCommands, tree: SnapshotTree, command: str, seconds: float, part: CheckPart
 ) -> dict[Shard, CommandOutcome]:
     shards = [Shard(number, TRIED_SHARDS) for number in range(1, TRIED_SHARDS + 1)]
-    runs = (commands.run_piece(command, tree, RUN_SECONDS, part, shard) for shard in shards)
+    runs = (commands.run_piece(command, tree, seconds, part, shard) for shard in shards)
     return dict(zip(shards, await asyncio.gather(*runs), strict=True))

@@ -27,7 +27,13 @@ from codeconvoy.workers.checks.hooks.managers import manager_of
 from codeconvoy.workers.checks.hooks.runner import HookRunner, with_hook_trial
 from codeconvoy.workers.checks.preflight.preflight import CHECK_SECONDS, run_preflight
 from codeconvoy.workers.checks.preflight.settings_trial import as_measured, shortfall_of
-from codeconvoy.workers.checks.preflight.split_trial import TRIED_SHARDS, find_obstacle, is_slow, try_split
+from codeconvoy.workers.checks.preflight.split_trial import (
+    TRIED_SHARDS,
+    choose_time_limit,
+    has_failed,
+    is_slow,
+    try_split,
+)
 from codeconvoy.workers.checks.runs.failures import quote_failure
 from codeconvoy.workers.checks.runs.outcome import OUTPUT_CHARS, CommandOutcome
 from codeconvoy.workers.checks.runs.passes import Reuse
@@ -212,9 +218,11 @@ class SetupTrial:
             if outcome is None or whole not in self._splits or not is_slow(outcome, name):
                 continue
             title = f"the check {name!r}" if name else "the check"
-            if not (obstacle := find_obstacle(outcome, name)):
+            if has_failed(outcome, name):
+                obstacle = "it fails. When it passes, run `convoy init --force`"
+            else:
                 _print(f"Trying {title} in shards, since it is slow. Ctrl-C keeps it whole…")
-                obstacle = self._try_split(chosen, name)
+                obstacle = self._try_split(chosen, name, choose_time_limit(outcome))
             if obstacle:
                 _print(f"Note: {title} stays whole, since {readable(obstacle)}")
             else:
@@ -222,11 +230,11 @@ class SetupTrial:
                 named[name] = self._splits[whole]
         return msgspec.structs.replace(chosen, check=named.get("", named))
 
-    def _try_split(self, chosen: JobDefaults, name: str) -> str:
+    def _try_split(self, chosen: JobDefaults, name: str, seconds: float) -> str:
         whole = check_commands(chosen.check)[name]
         try:
             with self._commands(chosen) as commands:
-                return asyncio.run(try_split(commands, self.tree, name, whole, self._splits[whole]))
+                return asyncio.run(try_split(commands, self.tree, name, whole, self._splits[whole], seconds))
         except KeyboardInterrupt:
             return "you have stopped the trial of its shards"
 

@@ -5,7 +5,12 @@ from dataclasses import replace
 import pytest
 
 from codeconvoy.schemas.parts.gate_records import CheckOutcome
-from codeconvoy.workers.checks.preflight.split_trial import find_obstacle, find_split_fault, is_slow
+from codeconvoy.workers.checks.preflight.split_trial import (
+    choose_time_limit,
+    find_split_fault,
+    has_failed,
+    is_slow,
+)
 from codeconvoy.workers.checks.runs.junit import JunitReport, ReportedTest
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.shards import Shard
@@ -48,15 +53,13 @@ def test_only_a_command_of_over_a_minute_is_slow():
     assert [is_slow(trial, name) for name in ("lint", "api", "unstarted")] == [False, True, False]
 
 
-@pytest.mark.parametrize(
-    ("trial", "obstacle"),
-    [
-        (PASSED, ""),
-        (STOPPED, ""),
-        (replace(FAILED, passed_commands=frozenset({"api"})), ""),
-        (FAILED, "it fails"),
-        (replace(STOPPED, last_output_seconds=5), "it had stopped printing, and may hang"),
-    ],
-)
-def test_no_time_is_spent_on_a_command_that_fails_or_hangs(trial, obstacle):
-    assert find_obstacle(trial, "api").partition(".")[0] == obstacle
+def test_only_a_command_that_has_failed_is_not_tried():
+    assert has_failed(FAILED, "api")
+    beside_a_failure = replace(FAILED, passed_commands=frozenset({"api"}))
+    assert not any(has_failed(trial, "api") for trial in (PASSED, STOPPED, beside_a_failure))
+
+
+def test_a_command_that_may_hang_gets_less_time():
+    silent = replace(STOPPED, last_output_seconds=5)
+    trials = (silent, STOPPED, replace(silent, status=CheckOutcome.PASSED))
+    assert [choose_time_limit(trial) / 3600 for trial in trials] == [0.5, 3, 3]

@@ -41,7 +41,7 @@ def has_failed(trial: CommandOutcome, name: str) -> bool:
 def choose_time_limit(trial: CommandOutcome) -> float:
     """Return the time limit of the whole command, and of each shard.
 
-    A trial run that was silent when it was stopped may hang. But Go is silent, too, until a package has ended.
+    A trial run that was silent when it was stopped may hang. But Go also prints nothing until a package ends.
     """
     return _SILENT_SECONDS if trial.timed_out and is_silent(trial) else _RUN_SECONDS
 

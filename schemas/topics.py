@@ -29,6 +29,8 @@ MAX_FILES_PER_JOB = 3_000
 MAX_TASKS_PER_JOB = 10_000
 PRIORITY_HEADER = "priority"
 """The header that holds a task's priority in decimal, so that a worker can order tasks without decoding."""
+ORDINAL_HEADER = "ordinal"
+"""The header that numbers the goals of a job in decimal, so that a worker can start the first ones first."""
 OWNER_HEADER = "owner"
 JOB_HEADER = "job"
 """With `OWNER_HEADER`, the header by which a worker shares its slots among tasks of equal priority."""

@@ -171,8 +171,11 @@ class Orchestrator(JobConsumer[JobState]):
         priority = min(wanted, self._max_priority)
         task = msgspec.structs.replace(command.task, terms=terms, priority=priority)
         partition = partition_for(job, task, self._topics.partitions)
+        ordinal = state.turn if state and partition is not None else 0
         try:
-            return outgoing_task(self._codec, self._topics, task, partition, pool=self._pool_of(job))
+            return outgoing_task(
+                self._codec, self._topics, task, partition, pool=self._pool_of(job), ordinal=ordinal
+            )
         except (Unencodable, BadInput) as error:
             void = Void(reason=f"the task can't be put on its queue: {error}"[:MAX_REASON_CHARS])
             return self._proposed(job, Propose(task.task_id, task.round, void), now)

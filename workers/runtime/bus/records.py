@@ -15,7 +15,14 @@ from codeconvoy.schemas.job.work_kinds import lane_of, queue_of
 from codeconvoy.schemas.job_facts import FactPayload, JobFact
 from codeconvoy.schemas.proposals import ProposalRecord, StoredResult
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.schemas.topics import JOB_HEADER, OWNER_HEADER, PRIORITY_HEADER, Topics, file_key
+from codeconvoy.schemas.topics import (
+    JOB_HEADER,
+    ORDINAL_HEADER,
+    OWNER_HEADER,
+    PRIORITY_HEADER,
+    Topics,
+    file_key,
+)
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 
 
@@ -37,11 +44,18 @@ def decoded[R: (ProposalRecord, StoredResult, Event, JobFact)](
 
 
 def outgoing_task(
-    codec: Codec, topics: Topics, task: Task, partition: int | None = None, *, pool: str = ""
+    codec: Codec,
+    topics: Topics,
+    task: Task,
+    partition: int | None = None,
+    *,
+    pool: str = "",
+    ordinal: int = 0,
 ) -> Outgoing:
     """Return the record that puts a task on its queue, with the headers that decide its place."""
     value = codec.encode(task)
     headers = {PRIORITY_HEADER: task.priority, OWNER_HEADER: task.owner, JOB_HEADER: task.job_id}
+    headers[ORDINAL_HEADER] = ordinal
     given = {name: str(header).encode() for name, header in headers.items() if header}
     return Outgoing(topics.tasks(queue_of(task, pool)), lane_of(task), value, given, partition)
 

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from codeconvoy.schemas.topics import JOB_HEADER, OWNER_HEADER, PRIORITY_HEADER
+from codeconvoy.schemas.topics import JOB_HEADER, ORDINAL_HEADER, OWNER_HEADER, PRIORITY_HEADER
 from codeconvoy.workers.relocation import FailedTry
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
 from codeconvoy.workers.runtime.engine.crash_counts import UNSUSPECTED, Attempt
@@ -85,9 +85,16 @@ class Delivery:
 
     @property
     def priority(self) -> int:
-        """The priority in the record's header; 0 if that is missing or not a number."""
+        return self._read_number(PRIORITY_HEADER)
+
+    @property
+    def ordinal(self) -> int:
+        return self._read_number(ORDINAL_HEADER)
+
+    def _read_number(self, header: str) -> int:
+        """Return the number in a header; 0 if that is missing or not a number."""
         try:
-            return int(self.record.headers.get(PRIORITY_HEADER, 0))
+            return int(self.record.headers.get(header, 0))
         except ValueError:
             return 0
 
@@ -206,6 +213,15 @@ class Lanes:
         """Put the lanes in line whose leases were released. They go first: their tasks were begun."""
         for lane in reversed(list(self._lanes.values())):
             self._queue(lane, is_first=True)
+
+    def sort_by_ordinal(self) -> None:
+        """Put the lanes that wait for a slot in the order of their goals."""
+        ready = [lane for lane in self._lanes.values() if lane.is_queued and lane not in self._suspects]
+        for lane in ready:
+            self._ready.discard(lane)
+            lane.is_queued = False
+        for lane in sorted(ready, key=lambda lane: lane.waiting[0].ordinal):
+            self._queue(lane)
 
     def lend(self) -> Delivery | None:
         """Take the next task out of line, if it waits only for a slot. The caller leases its key at once."""

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any
 
 from codeconvoy.schemas.errors import BusError
+from codeconvoy.schemas.topics import ORDINAL_HEADER
 from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.runtime.bus.protocol import (
@@ -39,7 +40,15 @@ from codeconvoy.workers.runtime.engine.sickness import Sickness
 from codeconvoy.workers.runtime.engine.stopped_partitions import Stops
 from codeconvoy.workers.runtime.engine.wakeup import woken_by
 
+_GATHER_SECONDS = 0.2
+
 logger = logging.getLogger(__name__)
+
+
+def _is_part_of_large_job(records: Sequence[Record]) -> bool:
+    """Return whether a partition has several goals. A job with fewer goals than partitions need not wait."""
+    partitions = [record.partition for record in records if ORDINAL_HEADER in record.headers]
+    return len(set(partitions)) < len(partitions)
 
 
 class PoolEngine:
@@ -234,7 +243,10 @@ class PoolEngine:
             records = await consumer.poll(self._limits.batch, self._poll_timeout(clock()))
             self._note_poll(clock())
             self._context.health.is_broker_down = consumer.is_broker_down
+            was_idle = not len(self._lanes)
             self._take_in(records)
+            if was_idle and _is_part_of_large_job(records):
+                await self._gather_goals(consumer)
             self._lanes.unblock(clock())
             self._start()
             await self._pause_or_resume(consumer)
@@ -242,6 +254,19 @@ class PoolEngine:
                 looked_at = clock()
                 await self._check_lag_and_skips(consumer)
             self._report_health(progressed=bool(records))
+
+    async def _gather_goals(self, consumer: Consumer) -> None:
+        """Wait a moment for the other goals of a large job, so that the first ones get the slots.
+
+        Kafka delivers a partition at a time: of 200 goals, numbers 8, 20, 32 and 44 may arrive first.
+        """
+        clock = asyncio.get_running_loop().time
+        ends = clock() + _GATHER_SECONDS
+        while (left := ends - clock()) > 0:
+            records = await consumer.poll(self._limits.batch, left)
+            self._note_poll(clock())
+            self._take_in(records)
+        self._lanes.sort_by_ordinal()
 
     def _check_helpers(self) -> None:
         for helper in self._helpers:

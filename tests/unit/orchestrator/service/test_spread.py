@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.service.submissions import Submissions
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.schemas.topics import Topics
+from codeconvoy.schemas.topics import ORDINAL_HEADER, Topics
 from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.runtime.bus.protocol import Record
 from tests.support.worlds.job_world import JOB, JobWorld
@@ -34,6 +34,7 @@ class Dispatched(JobWorld):
         self.topics = topics
         self.headers = submitted.headers if headers is None else headers
         self.placed = []
+        self.ordinals = []
         self.say(CODEC.decode(submitted.value, JobFact).payload)
         self.imports("a.py")
 
@@ -45,6 +46,7 @@ class Dispatched(JobWorld):
             if ".tasks." in output.topic:
                 self.queue.append(CODEC.decode(output.value, Task))
                 self.placed.append((self.queue[-1], output.partition))
+                self.ordinals.append(int(output.headers.get(ORDINAL_HEADER, 0)))
 
     def partitions(self, role="codex"):
         return [partition for task, partition in self.placed if task.role == role]
@@ -88,3 +90,9 @@ def test_the_key_decides_for_a_task_with_a_path():
 def test_the_key_decides_in_a_job_without_ordinals(headers):
     (job,) = jobs(12, goals(2), headers=headers)
     assert job.partitions() == [None, None]
+
+
+def test_the_records_of_goals_are_numbered_for_their_worker():
+    [job] = jobs(4, [{"role": "codex", "goal": f"Goal {number}"} for number in range(6)])
+    first, *others = job.ordinals[-6:]
+    assert others == list(range(first + 1, first + 6))

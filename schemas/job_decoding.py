@@ -18,6 +18,7 @@ from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS, JOB_SECONDS, JobSpec
 from codeconvoy.schemas.parts.agent_choice import PARTS
 from codeconvoy.schemas.parts.named_checks import validate_named_checks
 from codeconvoy.schemas.text import decoding
+from codeconvoy.schemas.text.wrappings import find_wrappings
 
 UNWRITABLE = re.compile("[\0\ud800-\udfff]")
 """Matches NUL, which a commit can't hold, and surrogates, which a record can't hold."""
@@ -35,6 +36,7 @@ _AS_TYPE = {
     "array": "Write a list: [ … ]",
     "object": "Write fields and their values: { … }",
 }
+_LAYERS_SHOWN = 5
 _AS_THEY_ARE = frozenset({"repository", "ref", "branch"})
 """The fields that are not normalised to NFC, since the names that they refer to may have any Unicode form."""
 
@@ -45,6 +47,7 @@ def as_spec(raw: object) -> JobSpec:
     Raises:
         BadInput: it is not a job; the field is the part that is wrong.
     """
+    _refuse_wrapped(raw)
     if not isinstance(raw, dict):
         remedy = "Begin a job with `repository`. If a file holds a goal, use: convoy run - < FILE"
         raise BadInput("job", "it is not a mapping of fields to values", remedy)
@@ -69,6 +72,21 @@ def as_spec(raw: object) -> JobSpec:
         return decoding.convert(checked, JobSpec)
     except msgspec.ValidationError as error:
         raise _explained(checked, error) from error
+
+
+def _refuse_wrapped(raw: object) -> None:
+    field = "job"
+    if isinstance(raw, dict):
+        if "repository" in raw:
+            return
+        # A label or a goal may look like a job.
+        raw = {name: value for name, value in raw.items() if name not in JobSpec.__struct_fields__}
+        field = "repository"
+    if layers := find_wrappings(raw):
+        remedy = "Give the job itself, with `repository` at its top"
+        if isinstance(raw, dict) and raw.keys() == {"schema", "payload"}:
+            remedy = "That is Kafka Connect's envelope. Set value.converter.schemas.enable=false"
+        raise BadInput(field, f"the job is wrapped in {', inside '.join(layers[:_LAYERS_SHOWN])}", remedy)
 
 
 def _with_overrides(fields: dict[str, Any]) -> dict[str, Any]:

@@ -3,7 +3,7 @@
 import json
 from functools import partial
 
-from codeconvoy.orchestrator.job_file.job_yaml import SMALLER_JOB, unique_fields
+from codeconvoy.orchestrator.job_file.job_yaml import SMALLER_JOB, refuse_markup, unique_fields
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.text.file_limits import MAX_JOB_BYTES, check_size, parse_limited
 
@@ -27,6 +27,7 @@ def decode_submission(text: bytes) -> object:
     except UnicodeDecodeError as error:
         raise BadInput("job", f"it is not UTF-8 (byte {error.start})", "Encode it as UTF-8") from error
     except json.JSONDecodeError as error:
+        refuse_markup(error.doc)
         raise BadInput("job", f"it is not JSON: {error}", _ONE_JOB) from error
     except ValueError as error:
         raise BadInput("job", str(error), SMALLER_JOB) from error

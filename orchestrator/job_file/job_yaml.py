@@ -23,11 +23,12 @@ _DOUBTFUL_END = re.compile(r" (?P<hash>#) | *,\s*(?![\w-]+:)(?P<next>[^\s\"'\]}#
 """Matches a comment, or a comma within brackets that is followed by neither quotes nor a field."""
 _NO_BREAK_SPACE = re.compile(r"(?m)^[ -]*(?:\w+:)?[\u00a0\u202f]")
 """Matches one in an indentation or after a key. YAML takes it for a letter, and fails in a later line."""
+_FENCE = re.compile(r"(?m)^(?:```|~~~)")
 SMALLER_JOB = "Use only the fields of a job file, and globs instead of long lists"
 _QUOTE = "Put the text in quotes"
 
 
-def parse(text: bytes, convert: Callable[[object], JobSpec] = as_spec) -> JobSpec:
+def parse(text: bytes, convert: Callable[[object], JobSpec] = as_spec, source: str = "job") -> JobSpec:
     """The job that YAML or JSON text asks for.
 
     Aliases are refused: a few hundred bytes of them can expand to gigabytes.
@@ -37,15 +38,28 @@ def parse(text: bytes, convert: Callable[[object], JobSpec] = as_spec) -> JobSpe
     """
     decoded = ""
     try:
-        decoded = decode_text(check_size(text, MAX_JOB_BYTES), "job")
+        decoded = decode_text(check_size(text, MAX_JOB_BYTES), source)
         return convert(parse_limited(_yaml, decoded))
     except ValueError as error:
         raise BadInput("job", str(error), SMALLER_JOB) from error
     except BadInput as error:
+        refuse_markup(decoded)
         if (space := _NO_BREAK_SPACE.search(decoded)) is None:
             raise
         line = decoded.count("\n", 0, space.start()) + 1
         raise BadInput("job", f"line {line} has a no-break space", "Replace it with a plain one") from error
+
+
+def refuse_markup(text: str) -> None:
+    """Raise `BadInput` if a job that can't be read has a Markdown fence, or is JSON with a comment."""
+    if fence := _FENCE.search(text):
+        line = text.count("\n", 0, fence.start()) + 1
+        raise BadInput("job", f"line {line} has a Markdown fence", "Keep only the job between the fences")
+    try:
+        parse_limited(json.loads, text)
+    except ValueError as error:
+        if isinstance(error, json.JSONDecodeError) and text.startswith(("//", "/*"), error.pos):
+            raise BadInput(f"line {error.lineno}", "JSON allows no comments", "Remove them") from error
 
 
 def unique_fields(pairs: Sequence[tuple[str, Any]]) -> dict[str, Any]:

@@ -77,7 +77,7 @@ def load(path: Path) -> JobSpec:
             text = file.read(MAX_JOB_BYTES + 1)
     except OSError as error:
         raise BadInput(str(path), f"it can't be read: {error.strerror}", "Check the path") from error
-    return absolute(parse(text), path.resolve().parent)
+    return absolute(parse(text, source=str(path)), path.resolve().parent)
 
 
 def absolute(spec: JobSpec, directory: Path) -> JobSpec:

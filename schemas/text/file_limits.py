@@ -3,6 +3,7 @@
 import json
 import re
 import tomllib
+import unicodedata
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -57,6 +58,12 @@ def parse_limited(parse: Callable[[str], Any], text: str) -> Any:
         document = parse(text)
     except RecursionError as error:
         raise ValueError(_TOO_DEEP) from error
+    except tomllib.TOMLDecodeError as error:
+        # A no-break space or a curly quote looks right in an editor.
+        if (found := error.doc[error.pos : error.pos + 1]).isascii():
+            raise
+        name = unicodedata.name(found, "unknown").lower()
+        raise ValueError(f"line {error.lineno} has the character U+{ord(found):04X} ({name})") from error
     values = [document]
     for _ in range(MAX_DEPTH + 1):
         # By identity, since YAML's aliases can repeat a part any number of times.

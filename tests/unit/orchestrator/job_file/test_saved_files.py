@@ -1,11 +1,14 @@
 """Job, role and settings files as people write them, and as editors and shells save them."""
 
 import json
+from base64 import b64encode
 from pathlib import Path
 
 import pytest
 
 from codeconvoy.orchestrator.job_file.job_yaml import parse
+from codeconvoy.orchestrator.job_file.loading import load
+from codeconvoy.orchestrator.service.submissions import read_job
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.text.decoding import decode_text
 from codeconvoy.workers.project_settings.defaults import parse_defaults
@@ -111,3 +114,50 @@ def test_a_setting_below_the_table_of_checks_is_refused(line):
 def test_a_check_may_have_the_name_of_a_setting():
     text = '[check]\nmodel = "pytest tests/model"\nagent = "./test-agent"\ncheck = "tox"\nhooks = "lefthook"'
     assert list(defaults(text).check) == ["model", "agent", "check", "hooks"]
+
+
+JOB = {"repository": "/repo", "goals": ["Add a fee"]}
+TEXT = json.dumps(JOB, indent=1)
+
+
+@pytest.mark.parametrize("read", [parse, lambda text: read_job(text, {})], ids=["file", "submission"])
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        (f"```json\n{TEXT}\n```", "line 1 has a Markdown fence"),
+        (f"Here is the job:\n\n```\n{TEXT}\n```", "line 3 has a Markdown fence"),
+        (f"// my job\n{TEXT}", "line 1: JSON allows no comments"),
+        (TEXT.replace('"/repo",', '"/repo", // ours'), "line 2: JSON allows no comments"),
+        (TEXT.replace('"goals"', '/* one */ "goals"'), "line 3: JSON allows no comments"),
+        (json.dumps({"schema": {}, "payload": JOB}), "in the field 'payload'. That is Kafka Connect's"),
+        (json.dumps(TEXT), r"wrapped in a string \(encoded twice\)\. Give the job itself"),
+        (json.dumps({"records": [{"value": JOB}]}), "field 'value', inside a list, inside the field 'rec"),
+        (json.dumps({"data": b64encode(TEXT.encode()).decode()}), "in Base64, inside the field 'data'"),
+        (json.dumps({"goal": "a", "labels": {"repository": "b"}}), "repository: it is missing"),
+        (json.dumps(JOB | {"old": JOB}), "old: there is no such field"),
+    ],
+)
+def test_what_surrounds_a_job_is_named(read, text, cause):
+    with pytest.raises(BadInput, match=cause):
+        read(text.encode())
+
+
+def test_an_error_of_encoding_names_the_job_file(tmp_path):
+    (path := tmp_path / "job.yaml").write_bytes("goal: Café".encode("cp1252"))
+    with pytest.raises(BadInput, match=f"^{path}: it is not UTF-8"):
+        load(path)
+
+
+@pytest.mark.parametrize(
+    ("line", "cause"),
+    [
+        ("check =\u00a0'make'", r"line 2 has the character U\+00A0 \(no-break space\)"),
+        ("check\u00a0= 'make'", "no-break space"),
+        ("check = “make”", "left double quotation mark"),
+        ("check = make # é", "Invalid value"),
+        ("check =", "Invalid value"),
+    ],
+)
+def test_a_character_that_only_looks_right_in_toml_is_named(line, cause):
+    with pytest.raises(BadInput, match=cause):
+        defaults(f"budget = 1\n{line}")

@@ -170,6 +170,8 @@ async def connect(
     roles = roles_of(settings)
     codec = codec_of(settings, topics, roles)
     answer_seconds = PATIENCE_SECONDS if process == CLIENT else START_SECONDS
+    if is_on_demand(settings):  # its address and password are right, so silence means a busy machine
+        answer_seconds = RETRY_SECONDS
     client = kafka_settings(settings, connection.kafka)
     if process == CLIENT:  # a process of the fleet repeats a write that timed out; a command has one attempt
         client = {"delivery.timeout.ms": f"{RETRY_SECONDS * 1000:.0f}", **client}

@@ -17,7 +17,7 @@ from codeconvoy.orchestrator.admin.operations.rights import (
     check_processes,
     rights_by_process,
 )
-from codeconvoy.orchestrator.fleet.addresses import Connection
+from codeconvoy.orchestrator.fleet.addresses import Connection, is_deployed
 from codeconvoy.orchestrator.fleet.connection import kafka_settings, roles_of
 from codeconvoy.orchestrator.fleet.fleet import wrong_partitions
 from codeconvoy.orchestrator.fleet.settings import Settings
@@ -88,7 +88,7 @@ async def diagnose_broker(
                 yield wrong
         except Unavailable as error:
             yield bad("rights", error)
-    yield await asyncio.to_thread(_processes, admin, topics, pools)
+    yield await asyncio.to_thread(_processes, admin, topics, pools, is_local=not is_deployed(settings))
 
 
 def check_version(admin: BrokerAdmin) -> Finding | None:
@@ -211,7 +211,9 @@ def _settings(admin: BrokerAdmin, topics: Topics, existing: Sequence[str]) -> Fi
     return note
 
 
-def _processes(admin: BrokerAdmin, topics: Topics, pools: Sequence[str] = ()) -> Finding:
+def _processes(
+    admin: BrokerAdmin, topics: Topics, pools: Sequence[str] = (), *, is_local: bool = False
+) -> Finding:
     names = {
         "orchestrator": "orchestrator",
         **dict.fromkeys((WORKSPACES, RESULTS, JOBS), "projector"),
@@ -226,6 +228,9 @@ def _processes(admin: BrokerAdmin, topics: Topics, pools: Sequence[str] = ()) ->
     if pools and absent == [f"worker {RUNNER_ROLE}"]:
         text = "orchestrator, projector, detector, git and merge run"
         return good("processes", f"{text}; repositories without a pool have no runner")
+    if absent and is_local:
+        remedy = "Wait: the fleet of this directory starts each one itself, at the latest for the next job"
+        return Finding("processes", Grade.NOTE, f"not running yet: {', '.join(absent)}", remedy)
     if absent:
         remedy = f"Start them: {', '.join(f'`convoy {name}`' for name in absent)}, or `convoy up`"
         return Finding("processes", Grade.NOTE, f"not running: {', '.join(absent)}", remedy)

@@ -206,10 +206,14 @@ async def _roles(
     if not processes and (deployed := await deployed_roles(settings, answers)):
         yield good("roles", f"the fleet's workers run: {', '.join(deployed)}")
         answers = {name: why for name, why in answers.items() if why is None or name not in deployed}
+    unused = [] if processes else _list_unused(roles, answers, agents)
+    answers = {name: why for name, why in answers.items() if name not in unused}
     for finding in _keys(settings, roles, answers, agents):
         yield finding
     able = [name for name, why in answers.items() if why is None]
     yield good("roles", f"{len(able)} of {len(roles)} can run: {', '.join(able)}")
+    if unused:
+        yield good("roles", f"not used here, and not set up: {', '.join(unused)}; see `convoy roles`")
     unable = [(name, why) for name, why in answers.items() if why and not isinstance(why, MissingAccount)]
     for reason in dict.fromkeys(why.reason for _, why in unable):
         alike = [(name, why.remedy) for name, why in unable if why.reason == reason]
@@ -228,6 +232,17 @@ async def _roles(
         redact = redactor_of(settings, roles, environment, settings.redis)
         async for finding in try_agents(usable, settings.for_workers(), credentials, user, redact, on_note):
             yield finding
+
+
+def _list_unused(
+    roles: Mapping[str, Role], answers: Mapping[str, BadInput | None], agents: Sequence[str]
+) -> list[str]:
+    """Return the roles that can't run, and that the project does not name. A user without any agent is
+    still choosing one, and needs the remedy for each."""
+    has_agent = any(why is None and roles[name].provider == CODING_AGENT for name, why in answers.items())
+    if not (agents or has_agent):
+        return []
+    return [name for name, why in answers.items() if why is not None and name not in agents]
 
 
 def _keys(

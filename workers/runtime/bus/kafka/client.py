@@ -185,9 +185,18 @@ class Complaints:
         self._reason = ""
         self._was_answered = True
 
+    def _has_timed_out(self) -> bool:
+        return "timed out" in self._reason.lower()  # librdkafka gives a refused connection the same code
+
+    def _is_only_slow(self) -> bool:
+        """Return whether the broker is silent on this machine. A wrong port or password is refused there."""
+        return str(self._servers).startswith("127.0.0.1:") and (not self._reason or self._has_timed_out())
+
     def _silence_limit(self) -> float:
         """Seconds until a silent broker is given up. If it has answered before, address and credentials are
         right: it is busy, or the client is about to reconnect."""
+        if self._has_timed_out():
+            return max(self._answer_seconds, PATIENCE_SECONDS)
         if self._was_answered:
             if self._reason:
                 return PATIENCE_SECONDS
@@ -208,6 +217,8 @@ class Complaints:
             kind = Forbidden if error.code() == KafkaError.POLICY_VIOLATION else Unavailable
             return kind(service, reason, "See the broker's log, and `convoy doctor`")
         remedy = "Check the address, the credentials and that the broker runs"
+        if self._is_only_slow():
+            remedy = "Its machine may be too busy. Try again when that has less to do"
         return Unavailable(service, self._reason or reason, remedy)
 
 

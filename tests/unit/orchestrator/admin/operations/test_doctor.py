@@ -8,10 +8,12 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 
 from codeconvoy.orchestrator.admin.operations import doctor
-from codeconvoy.orchestrator.admin.operations.broker_health import check_version
+from codeconvoy.orchestrator.admin.operations.broker_health import _processes, check_version
+from codeconvoy.orchestrator.fleet.addresses import find_connection
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.versions import OLDEST, why_too_old
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.topics import Topics
 
 DEPLOYED = {"kafka": "kafka.invalid:9092", "redis": "redis://redis.invalid"}
 
@@ -81,3 +83,44 @@ def test_the_manual_states_the_versions_that_are_checked(program, old, supported
 def test_only_a_broker_that_tells_an_old_version_is_reported():
     assert check_version(SimpleNamespace(protocol_version=lambda: "")) is None
     assert "Upgrade" in check_version(SimpleNamespace(protocol_version=lambda: "3.6-IV2")).remedy
+
+
+@pytest.mark.parametrize(
+    ("use", "able", "explained"),
+    [
+        ({"agents": ["aider"]}, "", {"aider"}),
+        ({}, "codex", set()),
+        ({}, "", {"aider", "gemini"}),
+        ({"agents": ["aider"], "processes": ["runner"]}, "", {"aider", "gemini"}),
+    ],
+)
+def test_only_the_agents_that_a_project_may_use_are_explained(tmp_path, monkeypatch, use, able, explained):
+    def check_role(role, credentials):
+        if role.name != able:
+            raise BadInput("role", f"{role.name} is missing", f"Install {role.name}")
+
+    monkeypatch.setattr(doctor, "check_role", check_role)
+    monkeypatch.setattr(doctor, "diagnose_models", MagicMock())
+    monkeypatch.setattr(doctor, "toolchains_of", MagicMock())
+    monkeypatch.setattr(doctor, "describe_view", MagicMock(return_value=[]))
+    monkeypatch.setattr(doctor, "_sandbox", MagicMock(return_value=doctor.good("sandbox", "")))
+    settings = Settings(kafka="", redis="", data=tmp_path / "data", cache=tmp_path / "cache")
+    findings = asyncio.run(doctor.examine(settings, {}, **use))
+    remedies = {finding.remedy.removeprefix("Install ") for finding in findings}
+    assert remedies & {"aider", "gemini"} == explained
+    assert any("gemini" in finding.says for finding in findings)
+
+
+@pytest.mark.parametrize(("is_local", "remedy"), [(True, "Wait"), (False, "Start them")])
+def test_nobody_is_advised_to_start_the_processes_of_a_local_fleet(is_local, remedy):
+    admin = SimpleNamespace(members=lambda groups: dict.fromkeys(groups, 0))
+    assert _processes(admin, Topics(), is_local=is_local).remedy.startswith(remedy)
+
+
+def test_after_a_failed_first_start_no_setting_is_blamed(tmp_path):
+    settings = Settings(kafka="", redis="", data=tmp_path)
+    with pytest.raises(Unavailable, match="none has completed its start"):
+        find_connection(settings)
+    (tmp_path / "kafka").mkdir()
+    with pytest.raises(Unavailable, match="no broker is set"):
+        find_connection(settings)

@@ -93,7 +93,12 @@ def test_a_new_topic_may_take_a_while_until_it_is_led(code: int, monkeypatch: py
 
 @pytest.mark.parametrize(
     ("reason", "patience", "told"),
-    [("", 30.0, ""), ("", 0.0, "Timed out"), ("Connection refused", 30.0, "Connection refused")],
+    [
+        ("", 30.0, ""),
+        ("", 0.0, "Timed out"),
+        ("Connection refused", 30.0, "Connection refused"),
+        ("ApiVersionRequest failed: Local: Timed out", 30.0, ""),
+    ],
 )
 def test_a_broker_that_is_only_slow_is_asked_again(reason: str, patience: float, told: str) -> None:
     """A process that started together with its fleet gave up after five seconds."""
@@ -170,3 +175,19 @@ def test_a_header_whose_name_is_not_utf_8_harms_nobody() -> None:
         write(header, count)
     headers = [dict(record.headers) for record in asyncio.run(read())]
     assert headers == [{}, *[{"plain": b"x"}] * 400, {}]
+
+
+@pytest.mark.parametrize(
+    ("servers", "reason", "remedy"),
+    [
+        (CLOSED, "", "too busy"),
+        (CLOSED, "ApiVersionRequest failed: Local: Timed out", "too busy"),
+        (CLOSED, "Connection refused", "Check the address"),
+        ("kafka.invalid:9092", "", "Check the address"),
+    ],
+)
+def test_a_silent_broker_on_this_machine_is_not_blamed_on_its_address(servers, reason, remedy):
+    complaints = kafka_client.Complaints({"bootstrap.servers": servers})
+    if reason:
+        complaints(KafkaError(KafkaError._TRANSPORT, reason))
+    assert remedy in complaints.unavailable(KafkaError(KafkaError._TIMED_OUT)).remedy

@@ -155,6 +155,8 @@ def task_title(state: TaskState) -> str:
     task = state.task
     goal = title_of(task.goal)
     label = kind_of(task.work).label
+    if subject_of(task) == "plan":
+        return f"Plan: {title_of(task.terms.goal)}"
     if (title := _TITLES.get(label)) is None:
         return subject_of(task) or label.capitalize()
     return title.format(about=task.path or goal, goal=goal)

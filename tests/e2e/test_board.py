@@ -799,7 +799,9 @@ def test_titles_tables_and_a_blocked_agents_words_are_readable_at_both_widths(pa
         cut = "one => one.scrollWidth > one.clientWidth || one.scrollHeight > one.clientHeight"
         assert titles.evaluate_all(f"all => all.map({cut})") == [False] * 3
         assert page.locator(".goal-head .muted").first.bounding_box()["width"] > 250
-        assert page.locator("#goals").bounding_box()["y"] < page.locator("#preview").bounding_box()["y"]
+        goals = page.locator("#goals").bounding_box()["y"]
+        assert goals < page.locator("#preview").bounding_box()["y"]
+        assert (page.locator("#read-first").bounding_box()["y"] < goals) == (size is PHONE)
 
 
 def test_ten_goals_leave_room_for_the_files_on_a_laptop_and_a_caveat_leads_to_its_goal(page, place):

@@ -64,13 +64,13 @@ class _Renderer(RendererHTML):
 
     def link_open(self, tokens: Sequence[Token], idx: int, options: OptionsDict, env: EnvType) -> str:
         address = escape(tokens[idx].attrs["href"])
-        env["address"] = address
-        if _WEB_ADDRESS.match(address):
+        env["has_link"] = _WEB_ADDRESS.match(address) and not env.get("is_inside_link")
+        if env["has_link"]:
             return f'<a href="{address}" title="{address}" rel="noreferrer nofollow" target="_blank">'
         return f'<span title="{address}">'
 
     def link_close(self, tokens: Sequence[Token], idx: int, options: OptionsDict, env: EnvType) -> str:
-        if _WEB_ADDRESS.match(env["address"]):
+        if env["has_link"]:
             return "</a>"
         return "</span>"
 
@@ -109,7 +109,7 @@ _PARSER = (
     .enable(["table", "strikethrough"])
     .disable("entity")
 )
-_CODE_PARSER = MarkdownIt("zero").enable("backticks")
+_CODE_PARSER = MarkdownIt("zero", renderer_cls=_Renderer).enable(["backticks", "link"])
 
 
 @lru_cache(512)
@@ -177,7 +177,7 @@ class Renderer:
     def _one_line(self, source: str) -> Markup:
         """Return a text that may quote an agent's Markdown as running text, which can be inside a link."""
         line = as_prose(_HEADING.sub(r"\1:", text.displayed(source, self.redact)))
-        return Markup(_CODE_PARSER.renderInline(line))
+        return Markup(_CODE_PARSER.renderInline(line, {"is_inside_link": True}))
 
     def content(self, view: PageView) -> str:
         return self._templates.get_template(view.template).render(view.values, now=now_ms())

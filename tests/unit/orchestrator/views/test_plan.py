@@ -64,6 +64,7 @@ def test_a_plan_that_starts_at_once_begins_with_its_order_and_contract():
 def test_a_waiting_plan_shows_the_same_once():
     world = planned(*STEPS, parallel=2, human=HumanSpec(at_terminal=True))
     waiting = JobView(world.state)
+    assert task_title(world.state.waiting_planner) == f"Plan: {world.state.spec.goal}"
     (request,) = requests_of(waiting)
     assert list(request.paragraphs[5:-1]) == OVERVIEW
     page = [text.plain for text in plan_texts(world.state.waiting_planner.waiting_plan, plan_of(world.state))]
@@ -117,7 +118,7 @@ def test_the_check_and_the_final_turn_are_neither_goals_nor_a_second_plan():
     assert list(everyday_events(view, view)) == []
     assert (progress(goals_of(view)), requests_of(view)) == ("2 of 2 ready", [])
     titles = [task_title(world.state.tasks[turn]) for turn in world.state.planning.turns]
-    assert titles == ["comparison with the request", "review of the plan", "plan"]
+    assert titles == ["comparison with the request", "review of the plan", "Plan: improve it"]
 
 
 def test_a_withdrawn_step_is_no_goal_but_keeps_its_lane():

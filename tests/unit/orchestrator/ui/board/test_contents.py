@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.ui.board.display_text import displayed, redacted_li
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.generated import mark_generated
 from codeconvoy.orchestrator.ui.board.pages.conflict import edited_content
+from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.views.needs_person.conflict_sides import LoadedConflict
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.merge.object_store import file_entry
@@ -138,3 +139,8 @@ def test_an_edit_is_merged_with_what_has_landed_unless_that_has_changed_the_same
 def test_a_form_without_the_file_does_not_empty_it():
     with pytest.raises(BadInput, match="no content"):
         edit(b"a\n", {})
+
+
+def test_a_link_in_a_line_shows_its_words_and_nests_no_anchor():
+    line = Renderer(str, is_read_only=False)._one_line("See [the `docs`](https://example.org/a).")
+    assert line == 'See <span title="https://example.org/a">the <code>docs</code></span>.'

@@ -64,6 +64,8 @@ PROJECTION_SECONDS = 30.0
 """How long a job that was just submitted may take to reach the projection."""
 QUIET_SECONDS = 60.0
 """After this time without progress, the reason is printed."""
+QUIET_POLL_SECONDS = 0.5
+"""The time between polls once nothing has changed for `SETTLE_SECONDS`, as while agents think."""
 PILOT_LINES = 500
 LOGGED_GOALS = 40
 """More goals are grouped by state in the whole summary of a job."""
@@ -358,7 +360,7 @@ async def _poll(
             line, is_explained = await _explain_quiet(fleet, view or before, clock() - changed_at)
             explained_at = clock()
             _report_wait(line, on_standstill, is_standstill=is_explained)
-        await asyncio.sleep(POLL_SECONDS)
+        await asyncio.sleep(POLL_SECONDS if clock() - changed_at < SETTLE_SECONDS else QUIET_POLL_SECONDS)
 
 
 def _report_wait(line: str, on_standstill: Callable[[str], None] | None, *, is_standstill: bool) -> None:

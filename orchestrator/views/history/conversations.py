@@ -40,7 +40,8 @@ async def follow_transcript(fleet: Fleet, task: Task) -> AsyncIterator[Transcrip
     store = fleet.prompts()
     cursor = ""
     known = None
-    while (job := await fleet.jobs().job(task.job_id)) is not None:
+    job = await fleet.jobs().job(task.job_id)
+    while job is not None:
         # The transcript is read second, since it is complete before the task ends.
         entries, cursor = await store.transcript(task.workspace, task.task_id, cursor)
         for entry in entries:
@@ -51,3 +52,4 @@ async def follow_transcript(fleet: Fleet, task: Task) -> AsyncIterator[Transcrip
         if not state.status.is_open:
             return
         await asyncio.sleep(POLL_SECONDS)
+        job = await fleet.jobs().refreshed(job)

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Coroutine
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -15,10 +14,11 @@ from codeconvoy.orchestrator.views.results.summary import summarize_result
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.life_cycle.preflight import needs_confirmation
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.workers.backoff import sleep_unless
 
 BUSY_SECONDS = 1.0
 IDLE_SECONDS = 3.0
-"""The time between readings while no job is open. Only commits and other terminals change something then."""
+"""The time between readings while no job advances. Only commits and other terminals change something then."""
 _REST_FACTOR = 2
 """After a reading, the view rests this many times as long, so that a huge job does not take a whole core."""
 _MAX_REST_SECONDS = 10.0
@@ -31,8 +31,11 @@ async def follow_branch(view: LiveView, notifier: Notifier) -> None:
     fleet = view.fleet
     assert fleet is not None, "a branch is shown only with it"
     read = partial(read_inbox_of, fleet, directory=Path.cwd())
+    version = None
     while True:
         view.is_stale.clear()
+        # A change is read twice, since the projection of its workspace may follow a moment later.
+        earlier, version = version, view.version
         began = clock()
         watched = view.job.job if view.job else None
         job = watched or (view.inbox and view.inbox.job)
@@ -48,9 +51,17 @@ async def follow_branch(view: LiveView, notifier: Notifier) -> None:
         if job and job.ended and not is_busy and not (view.is_used and _may_stay(watched)):
             return
         await asyncio.sleep(min(_REST_FACTOR * (clock() - began), _MAX_REST_SECONDS))
-        with suppress(TimeoutError):
-            async with asyncio.timeout(BUSY_SECONDS if is_busy else IDLE_SECONDS):
-                await view.is_stale.wait()
+        await _wait_for_news(view, earlier)
+
+
+async def _wait_for_news(view: LiveView, read_version: object) -> None:
+    """Wait until the branch is worth another reading. Its watched job is polled anyway, at far less cost."""
+    watched = view.job.job.job_id if view.job else ""
+    has_others = view.inbox and any(one.job.job_id != watched for one in view.inbox.open_views)
+    for _ in range(round(IDLE_SECONDS / BUSY_SECONDS)):
+        await sleep_unless(view.is_stale, BUSY_SECONDS)
+        if view.is_stale.is_set() or has_others or view.version != read_version:
+            return
 
 
 def _may_stay(watched: JobState | None) -> bool:

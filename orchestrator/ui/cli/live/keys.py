@@ -25,7 +25,7 @@ from codeconvoy.orchestrator.ui.cli.live.actions import Actions
 from codeconvoy.orchestrator.ui.cli.live.prompts import TEXT
 from codeconvoy.orchestrator.ui.cli.live.view import Details, LiveView
 from codeconvoy.orchestrator.ui.cli.terminal.cells import printable
-from codeconvoy.schemas.parts.agent_choice import PARTS
+from codeconvoy.schemas.parts.agent_choice import EFFORTS, PARTS
 
 INPUT_ROWS = 4
 MESSAGE_ROWS = 6
@@ -171,8 +171,10 @@ def application(
         text = Text(form.prompt.label, "bold yellow") if form.prompt else view.message
         return list(text.wrap(view.console, output.get_size().columns))[:MESSAGE_ROWS]
 
+    @cached(LRUCache(1), key=lambda: app.render_counter)  # the body needs their height, too
     def hints() -> list[Text]:
-        return _hints(keys, output.get_size().columns)
+        levels = [Text(f"Efforts: {', '.join(EFFORTS)}", "dim")] if "effort" in form.fields else []
+        return levels + _hints(keys, output.get_size().columns)
 
     def body() -> StyleAndTextTuples:
         rows, columns = output.get_size()

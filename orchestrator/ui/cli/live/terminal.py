@@ -18,6 +18,7 @@ from prompt_toolkit.output import create_output
 from rich.console import Console
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.garbage_collector import collect_rarely
 from codeconvoy.orchestrator.ui.cli.common import PRINTED_NOTES, print_note, wrapped
 from codeconvoy.orchestrator.ui.cli.connecting import terminal_control
 from codeconvoy.orchestrator.ui.cli.live.actions import Actions
@@ -49,6 +50,7 @@ async def live_view(fleet: Fleet | None = None) -> AsyncIterator[LiveView]:
 
 async def _show(view: LiveView, app: Application[signal.Signals]) -> None:
     await view.has_content.wait()
+    collect_rarely()  # each frame makes thousands of objects
     with suppress(EOFError, OSError, termios.error):  # the terminal is gone
         while True:
             while not _is_in_foreground():  # noqa: ASYNC110 - `fg` sends no signal to a running process

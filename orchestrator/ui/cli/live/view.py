@@ -52,6 +52,8 @@ class LiveView:
         """The user has pressed a key."""
         self.job: JobView | None = None
         """The job that the command watches."""
+        self.version: object = None
+        """Changes whenever the watched job, or the activity of its agents, does."""
         self.inbox: BranchInbox | None = None
         self.goals: Sequence[InboxGoal] = ()
         self.choices: dict[str, InboxGoal] = {}
@@ -69,7 +71,6 @@ class LiveView:
         self._summary: Summary | None = None
         self._notes = list(notes)
         self._read_notes: set[str] = set()
-        self._version: object = None
         self._frame: object = None
         self._chosen = ""
         self._standstill = ""
@@ -93,9 +94,9 @@ class LiveView:
         self.job = job
         # The phrases for checks count seconds, while nothing else changes.
         version = job.job.facts, job.observed, job.observed.checks, job.timeline and job.timeline.job.facts
-        if version != self._version and self.inbox is None:
+        if version != self.version and self.inbox is None:
             self._list_goals(follow_goals([job], {}, ""))
-        self._version = version
+        self.version = version
         if not job.job.ended:
             self.has_content.set()
         # Drawing costs far more than a poll, and while agents think, only the clock moves.

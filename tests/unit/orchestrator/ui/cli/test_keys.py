@@ -418,3 +418,32 @@ def test_the_screen_shows_a_standstill_while_it_lasts_and_prints_no_wait(view, m
     virtually(lambda: watching._poll(Mock(), "job", read, Mock(), on_standstill, every_poll=False))
     assert ["No worker" in screen for screen in screens] == [False, True, False]
     assert capsys.readouterr().err == ""
+
+
+def test_the_levels_of_effort_are_listed_beside_their_field(view):
+    async def run():
+        output = DummyOutput()
+        output.write = (written := []).append
+        Actions(view, Mock()).retry()
+        with create_pipe_input() as keyboard:
+            keyboard.send_text(CTRL_Z)
+            await application(Actions(view, Mock()), output, keyboard).run_async(handle_sigint=False)
+        return "".join(written)
+
+    assert "low,medium,high,xhigh,max" in asyncio.run(run()).replace(" ", "")
+
+
+@pytest.mark.parametrize(("change", "seconds"), [("", 3), ("activity", 1), ("another job", 1), ("action", 0)])
+def test_the_branch_is_read_less_often_only_while_nothing_happens(view, change, seconds):
+    async def wait():
+        version = object() if change == "activity" else view.version
+        if change == "another job":
+            view.job = None
+        if change != "action":
+            view.is_stale.clear()
+        clock = asyncio.get_running_loop().time
+        began = clock()
+        await branch._wait_for_news(view, version)
+        return clock() - began
+
+    assert round(virtually(wait)) == seconds

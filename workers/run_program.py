@@ -13,6 +13,8 @@ from typing import IO, NamedTuple
 lazy import asyncio
 lazy from tempfile import TemporaryFile
 
+from codeconvoy.schemas.text.exit_status import describe_status
+
 Argv = Sequence[str | os.PathLike[str]]
 NOT_STARTED_STATUSES = (126, 127)
 """The exit statuses of a shell or a loader that can't execute a program."""
@@ -31,7 +33,7 @@ class ProgramFailed(ChildProcessError):
     """A program has ended with an exit status that its caller does not accept."""
 
     def __init__(self, argv: Argv, status: int) -> None:
-        super().__init__(str(subprocess.CalledProcessError(status, argv)))
+        super().__init__(f"{os.fspath(argv[0])} has ended with {describe_status(status)}")
 
 
 class ProgramResult(NamedTuple):

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.text.excerpts import last_words
+from codeconvoy.schemas.text.exit_status import describe_status
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor, add_secret
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
 
@@ -26,7 +27,7 @@ class TokenCommandFailed(Unavailable):
     """A command that should print a token has exited with an error."""
 
     def __init__(self, setting: str, status: int, errors: str, remedy: str) -> None:
-        reason = f"the command has failed with status {status}"
+        reason = f"the command has failed with {describe_status(status)}"
         super().__init__(setting, f"{reason}: {errors}" if errors else reason, remedy)
         self.errors = errors
         """The end of its stderr, on one line."""

@@ -162,7 +162,7 @@ def test_a_finder_whose_tool_fails_behind_a_filter_starts_nothing(place, runs):
     job_id = place.fleet.submit(place.job(script=FIX, **{**CAMPAIGN, "until": "false | grep old"}))
     ended = place.fleet.convoy("watch", job_id, "-o", "json").json()
     assert (ended["status"], runs) == ("failed", [])
-    assert "`false` failed with status 1" in ended["reason"]
+    assert "`false` failed with exit status 1" in ended["reason"]
 
 
 @pytest.mark.parametrize(("repair", "is_reported"), [("echo new > a.txt", False), ("true", True)])

@@ -22,6 +22,7 @@ from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.text import decoding
+from codeconvoy.schemas.text.exit_status import describe_status
 from codeconvoy.workers.agents.contract import (
     Agent,
     Answer,
@@ -127,7 +128,7 @@ class CommandAgent(Agent):
         status, out, err = await run(self._argv, task_json(context, self._role, feedback))
         tail = err.decode(errors="replace").strip()
         if status != 0:
-            reason = f"{self._argv[0]}: exit status {status}" + (f": {tail}" if tail else "")
+            reason = f"{self._argv[0]}: {describe_status(status)}" + (f": {tail}" if tail else "")
             if status in NOT_STARTED_STATUSES:
                 suspect_worker(WHOLE_TASK, reason)
             raise AgentError(reason, retryable=status == TRY_AGAIN)

@@ -14,6 +14,7 @@ from textwrap import dedent
 from codeconvoy.schemas.errors import UnreadableFinder
 from codeconvoy.schemas.parts.problems import MAX_NOTES_CHARS, MAX_PROBLEM_CHARS, Problem
 from codeconvoy.schemas.text.excerpts import MAX_CAUSE_CHARS, without_colours
+from codeconvoy.schemas.text.exit_status import describe_status
 from codeconvoy.workers.campaigns.dropped_problems import Dropped, read_dropped
 from codeconvoy.workers.campaigns.piped_tools import PipedTool, has_text_command, is_compound
 from codeconvoy.workers.campaigns.printed_paths import PrintedPaths, Resolve
@@ -206,7 +207,7 @@ def read_listing(run: FinderRun, files: Collection[str]) -> ProblemList:
     stdout = joined(sections)
     stderr = joined(logged)
     if not 0 <= run.status < _FIRST_SHELL_STATUS:
-        raise UnreadableFinder(f"it ended with status {run.status}{_quote(stderr, stdout)}")
+        raise UnreadableFinder(f"it ended with {describe_status(run.status)}{_quote(stderr, stdout)}")
     reported = _read_reports([*run.reports.values()], paths.resolver())
     if reported is None:
         reported = _read_reports([_encode(run.stdout)], paths.resolver())
@@ -370,7 +371,7 @@ def _require_finished_tool(
             raise UnreadableFinder(reason, "Correct that error first: the filter hides it")
     if tool.status in (0, _BROKEN_PIPE) or has_text_command(tool.command):
         return
-    reason = f"`{tool.command}` failed with status {tool.status}"
+    reason = f"`{tool.command}` failed with {describe_status(tool.status)}"
     if tool.status > highest:
         raise UnreadableFinder(reason + _quote(output), _OWN_PIPE)
     is_empty_search = tool.status == 1 and not output.strip() and _OWN_SCRIPT.match(tool.command)
@@ -408,7 +409,7 @@ def _require_provable_end(run: FinderRun, paths: PrintedPaths) -> None:
             reason = f"`{tool.command}` stops early at problems that the filter drops"
             raise UnreadableFinder(reason, "Leave out `-D warnings`")
         if not has_stopped and tool.status > _highest_status(run.command):
-            raise UnreadableFinder(f"`{tool.command}` failed with status {tool.status}", _OWN_PIPE)
+            raise UnreadableFinder(f"`{tool.command}` failed with {describe_status(tool.status)}", _OWN_PIPE)
 
 
 def _describe_pipe(statuses: Sequence[int], stderr: str) -> str:
@@ -439,7 +440,7 @@ def _require_clean_run(
     is_search = run.status in _NO_MATCH and _SEARCH.search(without_quotes(run.command))
     # The commands of a pipe have shown by their own statuses that what they logged is harmless.
     if run.status and not (is_search and not stdout.strip() and (run.pipes or not stderr.strip())):
-        reason = f"it failed with status {run.status} and named no problem{_quote(stderr, stdout)}"
+        reason = f"it failed with {describe_status(run.status)} and named no problem{_quote(stderr, stdout)}"
         is_silent = not (stdout + stderr).strip() or any(map(_SEARCH.search, stdout.split("\n")[-3:]))
         hint = ". If a search in it has found nothing, put `|| true` after that search"
         raise UnreadableFinder(reason + hint if is_silent else reason)

@@ -15,6 +15,7 @@ import msgspec
 from codeconvoy.schemas.errors import AgentError, NoSandbox, Outage, ServiceFailed
 from codeconvoy.schemas.proposals import CommandRun
 from codeconvoy.schemas.text.excerpts import first_names
+from codeconvoy.schemas.text.exit_status import describe_status
 from codeconvoy.workers.checkouts.overlay import fill_sandbox
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.runs.causes import shorten
@@ -457,7 +458,7 @@ def _describe_result(outcome: CommandOutcome) -> str:
 
 def _describe_ending(outcome: CommandOutcome) -> str:
     if (result := _describe_result(outcome)) == "failed":
-        return f"failed with exit status {outcome.exit_code}"
+        return f"failed with {describe_status(outcome.exit_code)}"
     if outcome.provenance.is_remembered:
         return "has passed before"
     return result

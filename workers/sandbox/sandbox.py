@@ -25,6 +25,7 @@ from typing import Any
 
 from codeconvoy.schemas.errors import NoSandbox, NotStarted, Unavailable, Unlimited
 from codeconvoy.schemas.text.excerpts import last_words
+from codeconvoy.schemas.text.exit_status import describe_status
 from codeconvoy.workers.operating_system import LIBRARY_INSIDE, is_in_container, require_linux
 from codeconvoy.workers.sandbox import cgroups, seccomp
 from codeconvoy.workers.sandbox.bubblewrap import (
@@ -108,7 +109,7 @@ async def _probe(program: str) -> str:
             session = await sandbox.start([sys.executable, "-c", ""])
             code = await session.wait()
             if code:
-                return session.errors().decode(errors="replace").strip() or f"exit status {code}"
+                return session.errors().decode(errors="replace").strip() or describe_status(code)
             return ""
     except Unavailable as why:
         return why.reason

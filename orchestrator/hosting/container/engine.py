@@ -5,6 +5,7 @@ import shutil
 from dataclasses import dataclass
 
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.text.exit_status import describe_status
 from codeconvoy.workers.run_program import ProgramResult, run_program
 
 ENGINE_SECONDS = 300.0
@@ -86,4 +87,4 @@ def find_engine() -> ContainerEngine:
 
 
 def last_line(result: ProgramResult) -> str:
-    return result.errors.strip().rpartition("\n")[2] or f"status {result.status}"
+    return result.errors.strip().rpartition("\n")[2] or describe_status(result.status)

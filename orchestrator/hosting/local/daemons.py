@@ -21,6 +21,7 @@ import psutil
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.text import decoding
+from codeconvoy.schemas.text.exit_status import describe_status
 
 READY_SECONDS = 60.0
 STOP_SECONDS = 15.0
@@ -148,9 +149,8 @@ def _shield_from_shutdown() -> None:
 
 def describe_exit(status: int, last_words: Callable[[], str]) -> str:
     if status == -signal.SIGKILL:  # it could not log why
-        return "ended with SIGKILL: somebody killed it, or the machine has run out of memory"
-    named = f"exit code {status}" if status >= 0 else signal.Signals(-status).name
-    return f"ended with {named}: {last_words()}"
+        return f"ended with {describe_status(status)}"
+    return f"ended with {describe_status(status)}: {last_words()}"
 
 
 def cause_in(log: str) -> str:
@@ -214,7 +214,7 @@ class Daemon:
             # Until it is ready, it may change its own command line.
             while not (self._note() and is_ready() and self._note()):
                 if self.pid is None:
-                    raise self._failed(f"ended with status {self._process.poll()}")
+                    raise self._failed(f"ended with {describe_status(self._process.wait())}")
                 if time.monotonic() > deadline:
                     raise self._failed(f"was not ready within {seconds:.0f} s")
                 time.sleep(_POLL_SECONDS)

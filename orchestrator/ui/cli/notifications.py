@@ -32,6 +32,7 @@ from codeconvoy.schemas.group.life import TargetStep, needs_command, plan_group
 from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job_updates import RequestKind
+from codeconvoy.schemas.text.exit_status import describe_status
 from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.run_program import ProgramTimeout, run_program_async
 lazy from codeconvoy.orchestrator.client.pull_watch import PullPatience, read_ci
@@ -162,7 +163,7 @@ async def run_command(command: str, payload: bytes, environment: Mapping[str, st
     except OSError as error:
         return f"could not be run: {error.strerror}"
     if done.status:
-        return f"has failed with exit code {done.status}: {last_line or 'no output'}"
+        return f"has failed with {describe_status(done.status)}: {last_line or 'no output'}"
     return ""
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.parts.gate_records import CheckOutcome
 from codeconvoy.schemas.text.excerpts import last_lines
+from codeconvoy.schemas.text.exit_status import describe_kill
 from codeconvoy.workers.checks.runs.causes import find_cause, shorten
 from codeconvoy.workers.checks.runs.cores import Cores
 from codeconvoy.workers.checks.runs.failed_installs import FailedInstalls
@@ -66,6 +67,8 @@ class PrepareFailed(AgentError):
         """See `Manifest.refusals`."""
         self.refused_upload = ""
         """Names a request that was refused only for its method."""
+        self.kill = ""
+        """Names the signal that has ended the command, unless that was sent for its time limit."""
         self.remedy = remedy
         """Empty unless the worker knows the remedy without reading the output."""
         super().__init__(self.describe(repr(command)))
@@ -73,7 +76,7 @@ class PrepareFailed(AgentError):
     @property
     def cause(self) -> str:
         silent = shorten(f"{self.command!r} has ended with status {self.exit_code}")
-        return find_cause(last_lines(self.output, _EXCERPT_CHARS)) or silent
+        return self.kill or find_cause(last_lines(self.output, _EXCERPT_CHARS)) or silent
 
     def describe(self, subject: str) -> str:
         """Return the failure in a sentence that begins with another name for the command."""
@@ -431,6 +434,7 @@ class Preparations:
         may_be_outage = forwarding.was_used and not outcome.timed_out
         remedy = MIRROR_REMEDY if forwarding.has_refused_host else ""
         failed = PrepareFailed(run.command, outcome.exit_code, output, may_be_outage, remedy)
+        failed.kill = "" if outcome.timed_out else describe_kill(outcome.exit_code)
         failed.contacts = contacts
         failed.refusals = refusals
         uploads = (cause for cause, remedy in forwarding.failures if remedy == UPLOAD_REMEDY)

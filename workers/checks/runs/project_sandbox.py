@@ -2,7 +2,6 @@
 
 import asyncio
 import shlex
-import signal
 import time
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
@@ -11,6 +10,7 @@ from dataclasses import dataclass, field
 from codeconvoy.schemas.errors import NoSandbox
 from codeconvoy.schemas.parts.gate_records import CheckOutcome
 from codeconvoy.schemas.parts.services import Services
+from codeconvoy.schemas.text.exit_status import KILLED, describe_kill
 from codeconvoy.workers.checks.runs.causes import find_cause
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Isolation, end_of
 from codeconvoy.workers.prepared.prepared import Prepared
@@ -104,7 +104,7 @@ class ProjectSandbox:
             status = CheckOutcome.TIMED_OUT
             cause = f"stopped after {round(self.limits.wall_seconds, 2):g} s, its time limit"
             output = f"{output.rstrip()}\n{cause}"
-        elif exit_code and (cause := self._memory_advice(exit_code)):
+        elif exit_code and (cause := self._explain_kill(exit_code)):
             status = CheckOutcome.FAILED
             output = f"{output.rstrip()}\n{cause}"
             self.log.note(f"[{cause}]")
@@ -128,11 +128,11 @@ class ProjectSandbox:
             last_output_seconds=last_output - begun,
         )
 
-    def _memory_advice(self, exit_code: int) -> str:
+    def _explain_kill(self, exit_code: int) -> str:
         setting = self.limits.memory_setting
-        if setting and (exit_code == 128 + signal.SIGKILL or self.sandbox.has_run_out_of_memory()):
-            return f"killed, probably for using over {self.limits.memory_bytes >> 20} MB; raise {setting}"
-        return ""
+        if setting and (exit_code == KILLED or self.sandbox.has_run_out_of_memory()):
+            return f"{describe_kill(KILLED)}; for over {self.limits.memory_bytes >> 20} MB, raise {setting}"
+        return describe_kill(exit_code)
 
 
 @asynccontextmanager

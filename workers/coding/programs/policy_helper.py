@@ -13,6 +13,7 @@ from cachetools import TTLCache, cached
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.text import decoding
 from codeconvoy.schemas.text.excerpts import MAX_CAUSE_CHARS
+from codeconvoy.schemas.text.exit_status import describe_status
 from codeconvoy.workers.run_program import run_program
 
 REUSE_SECONDS = 60.0
@@ -60,7 +61,7 @@ def _run(helper: PolicyHelper) -> Policy | str:
             [helper.path], helper.timeout_ms / 1000, environment=environment, own_session=True
         )
         if ended.status:
-            return f"exit status {ended.status}: {ended.errors.strip() or 'no reason'}"
+            return f"{describe_status(ended.status)}: {ended.errors.strip() or 'no reason'}"
         return decoding.from_json(ended.stdout.strip() or b"{}", type=Policy)
     except (OSError, ValueError) as error:
         return str(error)

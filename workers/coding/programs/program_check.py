@@ -7,6 +7,7 @@ from pathlib import Path
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.text.excerpts import MAX_CAUSE_CHARS
+from codeconvoy.schemas.text.exit_status import describe_status
 from codeconvoy.workers.coding.programs.program import AgentProgram, install_remedy
 from codeconvoy.workers.presets.presets import Login, Preset
 from codeconvoy.workers.run_program import run_program
@@ -42,7 +43,7 @@ def check_program(program: AgentProgram) -> None:
     printed = ended.printed.strip()
     if ended.status:
         last = printed.rpartition("\n")[2][:MAX_CAUSE_CHARS]
-        reason = f"{preset.title} does not run: exit status {ended.status}: {last or 'no reason'}"
+        reason = f"{preset.title} does not run: {describe_status(ended.status)}: {last or 'no reason'}"
         raise BadInput(field, reason, remedy)
     known = set(re.findall(r"--[\w-]+", printed))
     if missing := sorted(_options(preset) - known):

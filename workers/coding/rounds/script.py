@@ -12,6 +12,7 @@ from typing import NamedTuple
 from codeconvoy.schemas.errors import AgentError, Outage, Unavailable
 from codeconvoy.schemas.proposals import ScriptRun
 from codeconvoy.schemas.text.excerpts import MAX_QUOTE_CHARS, MAX_REASON_CHARS, last_lines, without_colours
+from codeconvoy.schemas.text.exit_status import describe_status
 from codeconvoy.workers.campaigns import shell
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.coding.turns.activities import Activity
@@ -70,11 +71,11 @@ async def run_script(command: str, run: AgentRun, commands: SnapshotCommands, re
     ended = await run_while(show_activity, _execute(command, run, log), math.inf)
     assert ended is not None, "the run is always wanted"
     status, printed = ended
-    log.note(f"[exit status {status}]")
+    log.note(f"[{describe_status(status)}]")
     output = last_lines(redact(without_colours(printed)).strip(), MAX_REASON_CHARS)
     collected = await run.checkout.collect()
     paths = sorted(edit.path for edit in collected.edits)
-    ending = f"(exit status {status}): {last_lines(output, MAX_QUOTE_CHARS) or 'no output'}"
+    ending = f"({describe_status(status)}): {last_lines(output, MAX_QUOTE_CHARS) or 'no output'}"
     if status in NOT_STARTED_STATUSES:
         suspect_worker(_STEP, f"it can't run {ending}")
         raise script_error(f"can't run {ending}", _MISSING_REMEDY)

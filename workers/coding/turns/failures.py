@@ -7,6 +7,7 @@ from codeconvoy.schemas.errors import AgentError, CheckStillFails
 from codeconvoy.schemas.parts.paid_turns import MAX_TURN_PATHS, TurnCause, TurnReason
 from codeconvoy.schemas.parts.reasons import FailedTests, FailsInCheckout, short_form
 from codeconvoy.schemas.text.excerpts import MAX_QUOTE_CHARS, last_lines
+from codeconvoy.schemas.text.exit_status import describe_status
 from codeconvoy.workers.agents.size_limits import patch_hint
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
@@ -108,7 +109,7 @@ def failure_of(preset: Preset, ended: Ended) -> AgentError | None:
         if path := _missing_argument(preset, ended.errors):
             reason = f"the sandbox has no {path!r}. Add it to the worker's CONVOY_SANDBOX_PATHS\n{reason}"
         return AgentError(
-            f"{title} ended with exit status {ended.exit_code}: {reason or 'no reason'}", retryable=True
+            f"{title} ended with {describe_status(ended.exit_code)}: {reason or 'no reason'}", retryable=True
         )
     return None
 

@@ -2,6 +2,7 @@
 
 from codeconvoy.schemas.proposals import ScriptRun
 from codeconvoy.schemas.text.excerpts import MAX_CAUSE_CHARS, last_lines
+from codeconvoy.schemas.text.exit_status import describe_status
 from codeconvoy.workers.agents.prompt_parts import fenced
 
 AFTER_SCRIPT = "Look at the script's edits, and do what is left to do."
@@ -15,7 +16,7 @@ _ONLY_REPAIR = (
 def script_message(script: ScriptRun, *, is_groundwork: bool = False) -> str:
     parts = (
         fenced("The user's script has already run for this task:", script.command),
-        f"It ended with exit status {script.exit_code}, and changed {script.files or 'nothing'}.",
+        f"It ended with {describe_status(script.exit_code)}, and changed {script.files or 'nothing'}.",
         fenced("The end of its output:", script.output) if script.output else "",
         f"Its edits count as yours. {_KEEP}" if script.files else "",
         _ONLY_REPAIR if is_groundwork and script.files else "",
@@ -30,6 +31,6 @@ def script_example(command: str) -> str:
 
 
 def unchanged_summary(script: ScriptRun) -> str:
-    status = f" (exit status {script.exit_code})" if script.exit_code else ""
+    status = f" ({describe_status(script.exit_code)})" if script.exit_code else ""
     output = f" It printed: {last_lines(script.output, MAX_CAUSE_CHARS)}" if script.output else ""
     return f"The script had nothing to change{status}.{output}"

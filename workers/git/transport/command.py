@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 from codeconvoy.schemas.errors import BadInput, DoubtfulRefusal, GitUnavailable, NoAccess, NoAnswer
 from codeconvoy.schemas.text.excerpts import last_words
+from codeconvoy.schemas.text.exit_status import describe_kill
 from codeconvoy.workers.disk_space import raise_if_full
 from codeconvoy.workers.git.transport.host_reply import HostReply, TracedRun, find_reply, trace_variables
 from codeconvoy.workers.git.transport.silence import SilenceWatch
@@ -310,6 +311,8 @@ def _failure(run: TracedRun) -> GitFailed:
     if run.rejection:
         lines.append(f"rejected: {run.rejection}")
     kept = [line.strip() for line in lines if line.strip() and not line.startswith("hint:")]
+    if run.result.status < 0:
+        kept.append(f"git was {describe_kill(run.result.status)}")
     output = "\n".join(kept)
     half = _MAX_ERROR_CHARS // 2
     if len(output) > _MAX_ERROR_CHARS:

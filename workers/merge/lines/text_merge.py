@@ -9,6 +9,7 @@ from tempfile import TemporaryDirectory
 from typing import Literal, NamedTuple
 
 from codeconvoy.schemas.errors import GitUnavailable
+from codeconvoy.schemas.text.exit_status import describe_kill
 from codeconvoy.workers.merge.languages.lock_files import REGENERATE, is_lock_file
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
@@ -90,7 +91,7 @@ def mark_text(sides: Sides, style: Style = "", labels: tuple[str, str] = LABELS)
         except ProgramTimeout as late:
             raise GitUnavailable("git", str(late), "Is the machine overloaded?") from late
     if done.status < 0:  # its output is incomplete
-        raise GitUnavailable("git", f"it was killed by signal {-done.status}", "Is there enough memory?")
+        raise GitUnavailable("git", f"it was {describe_kill(done.status)}", "Try again")
     if done.status > _MAX_CONFLICTS:
         return None
     return MarkedText(done.stdout, done.status)

@@ -19,6 +19,7 @@ lazy import tokenize
 lazy import yaml
 
 from codeconvoy.schemas.errors import NotStarted
+from codeconvoy.schemas.text.exit_status import describe_kill
 from codeconvoy.workers.merge.languages import detect_language, is_data
 from codeconvoy.workers.merge.languages.changelogs import find_slipped_entry, lists_releases
 from codeconvoy.workers.merge.lines.markers import new_marker
@@ -139,7 +140,7 @@ def _findings(suffix: str, content: bytes, deadline: float) -> dict[tuple[str, s
             "ruff", f"it did not end in {LINT_SECONDS} s", "Is the machine overloaded?"
         ) from late
     if run.status < 0:
-        raise NotStarted("ruff", f"it was killed by signal {-run.status}", "Is there enough memory?")
+        raise NotStarted("ruff", f"it was {describe_kill(run.status)}", "Try again")
     if run.status:
         raise _NotLinted(f"ruff failed: {run.errors.strip()[:200]}")
     return {

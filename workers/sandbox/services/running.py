@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from codeconvoy.schemas.errors import ServiceFailed
 from codeconvoy.schemas.parts.services import Services
 from codeconvoy.schemas.text.excerpts import last_lines, without_colours
+from codeconvoy.schemas.text.exit_status import describe_status
 from codeconvoy.workers.backoff import pause_after
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.etc_files import ETC_FILES
@@ -137,7 +138,7 @@ class SandboxServices:
             async with asyncio.timeout(READY_SECONDS), contextlib.aclosing(session.chunks()) as chunks:
                 if await anext(chunks, None):
                     return
-            what = f"has ended with exit status {await session.wait()} {when}"
+            what = f"has ended with {describe_status(await session.wait())} {when}"
         except TimeoutError:
             await session.kill()
             what = if_silent

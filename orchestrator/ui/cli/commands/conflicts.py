@@ -36,6 +36,7 @@ from codeconvoy.orchestrator.views.needs_person.conflicts import OpenConflict, f
 from codeconvoy.orchestrator.views.titles import first_line
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.text.excerpts import first_names
+from codeconvoy.schemas.text.exit_status import describe_status
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.standalone import merge_files
 from codeconvoy.workers.merge.three_way import Clash
@@ -221,5 +222,7 @@ def run_merge_tool(path: str, sides: Sides, command: str) -> bytes:
         # The user's own command, in the user's own shell, as git runs it. It has the terminal.
         done = subprocess.run(command, shell=True, env=environment, check=False)
         if done.returncode != 0:
-            raise BadInput("--merge-tool", f"it ended with {done.returncode}", "Nothing was resolved")
+            raise BadInput(
+                "--merge-tool", f"it ended with {describe_status(done.returncode)}", "Nothing was resolved"
+            )
         return files["MERGED"].read_bytes()

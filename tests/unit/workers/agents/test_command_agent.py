@@ -287,7 +287,7 @@ def test_what_is_no_answer_is_refused_with_the_reason(answer: object, reason: st
     [
         ("import sys; sys.exit('it burns')", "exit status 1: it burns", False),
         ("import sys; print('busy', file=sys.stderr); sys.exit(75)", "exit status 75: busy", True),
-        ("import os; os.kill(os.getpid(), 9)", "exit status -9", False),
+        ("import os; os.kill(os.getpid(), 9)", "killed by SIGKILL, perhaps for lack of memory", False),
         ("print('{')", "its output is not a valid answer", False),
         (saying({"error": "no idea", "retryable": True}), "no idea", True),
         (f"print('x' * {MAX_OUTPUT_BYTES + 1})", "wrote over", False),

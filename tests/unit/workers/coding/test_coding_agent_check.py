@@ -32,6 +32,7 @@ CHECK = "grep -q one deps/package.json && grep 1 a.py"
         ({"package.json": b"one, two", "a.py": b"two"}, "grep two deps/package.json || grep 1 a.py", ""),
         ({"package.json": b"missing"}, CHECK, f"prepare failed: {PREPARE!r} has ended with status 1"),
         ({"a.py": b"x = 2\n"}, "grep -q 1 a.py || ! printf 'not ok 1 - adds\\n# fail 1'", "adds failed"),
+        ({"a.py": b"x = 2\n"}, "grep -q 1 a.py || exit 139", "killed by SIGSEGV"),
     ],
 )
 def test_only_a_failure_of_the_edits_is_reported(

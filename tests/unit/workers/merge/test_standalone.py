@@ -55,9 +55,9 @@ def test_what_a_killed_git_has_printed_is_no_merge(tmp_path: Path, monkeypatch: 
     (tmp_path / "git").write_text("#!/bin/sh\necho half\nkill -9 $$\n")
     (tmp_path / "git").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(Unavailable, match="killed by signal 9"):
+    with pytest.raises(Unavailable, match="killed by SIGKILL"):
         merge_files(BASE, b"A\nb\nc\n", b"a\nb\nC\n", "file.txt")
-    with pytest.raises(Unavailable, match="killed by signal 9"):
+    with pytest.raises(Unavailable, match="killed by SIGKILL"):
         mark_conflicts(BASE, b"A\nb\nc\n", b"a\nb\nC\n")
     files = [tmp_path / name for name in ("base", "ours", "theirs")]
     for file in files:

@@ -175,7 +175,7 @@ def test_a_process_that_is_killed_is_started_again(tmp_path: Path) -> None:
 
     supervise(supervisor, kill, runs_again)
     assert watched.restarts == 1
-    assert watched.last_exit == "ended with SIGKILL: somebody killed it, or the machine has run out of memory"
+    assert watched.last_exit == "ended with exit status 137 (killed by SIGKILL, perhaps for lack of memory)"
 
 
 @pytest.mark.extended
@@ -186,7 +186,9 @@ def test_a_process_with_a_component_that_hangs_is_started_again(tmp_path, monkey
     works = service(tmp_path, "works", SERVES, str(tmp_path / "order"), "works")
     supervisor = Supervisor([hangs, works], os.environ, times=replace(QUICK, hangs=0.0))
     supervise(supervisor, lambda: child(supervisor, "hangs").restarts > 0)
-    assert child(supervisor, "hangs").last_exit == "ended with SIGABRT: it hung; its log has the stacks"
+    assert child(supervisor, "hangs").last_exit.endswith(
+        "(killed by SIGABRT): it hung; its log has the stacks"
+    )
     assert child(supervisor, "works").restarts == 0
 
 
@@ -206,7 +208,7 @@ def test_a_crash_loop_is_shown_with_its_last_line_and_goes_on(tmp_path: Path) ->
         State.STARTING,
         State.CRASH_LOOP,
     ]
-    assert watched.last_exit == "ended with exit code 7: no such thing"
+    assert watched.last_exit == "ended with exit status 7: no such thing"
 
 
 def test_what_does_not_drain_in_time_is_killed(tmp_path: Path) -> None:

@@ -112,7 +112,7 @@ def test_a_busy_machine_does_not_speak_against_the_merge(
     killed = tmp_path / "ruff"
     killed.write_text("#!/bin/sh\nkill -9 $$\n")
     killed.chmod(0o755)
-    with monkeypatch.context() as patched, pytest.raises(NotStarted, match="killed by signal 9"):
+    with monkeypatch.context() as patched, pytest.raises(NotStarted, match="killed by SIGKILL"):
         patched.setattr("ruff.find_ruff_bin", lambda: killed)
         objections("a.py", MERGED, [GOOD])
     monkeypatch.setattr(validate, "LINT_SECONDS", 0)

@@ -124,7 +124,8 @@ def find_connection(settings: Settings) -> Connection:
     remedy = "go to the directory where you started your jobs, or run `convoy up` for a fleet in this one"
     if elsewhere := container_remedy():
         remedy = f"or use a local fleet. {elsewhere}"
-    if not settings.kafka and settings.data.is_dir() and not (settings.data / "kafka").exists():
+    was_tried = (settings.data / ON_DEMAND_LOCK).exists()
+    if not settings.kafka and was_tried and not (settings.data / "kafka").exists():
         reason = "none has completed its start in this directory, so there are no jobs"
         raise Unavailable("fleet", reason, "Start a job with `convoy run`. That names the cause if it fails")
     if not settings.kafka:

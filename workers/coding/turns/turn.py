@@ -43,6 +43,8 @@ BACKGROUND_SECONDS = 5.0
 """How long commands in the background may keep a finished agent's program running."""
 IDLE_SHARE = 0.05
 """The share of a processor below which a program counts as idle. Waiting uses some, too."""
+CPU_READINGS = 30
+"""How often a program's CPU time is read within its limit of idleness. A reading visits each process."""
 MAX_INTERRUPTS = 3
 """A program that accepts no messages while it runs is interrupted with news at most this many times."""
 
@@ -205,6 +207,8 @@ class AgentTurn:
         clock = asyncio.get_running_loop().time
         events = 0
         cpu = 0.0
+        used = 0.0
+        next_reading = 0.0
         active_at = clock()
         took = 0.0
         was_finished = False
@@ -216,7 +220,10 @@ class AgentTurn:
             took = clock() - looked_at
             has_ended = self.progress.has_ended
             idle_limit = min(self.stuck_seconds, ENDED_SECONDS) if has_ended else self.stuck_seconds
-            computed = self.session.cpu_seconds() - cpu
+            if looked_at >= next_reading:
+                used = self.session.cpu_seconds()
+                next_reading = looked_at + idle_limit / CPU_READINGS
+            computed = used - cpu
             works = self.progress.events != events or computed > IDLE_SHARE * idle_limit
             # A server may use the processor for ever, and a sleeping program prints heartbeats.
             is_finished = self.progress.is_asleep and not self.progress.has_subagents

@@ -6,6 +6,7 @@ import signal
 import time
 from collections.abc import AsyncIterator
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -14,6 +15,7 @@ from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.turns import turn
 from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.presets.presets import presets
+from tests.support.models.scripted_provider import virtually
 from tests.support.waits import WAIT_SECONDS
 
 
@@ -308,3 +310,19 @@ def test_an_offer_is_sent_only_along_with_the_result_of_a_tool(block, is_sent):
 
     asyncio.run(run())
     assert any(b"Take it" in written for written in session.written) == is_sent
+
+
+def test_a_silent_agent_is_stuck_only_after_it_has_stopped_computing():
+    async def run():
+        clock = asyncio.get_running_loop().time
+        began = clock()
+        session = Silent(b'{"type": "system"}')
+        session.cpu_seconds = Mock(side_effect=lambda: min(clock() - began, 700))
+        news = AsyncMock(return_value="")
+        running = turn.AgentTurn(presets()["claude-code"], session, news, lambda: False, 300, was_nudged=True)
+        await running.run(b"do it")
+        return clock() - began, session.cpu_seconds.call_count
+
+    seconds, readings = virtually(run)
+    assert 980 < seconds < 1_020
+    assert readings < seconds / 9

@@ -9,7 +9,7 @@ import pytest
 
 from codeconvoy.orchestrator.admin.operations import doctor
 from codeconvoy.orchestrator.admin.operations.broker_health import _processes, check_version
-from codeconvoy.orchestrator.fleet.addresses import find_connection
+from codeconvoy.orchestrator.fleet.addresses import ON_DEMAND_LOCK, find_connection
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.versions import OLDEST, why_too_old
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -119,6 +119,7 @@ def test_nobody_is_advised_to_start_the_processes_of_a_local_fleet(is_local, rem
 
 def test_after_a_failed_first_start_no_setting_is_blamed(tmp_path):
     settings = Settings(kafka="", redis="", data=tmp_path)
+    (tmp_path / ON_DEMAND_LOCK).touch()
     with pytest.raises(Unavailable, match="none has completed its start"):
         find_connection(settings)
     (tmp_path / "kafka").mkdir()

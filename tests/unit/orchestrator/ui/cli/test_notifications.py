@@ -86,7 +86,7 @@ def test_a_conflict_needs_a_person_and_a_running_task_does_not():
 
 
 def test_a_command_that_fails_or_hangs_is_reported(clock):
-    assert asyncio.run(run_command("cat; exit 3", b"why", os.environ)).endswith("exit code 3: why")
+    assert asyncio.run(run_command("cat; exit 3", b"why", os.environ)).endswith("exit status 3: why")
     hanging = run_command("sleep 500", b"", os.environ)
     assert "was stopped" in asyncio.run(clock.expiring(notifications.COMMAND_SECONDS, hanging))
 

@@ -117,7 +117,10 @@ def test_services_start_in_their_order_and_may_leave_a_daemon():
     assert (outcome.exit_code, outcome.output.split()) == (5, ["7", "6", "5", "4", "3", "2", "1", "0"])
 
 
-@pytest.mark.parametrize(("end", "status"), [("exit 4", 4), ("true", 0)])
+@pytest.mark.parametrize(
+    ("end", "status"),
+    [("exit 4", 4), ("true", 0), ("exit 137", "137 (killed by SIGKILL, perhaps for lack of memory)")],
+)
 def test_a_service_that_ends_early_is_reported_with_its_log_and_nothing_runs(end, status):
     log = CommandLog()
     service = ServiceSpec(start=f"echo no licence; {end}", ready="false")

@@ -9,7 +9,7 @@ import pytest
 from codeconvoy.schemas.errors import AgentError, ServiceFailed
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
-from codeconvoy.workers.checks.runs.preparation import Preparations, outcome_of_prepare
+from codeconvoy.workers.checks.runs.preparation import Preparations, PrepareFailed, outcome_of_prepare
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
 from tests.support.worlds.checkout_world import CheckoutWorld, collect
@@ -102,3 +102,12 @@ def test_each_stored_run_names_its_files_and_its_end(tmp_path: Path) -> None:
     failed += "$ grep 1 a.py\n[exit status 1]\n"
     passed = "=== the base commit without edits: passed ===\n$ grep 1 a.py\nx = 1\n[exit status 0]\n"
     assert commands.log.content().decode() == f"{failed}\n{passed}\n{failed}"
+
+
+@pytest.mark.extended
+def test_a_killed_prepare_is_reported_as_killed_whatever_it_has_printed(tmp_path: Path) -> None:
+    checkout = CheckoutWorld(tmp_path, FILES).open()
+    setup = CheckSetup(prepare="echo 'error: slow mirror'; kill -9 $$")
+    with pytest.raises(PrepareFailed) as failed:
+        asyncio.run(SnapshotCommands(Preparations(tmp_path), setup).prepare(checkout.tree))
+    assert failed.value.cause == "killed by SIGKILL, perhaps for lack of memory"

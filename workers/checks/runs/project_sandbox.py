@@ -2,7 +2,6 @@
 
 import asyncio
 import shlex
-import signal
 import time
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
@@ -11,6 +10,7 @@ from dataclasses import dataclass, field
 from codeconvoy.schemas.errors import NoSandbox
 from codeconvoy.schemas.parts.gate_records import CheckOutcome
 from codeconvoy.schemas.parts.services import Services
+from codeconvoy.schemas.text.exit_status import KILLED, describe_kill
 from codeconvoy.workers.checks.runs.causes import find_cause
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Isolation, Usage, end_of
 from codeconvoy.workers.prepared.prepared import Prepared
@@ -114,7 +114,7 @@ class ProjectSandbox:
             if session.is_stalled:
                 cause = f"stopped after {self.limits.quiet_seconds:g} s without output or use of a processor"
             output = f"{output.rstrip()}\n{cause}"
-        elif exit_code and (cause := self._memory_advice(exit_code)):
+        elif exit_code and (cause := self._explain_kill(exit_code)):
             status = CheckOutcome.FAILED
             output = f"{output.rstrip()}\n{cause}"
             self.log.note(f"[{cause}]")
@@ -139,11 +139,11 @@ class ProjectSandbox:
             usage=samples[-1] if samples else None,
         )
 
-    def _memory_advice(self, exit_code: int) -> str:
+    def _explain_kill(self, exit_code: int) -> str:
         setting = self.limits.memory_setting
-        if setting and (exit_code == 128 + signal.SIGKILL or self.sandbox.has_run_out_of_memory()):
-            return f"killed, probably for using over {self.limits.memory_bytes >> 20} MB; raise {setting}"
-        return ""
+        if setting and (exit_code == KILLED or self.sandbox.has_run_out_of_memory()):
+            return f"{describe_kill(KILLED)}; for over {self.limits.memory_bytes >> 20} MB, raise {setting}"
+        return describe_kill(exit_code)
 
 
 async def _sample_usage(session: Session, samples: list[Usage]) -> None:

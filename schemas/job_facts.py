@@ -127,6 +127,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """See `Switches.continues_plans`. False in records from before that rule."""
     free_roles: tuple[str, ...] = ()
     """See `Switches.free_roles`. Empty in records from before that rule."""
+    returns_resolutions: bool = False
+    """See `Switches.returns_resolutions`. False in records from before that rule."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):

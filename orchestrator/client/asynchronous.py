@@ -22,6 +22,7 @@ from codeconvoy.orchestrator.views.history.history import Causes, causes_of, loc
 from codeconvoy.orchestrator.views.jobs.job_report import JobEvent, JobReport, events_between, report_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, read_job_views
 from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job
+from codeconvoy.orchestrator.views.needs_person.person_requests import awaits_person
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
 from codeconvoy.orchestrator.views.results.job_step import read_step
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -217,7 +218,7 @@ class AsyncClient:
             fleet = visit.fleet
             seen = None
             job = await find_job(fleet.jobs(), wanted)
-            if is_idle(job, visit.grant):
+            if is_idle(job, visit.grant) and not awaits_person(job):
                 remedy = f"Continue it with `retry`, or: convoy retry {job.job_id}"
                 raise Unavailable("fleet", f"none is working on job {job.job_id}", remedy)
 

@@ -282,6 +282,15 @@ class JobControl:
                 return replace(continuation, taken_by=await self.start(*continuation.next_job))
             return continuation
 
+    async def resume(self, job: JobState) -> None:
+        """Start the workers of a job that a person has just answered, if `convoy down` has stopped them.
+
+        `job` is the state from before the answer, after which the job may already be ending.
+        """
+        async with self.reserved(writes=True) as grant:
+            if is_idle(job, grant):
+                await self.start(*Continuation(job).next_job)
+
     @asynccontextmanager
     async def _connect(self, *, has_topics: bool = True) -> AsyncIterator[Fleet]:
         with (

@@ -126,8 +126,11 @@ def plan_text(goal: str, tasks: Sequence[TaskSpec], contract: str = "") -> str:
     return _HINT + _dump({"goal": goal, **shared, "tasks": steps})
 
 
-def parse_plan_text(text: str) -> JobSpec:
-    """Return a job with only the fields of an edited `plan_text`, or raise `BadInput`."""
+def parse_plan_text(text: str, role: str) -> JobSpec:
+    """Return a job with only the fields of an edited `plan_text`, or raise `BadInput`.
+
+    A step that names no role gets `role`.
+    """
 
     def convert(raw: object) -> JobSpec:
         has_known_keys = isinstance(raw, dict) and raw.keys() - {"contract"} == {"goal", "tasks"}
@@ -135,7 +138,10 @@ def parse_plan_text(text: str) -> JobSpec:
             raise BadInput(
                 "plan", "it needs `goal` and `tasks`, and no other field but `contract`", "Correct it"
             )
-        return as_spec({**raw, "repository": "."})
+        steps = raw["tasks"]
+        if isinstance(steps, list):
+            steps = [{"role": role, **step} if isinstance(step, dict) else step for step in steps]
+        return as_spec({**raw, "tasks": steps, "repository": "."})
 
     return parse(text.encode(), convert)
 

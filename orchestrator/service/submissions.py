@@ -96,6 +96,7 @@ def submitted_job(
         shares_messages=True,
         continues_plans=True,
         free_roles=free,
+        returns_resolutions=True,
     )
     return _fact(job_id, submitted, now)
 

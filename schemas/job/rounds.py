@@ -47,7 +47,14 @@ from codeconvoy.schemas.job.timing.deadlines import current
 from codeconvoy.schemas.job.turn_counts import note_next_cause
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus, RoundAnswered
-from codeconvoy.schemas.parts.reasons import Conflicts, FailsInCheckout, InSeveralRounds, Reason, StaleReads
+from codeconvoy.schemas.parts.reasons import (
+    Conflicts,
+    FailsAtGate,
+    FailsInCheckout,
+    InSeveralRounds,
+    Reason,
+    StaleReads,
+)
 from codeconvoy.schemas.parts.votes import PERSON
 from codeconvoy.schemas.results import (
     Asked,
@@ -84,12 +91,29 @@ def on_answered(step: Step, fact: RoundAnswered) -> None:
     for tried in answer.tried or (state.merge.tried if state.merge else ()):
         _count_strategy(step, tried.strategy, is_resolved=False)
     if fact.proposal >= 0 and (fact.changed or not has_landed):
-        former = EarlierProposal(proposal=fact.proposal, has_landed=has_landed)
-        state = msgspec.structs.replace(state, former=former)
+        state = _with_proposal(step, state, fact)
     if isinstance(fact.result, Worked | Asked):
         state = with_result(state, fact.result)
     _on_outcome(step, with_joint_base(step, after_round(state, fact), fact), fact)
     advance_held(step, state.author)
+
+
+def _with_proposal(step: Step, state: TaskState, fact: RoundAnswered) -> TaskState:
+    """Remember a round's proposal. After a failed resolution, the conflict is still that of the agent's."""
+    if _is_failed_resolution(step, state, fact.answer):
+        former = state.former
+        conflict = state.conflict.updated(failed_resolution=fact.proposal)
+    else:
+        former = EarlierProposal(proposal=fact.proposal, has_landed=fact.answer.kind is AnswerKind.LANDED)
+        conflict = state.conflict.updated(failed_resolution=None)
+    return msgspec.structs.replace(state, former=former, conflict=conflict)
+
+
+def _is_failed_resolution(step: Step, state: TaskState, answer: Answer) -> bool:
+    if not step.job.switches.returns_resolutions or step.job.ends_as is not None:
+        return False
+    has_failed_check = answer.kind is not AnswerKind.LANDED and bool(answer.check_output)
+    return has_failed_check and not answer.is_head_red and state.suspended_by is TaskEvent.NEEDS_PERSON
 
 
 def _on_outcome(step: Step, state: TaskState, fact: RoundAnswered) -> None:
@@ -126,6 +150,10 @@ def _on_own_outcome(step: Step, state: TaskState, fact: RoundAnswered) -> None:
         # No author can help. The job goes on, since its own goals may repair the branch.
         step.move(state, TaskEvent.FAILED, reason=answer.check_cause)
         advance(step, state.unit)
+    elif _is_failed_resolution(step, state, answer):
+        step.count(failed_checks=1)
+        reason = FailsAtGate(answer.check_cause, answer.failed_tests, answer.check_output)
+        step.ask_person(state.with_free_round(), reason)
     elif needs_author(step, state, answer):
         hand_to_author(step, state, answer)
     elif answer.check_output or answer.weakened:

@@ -50,6 +50,12 @@ options.argv = ["sh", "-c", '''
 kind = "edit"
 provider = "agent"
 options = {{ argv = ["sh", "-c", "grep -o ' [abc][.]py' | sort -u | xargs -r sed -i 's/  # TODO//'"] }}
+[roles.planner]
+kind = "edit"
+provider = "agent"
+options.argv = ["sh", "-c", '''
+  if grep -q convoy-plan.json; then echo "$0" > ~/convoy-plan.json; echo I assume a flat fee
+  else mktemp -p .; fi''', '{{"tasks": [{{"id": "fee", "goal": "Add a fee"}}]}}']
 [roles.lenient]
 kind = "review"
 provider = "agent"
@@ -123,7 +129,7 @@ def world(kafka, redis_server, tmp_path_factory):
         ) as fleet:
             board = Command(project, ["board"], fleet.environment)
             try:
-                fleet.share(*CORE, "claude-code", "codex", "script", "fixer", "lenient", "strict")
+                fleet.share(*CORE, "claude-code", "codex", "script", "fixer", "planner", "lenient", "strict")
                 yield BoardSession(fleet, server, model, project, printed_link(board))
                 assert "Traceback" not in board.errors()
             finally:
@@ -353,7 +359,8 @@ def test_conflicts_are_resolved_by_either_side_and_by_an_edit(world, page, place
 
     losers = {"keep": "notes.txt", "take": "old.txt", "edit": "calc.py"}
     tasks = (change("first", *losers.values()), *(change(name, path) for name, path in losers.items()))
-    job_id = place.fleet.submit(place.job(*tasks, strategies=["three_way", "human"], on_move="ignore"))
+    by_hand = {"strategies": ["three_way", "human"], "on_move": "ignore", "check": "! grep BROKEN calc.py"}
+    job_id = place.fleet.submit(place.job(*tasks, **by_hand))
     world.model.wait_until_held("first", *losers)
     world.model.released["first"].set()
     place.fleet.wait_job(job_id, lambda job: job.tally.changes == 1, "the first change lands")
@@ -380,6 +387,10 @@ def test_conflicts_are_resolved_by_either_side_and_by_an_edit(world, page, place
     unparsed = click(page, "Land this result")
     expect(page.get_by_role("status")).to_contain_text("does not parse")
     assert "have changed since" in repeat(page, unparsed, version="an earlier one")[1]["message"]
+    page.get_by_role("textbox").fill("# both BROKEN\n")
+    click(page, "Land this result")
+    expect(page.get_by_role("region", name="failed the check")).to_contain_text("# both BROKEN")
+    expect(page.get_by_role("textbox")).to_have_value("# both BROKEN\n")
     page.get_by_role("textbox").fill("# both\n")
     landed = click(page, "Land this result")
     shown_job(page)
@@ -736,6 +747,71 @@ def test_comments_outlive_another_line_and_a_drop_and_are_sent_as_they_are_shown
     expect(page.locator("#diff .added td:last-child")).to_have_text(["+new", "+new"])
     expect(kept).to_be_hidden()
     expect(row.locator(".thread")).to_contain_text("Too few")
+
+
+@pytest.mark.parametrize("agent", ["claude-code", "codex"])
+def test_each_review_reaches_its_agent_once_also_after_update_restore_and_put_first(page, place, agent):
+    goals = (task(f"Add {name}", f"RUN echo 0 > {name}", role=agent) for name in ("apples", "pears"))
+    spec = place.job(*goals, check="true", parallel=1)
+    del spec["workspace"]  # only the goals of a workspace that the fleet has chosen can be reordered
+    job = place.fleet.ended(place.fleet.submit(spec))
+    repo = Path(spec["repository"])
+    git(repo, "config", "user.name", "Ann")
+    git(repo, "config", "user.email", "ann@example.org")
+    page.goto(f"/results/{job.job_id}")
+    row = page.locator("#goals .goals > li", has_text="Add pears")
+    pears = page.locator(".diff", has=page.locator(".path", has_text="pears"))
+    lines = ["+0"]
+
+    def wait_for_jobs(count):
+        expect(page.locator("#jobs a")).to_have_count(count)
+        place.fleet.ended(page.locator("#jobs a").first.get_attribute("href").rpartition("/")[2])
+
+    def review(word):
+        jobs = page.locator("#jobs a").count()
+        steps = f"Add {word}\nRUN echo {word} >> pears\nSAY Comment 1: I have added {word}."
+        write_comment(pears, "Comment on line 1", steps)
+        click(page, "Send 1 comment")
+        wait_for_jobs(jobs + 1)
+        expect(page.locator(".comment-answer", has_text=f"I have added {word}.")).to_have_count(1)
+        lines.append(f"+{word}")
+        expect(pears.locator(".added td:last-child")).to_have_text(lines)
+
+    def start_job(scope, button):
+        with page.expect_navigation():
+            scope.get_by_role("button", name=button).click()
+        place.fleet.ended(page.url.rpartition("/")[2])
+        page.reload()
+
+    review("first")
+    review("second")
+    commit(repo, {"apples": b"mine\n"}, "Add my apples")
+    start_job(page, "Update")
+    review("updated")
+    click(row, "Drop")
+    start_job(row, "Restore")
+    review("restored")
+    start_job(row, "Put first")
+    review("reordered")
+    click(page, "Apply to main")
+    expect(page.locator("#result")).to_contain_text("Applied to main")
+    assert (repo / "pears").read_text().split() == [line[1:] for line in lines]
+
+
+def test_a_plan_shows_a_programs_doubts_and_asks_before_it_leaves_a_typed_text_out(page, place):
+    spec = place.job(goal="Fees", planner="planner", human={"at_terminal": True})
+    job_id = place.fleet.submit(spec)
+    page.goto(f"/jobs/{job_id}")
+    expect(page.locator("#needs")).to_contain_text("I assume a flat fee")
+    page.get_by_text("Edit the plan").click()
+    editor = page.get_by_label("The plan", exact=True)
+    editor.fill(editor.input_value() + "- goal: Log the fee\n")
+    page.get_by_label("Your answer").fill("In cents")
+    with page.expect_event("dialog", lambda dialog: "does not send your answer" in dialog.message):
+        click(page, "Start the plan")
+    assert len(place.fleet.ended(job_id).planned.tasks) == 2
+    expect(page.locator("#kept textarea")).to_have_value("In cents")
+    page.get_by_role("button", name="Discard").click()
 
 
 def test_an_edited_conflict_is_merged_with_what_lands_meanwhile(world, page, place):

@@ -93,8 +93,14 @@ def test_a_plan_at_the_terminal(shell, model, tmp_path):
     shell.shows("1. fee: Add a fee", "2. show: Print it (after fee)", DOUBT, seconds=JOB_SECONDS)
     shell.press("q")
     job = re.search(r"convoy watch (\w+)", shell.returns("Come back"))[1]
+    shell.run("convoy down")
+    shell.returns("still waits for you", "The fleet has stopped", seconds=JOB_SECONDS)
     shell.run("convoy status")
-    shell.returns(DOUBT, f"convoy approve {job}")
+    shell.returns(DOUBT, f"convoy approve {job}", seconds=JOB_SECONDS)
+    shell.run("convoy watch")
+    shell.shows("1. fee: Add a fee", DOUBT, "e edit", seconds=JOB_SECONDS)
+    shell.press("q")
+    shell.returns("still waits for you")
     shell.run(f"convoy cancel {job}")
     shell.returns()
     paid = len(model.calls)
@@ -129,10 +135,15 @@ def test_a_plan_at_the_terminal(shell, model, tmp_path):
 
 
 def test_a_plan_on_the_board(shell, model):
-    shell.run(RUN)
-    link = re.search(r"Board: (\S+)", shell.shows("Board: ", DOUBT, seconds=JOB_SECONDS))[1]
     browser = urllib.request.build_opener(urllib.request.HTTPCookieProcessor())
-    browser.open(link, timeout=WAIT_SECONDS).close()
+
+    def sign_in(*texts):
+        link = re.search(r"Board: (\S+)", shell.shows("Board: ", *texts, seconds=JOB_SECONDS))[1]
+        browser.open(link, timeout=WAIT_SECONDS).close()
+        return link
+
+    shell.run(RUN)
+    link = sign_in(DOUBT)
 
     def fetch(path, **fields):
         headers = {"Origin": urljoin(link, "/")[:-1], "Accept": "application/json"} if fields else {}
@@ -151,6 +162,11 @@ def test_a_plan_on_the_board(shell, model):
     assert "Start the plan" in fetch(answer.removesuffix("/message"))
     fetch(answer, text=ANSWER, question=1, seen=0)
     page = until(lambda: "No doubt is left" in (page := fetch("/")) and page, "the plan is revised")
+    shell.press("q")
+    shell.returns("Come back")
+    shell.run("convoy down && convoy board")
+    link = sign_in("still waits for you")
+    page = fetch("/")
     shown = re.search(r'name="plan"[^>]*>(.*?)</textarea>', page, re.DOTALL)[1]
     assert "no longer waits" in fetch(accept, question=1, plan=shown, shown=shown)
     assert "level of effort" in fetch(accept, question=2, plan=f"{shown}  effort: huge\n", shown=shown)
@@ -158,7 +174,6 @@ def test_a_plan_on_the_board(shell, model):
     assert "has started" in fetch(accept, question=2, plan=shown.replace("cents", "groschen"), shown=shown)
     until(lambda: model.last_step, "the last step works", JOB_SECONDS)
     assert_last_step_knew_the_whole(model)
-    shell.returns(seconds=JOB_SECONDS)
 
 
 def test_a_detached_plan_is_answered_and_accepted_by_commands(shell, model):
@@ -169,7 +184,8 @@ def test_a_detached_plan_is_answered_and_accepted_by_commands(shell, model):
         shell.shows(doubt, "e edit", seconds=JOB_SECONDS)
         shell.press("q")
         shell.returns()
-        shell.run(f"convoy {command} -o json > /dev/null; echo status $?")
-        shell.returns("status 0")
+        restart = "convoy down; " if command == "approve" else ""
+        shell.run(f"{restart}convoy {command} -o json > /dev/null; echo status $?")
+        shell.returns("status 0", seconds=JOB_SECONDS)
     until(lambda: model.last_step, "the last step works", JOB_SECONDS)
     assert_last_step_knew_the_whole(model)

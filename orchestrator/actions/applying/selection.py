@@ -20,6 +20,7 @@ from codeconvoy.orchestrator.actions.applying.apply import (
 from codeconvoy.orchestrator.actions.applying.merge_check import ResultRefused
 from codeconvoy.orchestrator.actions.applying.plan import ApplyPlan
 from codeconvoy.orchestrator.actions.applying.record_applied import record_applied
+from codeconvoy.orchestrator.actions.publishing.publish import publish
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.jobs.goals import ResultState
@@ -31,7 +32,12 @@ from codeconvoy.orchestrator.views.results.landed_sets import refuse_part
 from codeconvoy.orchestrator.views.results.remote_results import fetch_quietly
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.results.summary import list_unread_meetings
-from codeconvoy.orchestrator.views.results.whole_result import WholeResult, read_whole_result, whole_result_of
+from codeconvoy.orchestrator.views.results.whole_result import (
+    ResultPart,
+    WholeResult,
+    read_whole_result,
+    whole_result_of,
+)
 from codeconvoy.orchestrator.views.titles import short_goal
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
@@ -90,6 +96,10 @@ async def prepare_whole(
         # The user may have dropped the goals, by deleting their branch on the remote.
         await asyncio.to_thread(fetch_quietly, view.base.repository, view.base.commit, fleet.cache)
         whole = await read()
+    if lagging := [part for part in whole.ready_parts if _awaits_publication(part)]:
+        for part in lagging:
+            await _publish_early(fleet, part.changes)
+        whole = await read()
     parts = whole.ready_parts
     if not parts:
         parts = [whole.parts[-1]]
@@ -109,6 +119,22 @@ async def prepare_whole(
     unread = list_unread_meetings(inbox.part_with(last.changes.latest)) if inbox else []
     meetings = (f"In “{short_goal(point.goal.title)}”, {point.text}" for point in unread if point.goal)
     return [*earlier, replace(last, notes=(*last.notes, *running, *whole.notes, *meetings))]
+
+
+def _awaits_publication(part: ResultPart) -> bool:
+    """Return whether the result branch lacks work of a running job. Without a check, that is usual."""
+    view = part.changes.workspace
+    published = view.published.change if view and view.published else 0
+    running = {goal.jobs[0].job_id for goal in part.goals if not goal.jobs[0].ended}
+    return any(change.job_id in running and change.number > published for change in part.changes.own)
+
+
+async def _publish_early(fleet: Fleet, changes: JobChanges) -> None:
+    assert changes.workspace is not None, "the job has changes"
+    outcome = await publish(fleet, changes.workspace.name, changes.own[-1].number)
+    if outcome.has_failed:
+        remedy = f"Wait for its job: convoy watch {changes.latest.job_id[:SHORT_ID]}"
+        raise BadInput("result", f"it is {outcome.phrase}", remedy)
 
 
 def _check_no_displaced_goal(changes: JobChanges) -> None:

@@ -21,6 +21,7 @@ from codeconvoy.orchestrator.views.needs_person.conflicts import OpenConflict
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import TaskStatus
+from codeconvoy.schemas.parts.reasons import FailsAtGate
 from codeconvoy.schemas.proposals import NOT_QUEUED, Proposed
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter, wait_for
 
@@ -121,4 +122,5 @@ async def _answer_to_job(fleet: Fleet, conflict: OpenConflict) -> Answer | None:
             kind=AnswerKind.HELD, change=state.acceptance.held.snapshot, reason="it lands after its review"
         )
     kind = AnswerKind.SENT_BACK if state.status.is_open else AnswerKind.VOID
-    return Answer(kind=kind, change=state.change, reason=state.reason)
+    output = state.why.output if isinstance(state.why, FailsAtGate) else ""
+    return Answer(kind=kind, change=state.change, reason=state.reason, check_output=output)

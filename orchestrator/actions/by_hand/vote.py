@@ -55,10 +55,11 @@ async def approve_pilot(fleet: Fleet, job_id: str) -> None:
     await send_command(fleet, ProceedCommand(job_id=job_id, by=user_name()))
 
 
-async def accept_plan(fleet: Fleet, job_id: str, question: int, edited: str | None = None) -> None:
+async def accept_plan(fleet: Fleet, job: JobState, question: int, edited: str | None = None) -> None:
     """Start the plan that a planner has asked about, or its `edited` text. Raises as `send_command` does."""
-    command = ProceedCommand(job_id=job_id, by=user_name(), question=question)
+    command = ProceedCommand(job_id=job.job_id, by=user_name(), question=question)
     if edited is not None:
-        plan = parse_plan_text(edited)
+        roles = job.spec.pipeline.generate if job.spec else ()
+        plan = parse_plan_text(edited, next(iter(roles), ""))
         command = replace(command, goal=plan.goal, tasks=plan.tasks, contract=plan.contract)
     await send_command(fleet, command)

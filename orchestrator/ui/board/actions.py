@@ -120,6 +120,7 @@ async def give_rule(visit: Visit, form: Form) -> ActionResult:
 async def accept_pilot(visit: Visit, form: Form) -> ActionResult:
     job = await visit.job()
     await approve_pilot(visit.fleet, job.job_id)
+    await visit.control.resume(job)
     return ActionResult("Approved. The campaign goes on.", job_url(job.job_id))
 
 
@@ -128,7 +129,8 @@ async def start_plan(visit: Visit, form: Form) -> ActionResult:
     edited: str | None = form.text("plan")
     if edited == form.text("shown"):  # the form hides secrets, which the steps must not lose
         edited = None
-    await accept_plan(visit.fleet, job.job_id, form.number("question"), edited)
+    await accept_plan(visit.fleet, job, form.number("question"), edited)
+    await visit.control.resume(job)
     return ActionResult("The plan has started.", result_url(job.job_id))
 
 
@@ -294,6 +296,7 @@ async def vote(visit: Visit, form: Form) -> ActionResult:
     if not state.status.is_open:
         raise BadInput("vote", "it is decided already", "The task's page shows all votes")
     await cast_vote(visit.fleet, job, state, approved=approved, comment=form.text("comment"))
+    await visit.control.resume(job)
     return ActionResult("Approved." if approved else "Rejected.", job_url(job.job_id))
 
 
@@ -315,10 +318,15 @@ async def resolve_conflict(visit: Visit, form: Form) -> ActionResult:
     side = form.choice("take", ("ours", "theirs", "edited"))
     edited = partial(edited_content, opened, form, fleet.redact)
     resolution = edited if side == "edited" else Side(side)
-    resolved = await resolve(fleet, opened, resolution, force=form.has("force"))
     conflict = opened.conflict
+    job = await fleet.jobs().job(conflict.job_id) if conflict.job_id else None
+    resolved = await resolve(fleet, opened, resolution, force=form.has("force"))
     answer = resolved.answer
-    if conflict.job_id and resolved.is_accepted:
+    if job is not None and answer.kind is AnswerKind.SENT_BACK and answer.check_output:
+        message = f"Your resolution fails the check. Correct it, and land it again.\n{answer.check_output}"
+        return ActionResult(message, conflict_url(conflict.workspace, conflict.task_id), is_warning=True)
+    if job is not None and resolved.is_accepted:
+        await visit.control.resume(job)
         message = f"Resolved: {answer.reason}." if answer.reason else "Resolved."
         return ActionResult(message, job_url(conflict.job_id), leaves_page=True)
     return _landed("resolution", conflict.workspace, answer, resolved.published)

@@ -30,8 +30,9 @@ QUIET_POLL_SECONDS = 1.0
 RETRY_SECONDS = 1.0
 KEEP_ALIVE_SECONDS = 15.0
 """The silence after which a keep-alive is sent. Proxies close idle connections."""
-_FIELD_NAME = re.compile(rf"[-a-z_]+|[A-Z]+|(?:{'|'.join(JobSpec.__struct_fields__)})[.\[].*")
-"""A field, flag or argument, which a visitor never sees. Any other subject is a file or a variable."""
+_FIELD_NAME = re.compile(rf"[-a-z_]+|[A-Z]+|(?!tasks\[)(?:{'|'.join(JobSpec.__struct_fields__)})[.\[].*")
+"""A field, flag or argument, which a visitor never sees. Any other subject is a file, a variable, or a step
+in the editor of a plan."""
 
 
 @dataclass(frozen=True, slots=True)

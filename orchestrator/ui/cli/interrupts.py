@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.cli.common import print_note
 from codeconvoy.orchestrator.ui.cli.connecting import terminal_control
 from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted
+from codeconvoy.orchestrator.views.needs_person.person_requests import awaits_person
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
@@ -39,6 +40,7 @@ async def attend(
 
     A fleet on demand stops with its commands. There, SIGINT, SIGTERM and SIGHUP cancel the job, which
     publishes what has landed, and `show_end` follows when it has. A further Ctrl-C ends the wait.
+    Only SIGINT cancels a job that waits for a person: the other signals also come at a reboot.
 
     Raises:
         typer.Exit: the job was interrupted. The exit code is 128 plus the signal's number.
@@ -55,6 +57,9 @@ async def attend(
             if not received.done():
                 return watching.result()
             watching.cancel()
+            if received.result() != signal.SIGINT and await _still_awaits_person(fleet, job_id):
+                _report(Interrupted.WAITS.describe(job_id))
+                raise typer.Exit(128 + received.result())
             _report("Stopping the agents, and publishing what is ready. Press Ctrl-C again to skip that.")
             if await cancel_and_wait(fleet, job_id):
                 with suppress(OSError):  # the terminal may be gone
@@ -63,6 +68,14 @@ async def attend(
             else:
                 _report(unfinished.describe(job_id))
         raise typer.Exit(128 + received.result())
+
+
+async def _still_awaits_person(fleet: Fleet, job_id: str) -> bool:
+    try:
+        job = await fleet.jobs().job(job_id)
+    except RedisError, Unavailable:  # `cancel_and_wait` handles a fleet that has stopped first
+        return False
+    return job is not None and awaits_person(job)
 
 
 async def cancel_and_wait(fleet: Fleet, job_id: str) -> bool:

@@ -5,6 +5,7 @@ from enum import StrEnum
 
 from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind
+from codeconvoy.orchestrator.views.needs_person.person_requests import awaits_person
 from codeconvoy.schemas.job.state import JobState
 
 
@@ -16,6 +17,10 @@ class Interrupted(StrEnum):
     UNFINISHED = (
         "Job {job} may not have published its work. Publish it: {convoy} cancel {job}\n"
         "Or continue it: {convoy} retry {job}"
+    )
+    WAITS = (
+        "Job {job} is paused, and still waits for you. It goes on when you answer.\n"
+        "Answer on the board, or here: {convoy} watch {job}"
     )
     NO_FLEET = (
         "The fleet has stopped or can't be reached. Watch job {job} again when it runs: {convoy} watch {job}"
@@ -40,4 +45,5 @@ def _describe_open(job: JobState) -> str:
     if group := job.membership.group:  # `convoy cancel` would drop the job's target
         status = f"{current_audience().program} status {group.name}"
         return f"Group {group.name} is paused, and goes on when its workers run again. See: {status}"
-    return Interrupted.UNFINISHED.describe(job.job_id)
+    notice = Interrupted.WAITS if awaits_person(job) else Interrupted.UNFINISHED
+    return notice.describe(job.job_id)

@@ -11,6 +11,7 @@ from typing import NoReturn
 
 import typer
 
+from codeconvoy.orchestrator.client.control import is_idle
 from codeconvoy.orchestrator.client.pull_watch import CiState, read_ci
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
@@ -28,6 +29,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.connecting import read_fleet, terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.interrupts import interruptible
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier
+from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted
 from codeconvoy.orchestrator.ui.cli.pulls.watching import ending_line, wait_for_ci
 from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import brief_summary, is_worth_review
 from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH, named_row, printable
@@ -43,6 +45,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.as_json import gate_json, job_json
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, with_absent_roles
 from codeconvoy.orchestrator.views.lookup import ID_LENGTH, POLL_SECONDS, SETTLE_SECONDS, find_job
+from codeconvoy.orchestrator.views.needs_person.person_requests import awaits_person
 from codeconvoy.orchestrator.views.results.diff_size import with_diff_size
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_result import read_job_diff
@@ -158,7 +161,7 @@ async def show_to_end(
         )
         ended = await (following if live is None else _until_left(live, following, notifier, shows_branch))
     if ended is None:
-        await _detach(job_id)
+        await _detach(job_id, live.job.job if live and live.job else None)
     if output is Output.JSON:
         await print_watched_job(fleet, ended)
     await notifier.finish()
@@ -180,8 +183,14 @@ async def _until_left(
     return live.job.job if live.job and live.job.job.ended else None
 
 
-async def _detach(job_id: str) -> NoReturn:
-    await asyncio.to_thread(terminal_control().keep_fleet, job_id)
+async def _detach(job_id: str, job: JobState | None) -> NoReturn:
+    control = terminal_control()
+    if job is not None and awaits_person(job):
+        async with control.reserved(writes=False) as grant:
+            if is_idle(job, grant):  # a fleet without workers would stay for ever
+                print_note(Interrupted.WAITS.describe(job_id[:SHORT_ID]))
+                raise typer.Exit
+    await asyncio.to_thread(control.keep_fleet, job_id)
     print_note(f"The job goes on. Come back: convoy watch {job_id[:SHORT_ID]}")
     raise typer.Exit
 
@@ -376,14 +385,17 @@ def watch_job(
 
     async def work(fleet: Fleet) -> tuple[JobState, CiState | None]:
         projection = fleet.jobs()
+        shows_branch = not was_down
         if was_down and not (state := await find_job(projection, job)).ended:
-            reason = f"none is working on job {state.job_id}"
-            raise Unavailable("fleet", reason, f"Continue it: convoy retry {state.job_id}")
+            if not (awaits_person(state) and has_live_view(output, is_verbose=is_verbose)):
+                reason = f"none is working on job {state.job_id}"
+                raise Unavailable("fleet", reason, f"Continue it: convoy retry {state.job_id}")
+            shows_branch = True  # an answer on the screen starts the workers
         # One that was submitted a moment ago may not have reached the projection.
         whole = job if job is not None and len(job) == ID_LENGTH and ":" not in job else ""
         job_id = whole or (await find_job(projection, job)).job_id
         with interruptible(job_id):
-            ended = await show_to_end(fleet, job_id, output, is_verbose=is_verbose, shows_branch=not was_down)
+            ended = await show_to_end(fleet, job_id, output, is_verbose=is_verbose, shows_branch=shows_branch)
         return ended, await show_ci(fleet, ended, output, is_verbose=is_verbose) if waits_for_ci else None
 
     ended, ci = with_fleet(work)

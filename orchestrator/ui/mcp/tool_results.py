@@ -187,7 +187,7 @@ class ToolResults:
                 for decision in _first(report.decisions, "split votes", cut)
             ],
             "conflicts": [task_id[:SHORT_ID] for task_id in _first(report.conflicts, "conflicts", cut)],
-            "plan": report.plan and self._plan(report.plan, cut),
+            "plan": report.plan and self._plan(report.plan, cut, is_waiting=_has_waiting_plan(report)),
             "campaign": report.campaign and self._campaign(report.campaign, cut),
             "goals": [
                 {
@@ -310,12 +310,15 @@ class ToolResults:
             cut.append(f"a part of a question: call status with task={task}")
         return {"task": task} | {key: self._text(text, room // 2) for key, text in texts.items() if text}
 
-    def _plan(self, plan: PlanView, cut: list[str]) -> Json:
+    def _plan(self, plan: PlanView, cut: list[str], *, is_waiting: bool) -> Json:
         latest = _first(plan.revisions[::-1], "revisions of the plan, before those shown", cut)[::-1]
         shown: Json = {
             "progress": self._text(plan.activity or plan.progress, TEXT_BYTES),
             "revisions": [self._text(describe_revision(revision), TEXT_BYTES) for revision in latest],
         }
+        if is_waiting:
+            steps = _first(plan.steps, "steps of the plan", cut, GOALS)
+            shown["steps"] = [self._text(f"{step.id}: {step.title}") for step in steps]
         if (verdict := plan.verdict) is not None:
             texts = {"missing": verdict.missing, "remarks": verdict.remarks}
             shown["verdict"] = {key: self._text(text, 2 * TEXT_BYTES) for key, text in texts.items()}
@@ -366,9 +369,18 @@ def _page[T](items: Sequence[T], offset: int, name: str, cut: list[str]) -> Sequ
     return items[offset:end]
 
 
+def _has_waiting_plan(report: JobReport) -> bool:
+    return any(question.is_about_plan for question in report.questions)
+
+
 def _next_steps(report: JobReport) -> Iterator[str]:
     short = report.job_id[:SHORT_ID]
-    if report.questions:
+    if _has_waiting_plan(report):
+        yield (
+            f"Show the user the plan. Only they start it: `convoy approve {short}`. "
+            'tell with its task has the planner revise the plan, and starts nothing, not even with "yes".'
+        )
+    elif report.questions:
         yield "Put each question to the user with its preamble, and pass the answer on: tell with its task."
     if report.decisions:
         yield "Show the user the votes. Only they decide: `convoy approve TASK` or `convoy reject TASK`."

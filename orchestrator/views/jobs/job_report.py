@@ -51,6 +51,8 @@ class OpenQuestion:
     text: str
     preamble: str
     """The end of the agent's message before the question."""
+    is_about_plan: bool = False
+    """The job's plan waits for `convoy approve`. An answer only has the planner revise it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +157,13 @@ def report_of(view: JobView, now: int, next_step: NextStep | None = None) -> Job
         files=tuple(sorted(set().union(*view.files_changed.values()))),
         goals=tuple(map(_goal_report, goals_of(view))),
         questions=tuple(
-            OpenQuestion(task_id, question.number, question.text, question.preamble)
+            OpenQuestion(
+                task_id,
+                question.number,
+                question.text,
+                question.preamble,
+                is_about_plan=bool(job.tasks[task_id].waiting_plan),
+            )
             for task_id, question in view.questions.items()
         ),
         decisions=tuple(view.decisions),

@@ -1,8 +1,8 @@
 """Describes both sides of a conflict that waits for a person."""
 
 import asyncio
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from difflib import unified_diff
 from enum import StrEnum
 
@@ -13,6 +13,8 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.proposals import NOT_QUEUED, ProposalRecord, Proposed
 from codeconvoy.schemas.text.titles import title_of
 from codeconvoy.workers.consumers.merge_worker.sides import MergeSides, read_sides
+from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.merge.standalone import mark_conflicts
 from codeconvoy.workers.merge.three_way import Clash, MergedTree
 from codeconvoy.workers.merge.validation.validate import objections
 from codeconvoy.workers.source_code.charset import as_utf_8
@@ -34,6 +36,8 @@ class LoadedConflict:
     sides: MergeSides
     merged: MergedTree
     """The part of git's merge that a merge task accepts. The other files clash."""
+    last_texts: Mapping[str, bytes] = frozendict()
+    """The contents of the clashing files in a person's resolution that has failed the check."""
 
 
 async def load_conflict(fleet: Fleet, conflict: OpenConflict) -> LoadedConflict:
@@ -50,7 +54,30 @@ async def load_conflict(fleet: Fleet, conflict: OpenConflict) -> LoadedConflict:
         raise Unavailable("log", f"the proposal of task {conflict.task_id} is gone", "Do the task again")
     proposed = record.payload
     sides = await read_sides(fleet.files(), conflict.workspace, proposed, after=conflict.change)
-    return LoadedConflict(conflict, proposed, sides, await asyncio.to_thread(checked_merge, sides))
+    opened = LoadedConflict(conflict, proposed, sides, await asyncio.to_thread(checked_merge, sides))
+    return replace(opened, last_texts=await _read_last_texts(fleet, opened))
+
+
+async def _read_last_texts(fleet: Fleet, opened: LoadedConflict) -> dict[str, bytes]:
+    """Return a failed resolution, merged with what has landed since. Landing it again must not undo that."""
+    conflict = opened.conflict
+    if conflict.failed_resolution is None:
+        return {}
+    record = await fleet.records().proposal(conflict.workspace, conflict.failed_resolution)
+    if record is None or not isinstance(failed := record.payload, Proposed):
+        return {}
+    sides = await read_sides(fleet.files(), conflict.workspace, failed, after=opened.sides.now.number)
+    merged = await asyncio.to_thread(sides.merge)
+    # A proposal has no edit for a file that the person has left as the workspace has it.
+    texts = {clash.path: clash.sides.ours for clash in opened.merged.clashes if clash.sides}
+    texts |= {edit.path: edit.content for edit in failed.edits}
+    texts |= {file.path: file.content for file in merged.merged}
+    texts |= {clash.path: mark_sides(clash.sides) for clash in merged.clashes if clash.sides}
+    return {path: text for path, text in texts.items() if text is not None}
+
+
+def mark_sides(sides: Sides) -> bytes:
+    return mark_conflicts(sides.base, sides.ours or b"", sides.theirs or b"")
 
 
 def checked_merge(sides: MergeSides) -> MergedTree:

@@ -39,6 +39,8 @@ class OpenConflict:
     owner: str = ""
     change: int = 0
     """The last change of the workspace that the job knows of. Jobs and workspaces are projected apart."""
+    failed_resolution: int | None = None
+    """The offset of a person's proposal that has failed the check. `reason` then has the check's output."""
 
     @property
     def shown_id(self) -> str:
@@ -94,6 +96,7 @@ def conflict_of(job: JobState, state: TaskState) -> OpenConflict:
         goal_id=state.task.goal_id,
         owner=job.owner,
         change=job.change,
+        failed_resolution=state.conflict.failed_resolution,
     )
 
 

@@ -16,7 +16,7 @@ from codeconvoy.schemas.commands import (
     TaskCommand,
 )
 from codeconvoy.schemas.job.reviews.voting import awaits_vote
-from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_updates import RequestKind
 
@@ -33,6 +33,12 @@ class PersonRequest:
     goal_id: str = ""
     replies: tuple[TaskCommand, ...]
     commands: tuple[str, ...]
+
+
+def awaits_person(job: JobState) -> bool:
+    """Return whether an open job has a plan, a question, a conflict, a vote or a pilot for a person."""
+    has_task = any(state.status in (TaskStatus.ASKING, TaskStatus.HUMAN) for state in job.tasks.values())
+    return job.ends_as is None and (has_task or job.campaign.pilot is Pilot.WAITING)
 
 
 def request_of_pilot(job: JobState) -> PersonRequest | None:

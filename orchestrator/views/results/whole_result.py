@@ -47,7 +47,7 @@ class WholeResult(NamedTuple):
     @property
     def ready_parts(self) -> list[ResultPart]:
         """The parts that `apply` brings now."""
-        return [part for part in self.parts if any(goal.jobs[0].ended for goal in part.goals)]
+        return [part for part in self.parts if any(map(is_applicable, part.goals))]
 
     @property
     def notes(self) -> tuple[str, ...]:
@@ -56,6 +56,15 @@ class WholeResult(NamedTuple):
             return notes
         titles = quoted_titles(goal.title for goal in self.not_carried)
         return (f"Not included until you run `convoy update`: {titles}", *notes)
+
+
+def is_applicable(goal: InboxGoal) -> bool:
+    """Return whether `apply` brings a ready goal now, although other goals of its job may still run.
+
+    A job without the gate is checked only at its end, and a pull request is opened only then.
+    """
+    job = goal.jobs[0]
+    return job.ended or (job.gate.is_wanted and job.spec is not None and job.spec.pull_request is None)
 
 
 async def read_whole_result(fleet: Fleet, directory: Path) -> WholeResult:

@@ -68,6 +68,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
             shares_messages=fact.shares_messages,
             continues_plans=fact.continues_plans,
             free_roles=fact.free_roles,
+            returns_resolutions=fact.returns_resolutions,
         ),
         notes=spec.retry.notes,
         gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),

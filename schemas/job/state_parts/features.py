@@ -88,6 +88,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """A coding agent that has planned the job gets further turns, until the request is met."""
     free_roles: tuple[str, ...] = ()
     """The coding agents that call no model. Their goals reserve no money."""
+    returns_resolutions: bool = False
+    """A person's resolution that fails the check returns to that person, and not to the agent."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):
@@ -343,6 +345,8 @@ class ConflictState(Part, frozen=True, kw_only=True):
     """The strategy by which this round resolves a conflict of the previous round."""
     after_rework: tuple[Strategy, ...] = ()
     """The strategies that are left if the author can't resolve that conflict."""
+    failed_resolution: int | None = None
+    """The offset of the task's latest proposal, if that is a person's and has failed the check."""
 
     def cleared(self) -> Self:
         return self.updated(merge=None, strategy=None)

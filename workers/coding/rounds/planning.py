@@ -42,7 +42,7 @@ async def write_plan(work: PlanWork, runs: AgentRuns) -> Proposed:
                 run.conversation.restore(draft.session)
             run.inbox.taken = earlier.delivered
         answer = await _ask(run, work, tools, earlier)
-        reason = run.summary.removeprefix("REASON:").strip()
+        reason = (run.summary or run.output).removeprefix("REASON:").strip()
         planned = replace(answer, summary=reason, delivered=task.last_message)
         usage = Plan(planned.tasks, run.usage)
         proposed = proposal_of(task, usage, planned, tools.agent_id, run.checkout.snapshot)

@@ -103,6 +103,8 @@ class AgentRun:
     """None if nothing that the agent writes to its memory would be kept."""
     summary: str = ""
     """The agent's last message."""
+    output: str = ""
+    """What a program that prints plain text has printed in its last turn."""
     answer: str = ""
     """The last message that the agent has marked as an answer."""
     unanswered: tuple[str, ...] = ()
@@ -227,6 +229,7 @@ class AgentRun:
             turn, ended = await self._watch(description, message, news)
             self.conversation.session_id = ended.progress.session or self.conversation.session_id
             self.summary = ended.progress.summary or self.summary
+            self.output = ended.progress.output
             self.answer = ended.progress.answer.strip() or self.answer
             if not self.url and (failure := failure_of(program.preset, ended)):
                 await self.calls.note_own_failure(failure.reason, ended.progress.limit_ends)
@@ -256,6 +259,8 @@ class AgentRun:
         """Return the standing instructions and the message of a turn, and add them to the transcript."""
         if not can_resume:
             self.inbox.taken = 0
+            if not self.program.preset.calls_model:
+                self.inbox.skip_settled()
             if not message.startswith(description):
                 report = messages.last_report_message(self.task.report)
                 message = paragraphs(description, messages.CONTINUED, report, message)

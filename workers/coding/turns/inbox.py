@@ -47,6 +47,19 @@ class Inbox:
                     await self.files.install(_attachments_of(new))
                 self.messages = (*self.messages, *new)
 
+    def skip_settled(self) -> None:
+        """Leave out the requests that were done before the latest follow-up, since a script would redo them.
+
+        Rules and the answers to questions still hold.
+        """
+        latest = max((message.number for message in self.messages if message.is_follow_up), default=0)
+        last_settled = min(latest - 1, self.delivered)
+        self.messages = [
+            message
+            for message in self.messages
+            if message.number > last_settled or message.is_rule or message.question
+        ]
+
     def take(self, *, is_resumed: bool = False) -> str:
         """Return the unread messages as one text for the agent; empty if there are none."""
         if unread := self.unread:

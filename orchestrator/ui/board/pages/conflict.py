@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.views.needs_person.conflict_sides import (
     Side,
     deleted_by,
     load_conflict,
+    mark_sides,
     purpose_of,
     side_diffs,
 )
@@ -27,7 +28,6 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.merge.lines.text_merge import merge_text
 from codeconvoy.workers.merge.object_store import CONTEXT_LINES
 from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.merge.standalone import mark_conflicts
 from codeconvoy.workers.merge.three_way import Clash
 from codeconvoy.workers.redact import Redact
 
@@ -44,6 +44,8 @@ class ShownClash:
     sides: dict[Side, DiffSection]
     text: str
     """Both sides between git's markers."""
+    start: str
+    """The editor's first content: `text`, or the person's own text if that has failed the check."""
     problem: str
     """Why it can't be edited in a browser; empty if it can."""
 
@@ -119,7 +121,7 @@ def edited_content(opened: LoadedConflict, form: Form, redact: Redact, clash: Cl
         reason = problem or "the form has no content for it"
         raise BadInput(clash.path, reason, "Take one side, or use `convoy conflicts resolve`")
     seen, edited = (form.text(f"{name}-{index}").encode() for name in ("seen", "file"))
-    now = _marked(clash.sides).replace(b"\r\n", b"\n")
+    now = mark_sides(clash.sides).replace(b"\r\n", b"\n")
     if (merged := merge_text(Sides(seen or now, now, edited))) is None:
         raise BadInput(clash.path, "other work has just changed lines that you have edited", START_AGAIN)
     return merged.replace(b"\n", b"\r\n" if b"\r\n" in _both_sides(clash.sides) else b"\n")
@@ -131,12 +133,11 @@ def _shown(visit: Visit, opened: LoadedConflict, clash: Clash) -> ShownClash:
         for side, lines in side_diffs(clash, CONTEXT_LINES)
     }
     problem = _why_not_editable(clash, visit.fleet.redact)
-    text = _marked(clash.sides).decode() if clash.sides and not problem else ""
-    return ShownClash(clash, deleted_by(opened, clash), sides, text, problem)
-
-
-def _marked(sides: Sides) -> bytes:
-    return mark_conflicts(sides.base, sides.ours or b"", sides.theirs or b"")
+    text = mark_sides(clash.sides).decode() if clash.sides and not problem else ""
+    start = text
+    if clash.path in opened.last_texts and visit.number("anew") != opened.conflict.round:
+        start = opened.last_texts[clash.path].decode(errors="replace")
+    return ShownClash(clash, deleted_by(opened, clash), sides, text, start, problem)
 
 
 def _both_sides(sides: Sides) -> bytes:

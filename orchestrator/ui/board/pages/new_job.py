@@ -100,6 +100,9 @@ def job_of_form(form: Form, fleet: Fleet, allowed: tuple[str, ...] = ()) -> JobS
         BadInput: a field is wrong, or the repository is missing or not `allowed`.
     """
     goals, attachments = _read_goals(form)
+    if form.has("plan") and len(goals) > 1:
+        remedy = "Join them in one box, or start each by itself"
+        raise BadInput("goals", f"a plan has one goal, not {len(goals)}", remedy)
     spec = _remote_job(form, goals, allowed) if form.has("repository") else _local_job(form, goals, fleet)
     return with_attachments(spec, (), attachments)
 

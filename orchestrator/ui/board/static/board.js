@@ -104,7 +104,10 @@ async function submit(form, button) {
   const comments = unsentForms().filter((one) => form.id === "send-comments" && one.matches(".comment-form"));
   // A button without a text of its own would seem to take the one beside it.
   const ignoresText = !form.querySelector("textarea") && unsentForms().length > comments.length;
-  const question = [form.dataset.confirm, ignoresText && "This does not send what you have typed. Go on?"];
+  // A plan has an editor and a field for an answer, and each button sends only one of them.
+  const ignoredBeside = unsentForms().find((one) => one !== form && form.dataset.plan && one.dataset.plan === form.dataset.plan);
+  const ignored = ignoredBeside?.dataset.content ?? (ignoresText && "what you have typed");
+  const question = [form.dataset.confirm, ignored && `This does not send ${ignored}. Go on?`];
   if (question.some(Boolean) && !confirm(question.filter(Boolean).join("\n\n"))) return;
   for (const comment of comments) if (!(await send(comment, new FormData(comment)))) return;
   await send(form, new FormData(form, button));

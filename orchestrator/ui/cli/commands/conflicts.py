@@ -22,7 +22,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     stdout,
     when,
 )
-from codeconvoy.orchestrator.ui.cli.connecting import read_fleet, with_fleet
+from codeconvoy.orchestrator.ui.cli.connecting import read_fleet, terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.terminal.patches import HUNK_STYLES
 from codeconvoy.orchestrator.views.needs_person.conflict_sides import (
     LoadedConflict,
@@ -116,6 +116,8 @@ def show(
     console.print(plain(f"task {opened.conflict.task_id} in {opened.conflict.workspace}"))
     console.print(plain(f"theirs: {proposed.role} ({proposed.agent_id}): {purpose_of(opened)}"))
     console.print(f"ours: the workspace after change {opened.sides.now.number}")
+    if opened.conflict.failed_resolution is not None:
+        console.print(plain(f"The last resolution was returned: {opened.conflict.reason}"))
     if not clashes:
         console.print("Nothing clashes any more: `convoy conflicts resolve --take theirs` merges it.")
     for clash in clashes:
@@ -163,8 +165,12 @@ def resolve_conflict(
 
     async def work(fleet: Fleet) -> Resolved:
         opened = await _load(fleet, conflict, workspace)
-        resolution = side or (_file_choice(opened, content) if content else _tool_choice(merge_tool))
-        return await resolve(fleet, opened, resolution, force=force)
+        resolution = side or (_file_choice(opened, content) if content else _tool_choice(opened, merge_tool))
+        job = await fleet.jobs().job(opened.conflict.job_id) if opened.conflict.job_id else None
+        resolved = await resolve(fleet, opened, resolution, force=force)
+        if job is not None and resolved.is_accepted:
+            await terminal_control().resume(job)
+        return resolved
 
     resolved = with_fleet(work, writes=True)
     answer = resolved.answer
@@ -195,23 +201,23 @@ def _file_choice(opened: LoadedConflict, file: Path) -> Choice:
     return lambda _: content
 
 
-def _tool_choice(command: str) -> Choice:
+def _tool_choice(opened: LoadedConflict, command: str) -> Choice:
     def choice(clash: Clash) -> bytes:
         assert clash.sides is not None, "checked before anybody is asked"
-        return run_merge_tool(clash.path, clash.sides, command)
+        return run_merge_tool(clash.path, clash.sides, command, opened.last_texts.get(clash.path))
 
     return choice
 
 
-def run_merge_tool(path: str, sides: Sides, command: str) -> bytes:
-    """Run the user's merge tool, and return its result. MERGED begins as git's merge, with markers."""
+def run_merge_tool(path: str, sides: Sides, command: str, last_text: bytes | None) -> bytes:
+    """Run the user's merge tool, and return its result. MERGED begins as `last_text`, or as git's merge."""
     local = sides.ours or b""
     remote = sides.theirs or b""
     contents = {
         "BASE": sides.base or b"",
         "LOCAL": local,
         "REMOTE": remote,
-        "MERGED": merge_files(sides.base, local, remote, path).content,
+        "MERGED": last_text or merge_files(sides.base, local, remote, path).content,
     }
     with tempfile.TemporaryDirectory(prefix="convoy-resolve-") as directory:
         files = {name: Path(directory) / f"{name}-{Path(path).name}" for name in contents}

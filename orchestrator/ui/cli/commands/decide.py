@@ -9,12 +9,13 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.cli.arguments import TaskId
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout
-from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
+from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.groups.names import named_group
 from codeconvoy.orchestrator.views.lookup import UNDECIDED, find_job_or_task, find_task
 from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision
 from codeconvoy.orchestrator.views.titles import short_goal
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.text.titles import title_of
 
@@ -60,12 +61,15 @@ def _decide(task: str | None, approved: bool, comment: str, output: Output) -> N
         task = None
 
     async def work(fleet: Fleet) -> OpenDecision | str:
-        if approved and (job_id := await _find_waiting_job(fleet, task)):
-            _refuse_comment(comment, job_id[:SHORT_ID])
-            await approve_pilot(fleet, job_id)
-            return job_id
+        if approved and (waiting := await _find_waiting_job(fleet, task)):
+            _refuse_comment(comment, waiting.job_id[:SHORT_ID])
+            await approve_pilot(fleet, waiting.job_id)
+            await terminal_control().resume(waiting)
+            return waiting.job_id
         job, state = await find_task(fleet.jobs(), task, UNDECIDED)
-        return await cast_vote(fleet, job, state, approved=approved, comment=comment)
+        decision = await cast_vote(fleet, job, state, approved=approved, comment=comment)
+        await terminal_control().resume(job)
+        return decision
 
     decided = with_fleet(work, writes=True)
     if isinstance(decided, str) and output is Output.JSON:
@@ -86,16 +90,16 @@ def _refuse_comment(comment: str, name: str | None) -> None:
         raise BadInput("COMMENT", "the approval of a pilot or a plan can't have a comment", remedy)
 
 
-async def _find_waiting_job(fleet: Fleet, wanted: str | None) -> str:
-    """Return the id of the named job if it has a pilot or a plan, or of the latest job if one waits."""
+async def _find_waiting_job(fleet: Fleet, wanted: str | None) -> JobState | None:
+    """Return the named job if it has a pilot or a plan, or the latest job if one waits."""
     try:
         job, state = await find_job_or_task(fleet.jobs(), wanted, prefers_task=True)
     except BadInput:  # the search for a task reports it
-        return ""
+        return None
     if wanted is None:
         is_meant = job.campaign.pilot is Pilot.WAITING
     else:
         is_meant = job.spec is not None and job.spec.pilot > 0
     if job.waiting_planner or (is_meant and state is None):
-        return job.job_id
-    return ""
+        return job
+    return None

@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.ui.cli.common import print_note
 from codeconvoy.orchestrator.ui.cli.connecting import with_fleet
 from codeconvoy.orchestrator.ui.cli.interrupts import cancel_and_wait
 from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, open_job_lines
+from codeconvoy.orchestrator.views.needs_person.person_requests import awaits_person
 from codeconvoy.schemas.errors import ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import JobState
 
@@ -30,6 +31,7 @@ def down() -> None:
 
     A fleet on demand first cancels its jobs, which publish what is ready. The jobs of `convoy up` stay
     open. In both cases, `convoy retry` continues them. Groups and tickets only pause until the next start.
+    A job that waits for you pauses until you answer.
 
     ```sh
     convoy down
@@ -70,11 +72,12 @@ async def _cancel_jobs(fleet: Fleet, roles: Collection[str]) -> list[str]:
     """Cancel the jobs that workers of these roles work on. Return how each can be continued."""
     jobs = list(jobs_of_roles(await _read_open_jobs(fleet), roles))
     # The jobs of a group stay open: a cancelled ticket would be reported as failed, and wait for a retry.
-    ids = [job.job_id for job in jobs if job.membership.group is None]
+    # A cancellation would also discard the plan, the conflict or the vote that waits for a person.
+    ids = [job.job_id for job in jobs if not (job.membership.group or awaits_person(job))]
     if ids:
         print_note("Stopping the agents, and publishing what is ready…")
     ends = await asyncio.gather(*(cancel_and_wait(fleet, job_id) for job_id in ids))
-    notices = open_job_lines(job for job in jobs if job.membership.group)
+    notices = open_job_lines(job for job in jobs if job.job_id not in ids)
     for job_id, has_ended in zip(ids, ends, strict=True):
         notice = Interrupted.IS_KEPT if has_ended else Interrupted.UNFINISHED
         notices.append(notice.describe(job_id))

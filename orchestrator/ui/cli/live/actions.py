@@ -15,14 +15,14 @@ from codeconvoy.orchestrator.actions.applying.apply import ApplyOptions
 from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, check_here
 from codeconvoy.orchestrator.actions.applying.record_applied import after_apply
 from codeconvoy.orchestrator.actions.applying.record_refusal import after_refusal
-from codeconvoy.orchestrator.actions.applying.selection import apply_together, prepare_wanted
+from codeconvoy.orchestrator.actions.applying.selection import apply_together, prepare_wanted, prepare_whole
 from codeconvoy.orchestrator.actions.by_hand.vote import accept_plan
 from codeconvoy.orchestrator.actions.project.attaching import TypedText, attach_to_message
 from codeconvoy.orchestrator.actions.publishing.choices import GoalNeeded
 from codeconvoy.orchestrator.client.control import JobControl
 from codeconvoy.orchestrator.client.further_goals import joins, start_goal_like, typed_choices
 from codeconvoy.orchestrator.client.steering import Steering, Stopped
-from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
+from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.job_file.plans import plan_text
 from codeconvoy.orchestrator.ui.cli.live.goal_pages import plan_texts
 from codeconvoy.orchestrator.ui.cli.live.prompts import TEXT, Dialog, Values
@@ -32,6 +32,7 @@ from codeconvoy.orchestrator.views.jobs.plan import PlanView, plan_of
 from codeconvoy.orchestrator.views.results.branch_result import GoalAction
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
+from codeconvoy.orchestrator.views.results.whole_result import is_applicable, read_whole_result_of
 from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -100,7 +101,7 @@ class Actions:
         inbox = self.view.inbox
         if inbox is None or self.can_update:
             return False
-        return bool(inbox.to_apply) and inbox.is_local and not inbox.needs_switch
+        return any(map(is_applicable, inbox.to_apply)) and inbox.is_local and not inbox.needs_switch
 
     # One goal
 
@@ -116,12 +117,14 @@ class Actions:
 
         if state.waiting_plan:
             agent = "planner"
-            self.view.open_text("The plan", plan_texts(state.waiting_plan, self._waiting_plan))
+            is_edited = _name_edit(state) in self.view.form.unsent
+            title = "The plan, without your edits: an answer does not send them" if is_edited else "The plan"
+            self.view.open_text(title, plan_texts(state.waiting_plan, self._waiting_plan))
         else:
             agent = f"agent of “{one_line(subject_of(state.task))}”"
             texts = (Text(plain(text)) for text in (question.preamble, question.text) if text)
             self.view.open_text(f"The {agent} asks", texts, follows=True)
-        self.view.form.open(Dialog(f"Answer the {agent}:", {TEXT: ""}, send))
+        self.view.form.open(Dialog(_name_answer(agent), {TEXT: ""}, send))
 
     def tell(self, *, interrupts: bool = False) -> None:
         task_id = self._goal.task.task.task_id
@@ -174,20 +177,23 @@ class Actions:
 
     def accept(self) -> None:
         """Show the plan with the user's edits, and ask whether to start it."""
-        if (state := self.planner) is None or state.waiting_plan is None:
+        job = self._job_with_waiting_plan
+        if job is None or (state := job.waiting_planner) is None or state.waiting_plan is None:
             return
         edited = self.view.form.unsent.get(_name_edit(state), {}).get(TEXT)
 
         async def act(steering: Steering) -> str:
-            await accept_plan(steering.fleet, state.task.job_id, state.task.last_message + 1, edited)
+            await accept_plan(steering.fleet, job, state.task.last_message + 1, edited)
             self.view.form.unsent.pop(_name_edit(state), None)
+            await self.control.resume(job)
             return "The plan has started"
 
         texts = (
             plan_texts(state.waiting_plan, self._waiting_plan) if edited is None else [Text(plain(edited))]
         )
         self.view.open_text("The plan" if edited is None else "Your edited plan", texts)
-        self._confirm("Start this plan?", act)
+        has_answer = _name_answer("planner") in self.view.form.unsent
+        self._confirm("Start this plan, without your answer?" if has_answer else "Start this plan?", act)
 
     async def edit_plan(self) -> None:
         """Open the plan in the user's editor. An edit is kept until the job has taken it."""
@@ -230,11 +236,15 @@ class Actions:
 
     def apply(self) -> None:
         inbox = self._inbox
-        wanted = inbox.result_job.job_id[:SHORT_ID] if inbox.needs_id else None
+        job = inbox.result_job
 
         async def act(steering: Steering) -> str:
             fleet = steering.fleet
-            parts = await prepare_wanted(fleet, wanted, Path.cwd())
+            if inbox.needs_id and not job.ended:  # a job's id means all of its work
+                read = partial(read_whole_result_of, fleet, job)
+                parts = await prepare_whole(fleet, read, Path.cwd(), squash=False)
+            else:
+                parts = await prepare_wanted(fleet, job.job_id if inbox.needs_id else None, Path.cwd())
             check = ApplyCheck(partial(check_here, steering.settings, CommandLog()), steering.on_note)
             options = ApplyOptions(check, leaves_conflicts=False)
             try:
@@ -279,6 +289,10 @@ class Actions:
     def _pictures_in(self, text: str) -> tuple[Attachment, ...]:
         typed = TypedText(text, (Path.cwd(),))
         return attach_to_message(typed, (), self.control.settings.cache, self.control.on_note)
+
+
+def _name_answer(agent: str) -> str:
+    return f"Answer the {agent}:"
 
 
 def _name_edit(planner: TaskState) -> str:

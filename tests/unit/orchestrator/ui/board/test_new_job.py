@@ -81,6 +81,7 @@ def test_a_named_repository_never_runs_without_a_budget_by_omission(job_of, tmp_
     [
         ({"goals": [" "]}, "No goal is written. Give each agent something to do."),
         ({"goals": ["a\0"]}, "The goal is not valid UTF-8, or contains a NUL character. Send plain text."),
+        ({"goals": ["a", "b"], "plan": "on"}, "not 2. Join them in one box, or start each by itself."),
         ({"model": "a b"}, "'a b' is not the name of a model. Give one such as sonnet."),
         ({"budget": "1e30"}, "1e+30 is out of range. Use 0 to 2147483647."),
         ({"budget": "inf"}, "'inf' is not an amount of dollars. Give a number; 0 means no limit."),

@@ -26,6 +26,7 @@ from codeconvoy.orchestrator.hosting.local.job_fleet import (
 )
 from codeconvoy.orchestrator.hosting.local.life_cycle import LocalFleet
 from codeconvoy.orchestrator.job_file.loading import roles_asked, spec_of_goals
+from codeconvoy.orchestrator.ui.cli import interrupts
 from codeconvoy.orchestrator.ui.cli.commands import down
 from codeconvoy.orchestrator.ui.cli.interrupts import attend, interruptible
 from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, open_job_lines
@@ -154,8 +155,11 @@ def interrupt(monkeypatch, first, second):
         await ended.wait()
         return job
 
+    async def read(_):
+        return job
+
     monkeypatch.setattr(steering, "cancel", cancel)
-    fleet = Mock(jobs=lambda: SimpleNamespace(job=watch))
+    fleet = Mock(jobs=lambda: SimpleNamespace(job=read))
     before = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup
     try:
         asyncio.run(attend(fleet, submit(), watch, Interrupted.IS_KEPT, watch))
@@ -177,6 +181,16 @@ def test_a_job_whose_fleet_stops_first_names_the_command_that_continues(monkeypa
     with pytest.raises(typer.Exit):
         interrupt(monkeypatch, signal.SIGHUP, signal.SIGHUP)
     assert "Or continue it: convoy retry j-1" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("number", "notice"), [(signal.SIGINT, "convoy retry"), (signal.SIGTERM, "still waits")]
+)
+def test_only_ctrl_c_cancels_a_job_that_waits_for_a_person(monkeypatch, capsys, number, notice):
+    monkeypatch.setattr(interrupts, "awaits_person", bool)
+    with pytest.raises(typer.Exit):
+        interrupt(monkeypatch, number, signal.SIGHUP)
+    assert notice in capsys.readouterr().err
 
 
 def test_down_cancels_no_job_of_a_group_and_does_not_advise_that(monkeypatch):

@@ -5,13 +5,15 @@ import pytest
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.branch.gate import check_feedback, tasks_on_the_way
+from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job.state_parts.features import WaitState
 from codeconvoy.schemas.job_spec import Retry
 from codeconvoy.schemas.parts.gate_records import OVERDUE_ADVICE, SLOW_ADVICE, DirectoryCheck
 from codeconvoy.schemas.parts.reasons import FailsAtGate
-from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.results import Imported, Worked
 from codeconvoy.schemas.tasks import EditWork, GateWork, ImportWork, PublishWork
 from codeconvoy.schemas.text.excerpts import MAX_REASON_CHARS
+from tests.support.samples.submitted import old_log, submitted
 from tests.support.worlds.begun_jobs import at_work, goal_spec, task_state
 from tests.support.worlds.campaign_world import CampaignWorld, problems_in
 from tests.support.worlds.job_world import JobWorld
@@ -61,6 +63,36 @@ def test_a_persons_resolution_joins_the_queue_and_gives_the_job_its_time_again()
     world.now += 500
     world.queues(task_state(world, task).task)
     assert (world.doing(), world.state.deadline) == (["GateWork"], deadline + 500)
+
+
+def fail_resolution(submit=submitted, **answer):
+    world = JobWorld(goal_spec(check="make", preflight=False, strategies=(Strategy.HUMAN,)), submit)
+    world.answer(world.one(ImportWork)[0], result=Imported(commit="c0ffee", files=(), has_gate=True))
+    task, _ = world.one(EditWork)
+    world.send_back(task)
+    world.queues(resolution := task_state(world, task).task)
+    world.answer(resolution, AnswerKind.SENT_BACK, check_output="FAILED test_a", **answer)
+    return world, task_state(world, task)
+
+
+def test_a_resolution_that_fails_the_check_returns_to_its_person_with_the_same_conflict():
+    world, state = fail_resolution()
+    assert (state.status, state.former.proposal, state.conflict.failed_resolution) == (TaskStatus.HUMAN, 1, 2)
+    assert state.reason.endswith("FAILED test_a")
+    assert world.state.tally.failed_checks == 1
+    world.send_back(state.task)  # other work has changed the same lines meanwhile
+    state = task_state(world, state.task)
+    assert (state.former.proposal, state.conflict.failed_resolution) == (3, None)
+
+
+def test_in_an_old_log_a_resolution_that_fails_the_check_goes_to_the_agent():
+    _, state = fail_resolution(old_log(without="returns_resolutions"))
+    assert (state.status, state.former.proposal) == (TaskStatus.DISPATCHED, 2)
+
+
+def test_a_person_is_not_asked_again_if_the_check_fails_without_the_resolution():
+    _, state = fail_resolution(is_head_red=True)
+    assert state.status is TaskStatus.CANCELLED
 
 
 def test_the_gates_own_reason_for_a_delay_is_kept_until_the_next_proposal():

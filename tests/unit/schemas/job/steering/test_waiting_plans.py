@@ -1,12 +1,20 @@
 """A plan waits for its user, and each of its steps gets the whole."""
 
+import asyncio
+from unittest.mock import AsyncMock, Mock
+
 import pytest
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.continuing.leftovers import Leftovers
 from codeconvoy.orchestrator.job_file.plans import parse_plan_text, plan_text
+from codeconvoy.orchestrator.ui.board.live import describe
+from codeconvoy.orchestrator.ui.cli.commands import down
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import requests_of
+from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
+from codeconvoy.orchestrator.views.jobs.job_report import report_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.needs_person.person_requests import awaits_person
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.fold import fold
 from codeconvoy.schemas.job.plan_outline import MAX_PLANNED_TASKS, UNLISTED, make_outline
@@ -137,7 +145,36 @@ def test_an_edit_needs_the_agents_of_the_job(task):
 @pytest.mark.parametrize("text", ["", "goal: g", "goal: g\ntasks: []", plan_text("g", [FEE]) + "check: x"])
 def test_an_edit_has_only_a_goal_and_tasks(text):
     with pytest.raises(BadInput, match="needs `goal` and `tasks`"):
-        parse_plan_text(text)
+        parse_plan_text(text, "codex")
+
+
+def test_a_step_without_a_role_gets_the_agent_of_the_plan():
+    edited = parse_plan_text(plan_text("g", [FEE]) + "- goal: Log it\n", "aider")
+    assert [task.role for task in edited.tasks] == ["codex", "aider"]
+
+
+def test_the_board_names_the_step_with_a_mistake():
+    with pytest.raises(BadInput) as refused:
+        parse_plan_text(plan_text("g", [FEE]) + "- needs: 1\n", "codex")
+    assert describe(refused.value).startswith("tasks[1].needs: ")
+
+
+def test_mcp_shows_a_waiting_plan_with_the_command_that_starts_it():
+    job = planned().state
+    shown = ToolResults(str).job(report_of(JobView(job), 0))
+    assert f"convoy approve {job.job_id[:8]}" in shown["next"]
+    assert shown["data"]["plan"]["steps"] == ["fee: Add a fee", "show: Show the fee"]
+
+
+def test_down_leaves_a_plan_waiting_unless_its_job_is_ending(monkeypatch):
+    world = planned()
+    jobs = AsyncMock(**{"recent.return_value": [world.state]})
+    monkeypatch.setattr(down, "cancel_and_wait", cancel := AsyncMock())
+    [line] = asyncio.run(down._cancel_jobs(Mock(jobs=lambda: jobs), ["codex"]))
+    assert "still waits for you" in line
+    assert not cancel.called
+    world.cancel()
+    assert not awaits_person(world.state)
 
 
 @pytest.mark.parametrize("status", [JobStatus.CANCELLED, JobStatus.TIMED_OUT])

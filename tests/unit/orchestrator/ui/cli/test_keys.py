@@ -36,10 +36,10 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_spec import AcceptSpec, TaskSpec
+from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.parts.findings import CheckFinding, FindingKind
-from codeconvoy.schemas.results import Worked
-from codeconvoy.schemas.tasks import EditWork, ReleaseWork
+from codeconvoy.schemas.results import Planned, Worked
+from codeconvoy.schemas.tasks import EditWork, PlanWork, ReleaseWork
 from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
 from tests.support.models.scripted_provider import virtually
 from tests.support.samples.screens import five_goals, hostile_text, inbox_of, partial_result, started
@@ -209,6 +209,29 @@ def test_a_result_is_applied_only_on_its_branch_and_is_updated_first_if_it_confl
     show_branch(view, dataclasses.replace(inbox, history=[conflicting]))
     press(view, "Auy")
     steering.update.assert_awaited_once_with(wanted=inbox.job.job_id, here=Path.cwd())
+
+
+@pytest.mark.parametrize("wants_gate", [False, True])
+def test_a_ready_goal_of_a_running_job_is_offered_only_if_it_can_be_applied(view, wants_gate):
+    inbox = partial_result()
+    running = replace(inbox.job, status=JobStatus.RUNNING, gate=inbox.job.gate.updated(is_wanted=wants_gate))
+    ready = dataclasses.replace(inbox.history[0], jobs=[running])
+    show_branch(view, dataclasses.replace(inbox, history=[ready], views=[JobView(running)]))
+    press(view, "A")
+    assert (view.form.prompt is not None) == wants_gate
+
+
+def test_a_plan_does_not_start_without_a_word_on_the_answer_that_was_typed(view):
+    pipeline = Pipeline(generate=("codex",), review=(), test=())
+    human = HumanSpec(at_terminal=True)
+    world = JobWorld(spec(files=(), planner="codex", plans_goals=True, pipeline=pipeline, human=human))
+    world.imports()
+    world.answer(world.one(PlanWork)[0], result=Planned(tasks=(TaskSpec(role="codex", goal="Add a fee"),)))
+    view.show(JobView(world.state))
+    press(view, "aIn cents")
+    view.form.close(keeps_text=True)
+    press(view, "y")
+    assert view.form.prompt.label == "Start this plan, without your answer?"
 
 
 def test_a_text_that_is_refused_or_unsent_is_not_lost(view, monkeypatch):

@@ -50,7 +50,7 @@ options.argv = ["sh", "-c", '''
 kind = "edit"
 provider = "agent"
 options = {{ argv = ["sh", "-c", "grep -o ' [abc][.]py' | sort -u | xargs -r sed -i 's/  # TODO//'"] }}
-[roles.planner]
+[roles.splitter]
 kind = "edit"
 provider = "agent"
 options.argv = ["sh", "-c", '''
@@ -129,7 +129,7 @@ def world(kafka, redis_server, tmp_path_factory):
         ) as fleet:
             board = Command(project, ["board"], fleet.environment)
             try:
-                fleet.share(*CORE, "claude-code", "codex", "script", "fixer", "planner", "lenient", "strict")
+                fleet.share(*CORE, "claude-code", "codex", "script", "fixer", "splitter", "lenient", "strict")
                 yield BoardSession(fleet, server, model, project, printed_link(board))
                 assert "Traceback" not in board.errors()
             finally:
@@ -799,7 +799,7 @@ def test_each_review_reaches_its_agent_once_also_after_update_restore_and_put_fi
 
 
 def test_a_plan_shows_a_programs_doubts_and_asks_before_it_leaves_a_typed_text_out(page, place):
-    spec = place.job(goal="Fees", planner="planner", human={"at_terminal": True})
+    spec = place.job(goal="Fees", planner="splitter", human={"at_terminal": True})
     job_id = place.fleet.submit(spec)
     page.goto(f"/jobs/{job_id}")
     expect(page.locator("#needs")).to_contain_text("I assume a flat fee")

@@ -769,7 +769,7 @@ def test_each_review_reaches_its_agent_once_also_after_update_restore_and_put_fi
 
     def review(word):
         jobs = page.locator("#jobs a").count()
-        steps = f"Add {word}\nRUN echo {word} >> pears\nSAY Comment 1: I have added {word}."
+        steps = f"Add {word}\nRUN echo {word} >> pears\nSAY ANSWER: Comment 1: I have added {word}."
         write_comment(pears, "Comment on line 1", steps)
         click(page, "Send 1 comment")
         wait_for_jobs(jobs + 1)

@@ -129,6 +129,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """See `Switches.free_roles`. Empty in records from before that rule."""
     waits_for_checks: bool = False
     """See `Switches.waits_for_checks`. False in records from before that rule."""
+    returns_resolutions: bool = False
+    """See `Switches.returns_resolutions`. False in records from before that rule."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):

@@ -97,6 +97,7 @@ def submitted_job(
         continues_plans=True,
         free_roles=free,
         waits_for_checks=True,
+        returns_resolutions=True,
     )
     return _fact(job_id, submitted, now)
 

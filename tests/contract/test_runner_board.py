@@ -6,20 +6,20 @@ import msgspec
 import pytest
 
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
-from codeconvoy.workers.checks.runs.shards import Cost, Room
+from codeconvoy.workers.checks.runs.shards import Cost, RunnerRoom
 from codeconvoy.workers.consumers.runner.pieces.board import (
     LEASE_SECONDS,
     ROOM_SECONDS,
     PieceState,
     RedisRunnerBoard,
 )
-from codeconvoy.workers.consumers.runner.pieces.messages import Offer
+from codeconvoy.workers.consumers.runner.pieces.messages import PieceOffer
 from tests.contract.bus_world import run
 from tests.support.fakes.runner_board import MemoryRunnerBoard
 
-IDLE = Room("machine", cores=4, idle_cores=4, memory_bytes=1024, commands=0)
-BUSY = Room("machine", cores=4, idle_cores=0, memory_bytes=1024, commands=4)
-FIRST = Offer(
+IDLE = RunnerRoom("machine", cores=4, idle_cores=4, memory_bytes=1024, commands=0)
+BUSY = RunnerRoom("machine", cores=4, idle_cores=0, memory_bytes=1024, commands=4)
+FIRST = PieceOffer(
     id="1",
     workspace="w",
     owner="ann",

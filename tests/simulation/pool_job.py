@@ -20,7 +20,7 @@ from typing import NamedTuple, override
 from codeconvoy.schemas.parts.gate_records import CheckFailed, GateConfigured
 from codeconvoy.schemas.parts.named_checks import check_commands
 from codeconvoy.schemas.results import Checked
-from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Usage
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome, MachineUsage
 from codeconvoy.workers.checks.runs.shards import MeasuredRun, Shard
 from codeconvoy.workers.consumers.gate.checker import CheckRequest
 from codeconvoy.workers.consumers.gate.evidence import CheckRun
@@ -136,7 +136,9 @@ class PoolJob(GateJob):
         self._preflight = Checked(passed=True, executed=True, exit_code=0, seconds=seconds)
         await runner.gate.record_preflight(await self.log.view(NAME), self._preflight)
         for name in check_commands(self.suite.check) if self.pool.is_measured else ():
-            runner.times[name].runs[1] = MeasuredRun(LINT_SECONDS if name == LINT else seconds, Usage(1.0))
+            runner.times[name].runs[1] = MeasuredRun(
+                LINT_SECONDS if name == LINT else seconds, MachineUsage(1.0)
+            )
 
     # The pool and its faults ------------------------------------------------------------------------
 

@@ -19,7 +19,7 @@ from codeconvoy.schemas.parts.gate_records import CheckOutcome
 from codeconvoy.workers.checks import whole_check
 from codeconvoy.workers.checks.runs import cores
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
-from codeconvoy.workers.checks.runs.shards import WHOLE, Cost, MeasuredRun, Room, Shard, estimate_cost
+from codeconvoy.workers.checks.runs.shards import WHOLE, Cost, MeasuredRun, RunnerRoom, Shard, estimate_cost
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.consumers.gate.checker import CheckRequest, SandboxChecker
 from codeconvoy.workers.consumers.gate.evidence import CheckRun
@@ -27,7 +27,7 @@ from codeconvoy.workers.consumers.gate.gate import Gate
 from codeconvoy.workers.consumers.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.consumers.runner.pieces import sending, taking
 from codeconvoy.workers.consumers.runner.pieces.board import PieceState, RunnerBoard
-from codeconvoy.workers.consumers.runner.pieces.messages import Offer, PieceRecords
+from codeconvoy.workers.consumers.runner.pieces.messages import PieceOffer, PieceRecords
 from codeconvoy.workers.consumers.runner.pieces.sending import PieceSender
 from codeconvoy.workers.consumers.runner.pieces.taking import PieceTaker
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
@@ -82,10 +82,10 @@ class MemoryCores(cores.Cores):
         self.locked: set[str] = set()
 
     @override
-    def room(self) -> Room:
+    def room(self) -> RunnerRoom:
         count = cores.count_cores()
         busy = {name.partition(".")[0] for name in self.locked}
-        return Room(str(self._directory), count, count - len(busy), 1024**3, self.commands)
+        return RunnerRoom(str(self._directory), count, count - len(busy), 1024**3, self.commands)
 
     @override
     def _list_cores(self) -> list[int]:
@@ -239,21 +239,21 @@ class Runner(RunnerBoard):
         return self.job.board
 
     @override
-    async def report_room(self, runner: str, room: Room) -> None:
+    async def report_room(self, runner: str, room: RunnerRoom) -> None:
         await self._connect().report_room(runner, room)
 
     @override
-    async def list_rooms(self) -> Mapping[str, Room]:
+    async def list_rooms(self) -> Mapping[str, RunnerRoom]:
         return await self._connect().list_rooms()
 
     @override
-    async def offer(self, runner: str, offer: Offer) -> None:
+    async def offer(self, runner: str, offer: PieceOffer) -> None:
         self.job.reach(Phase.BEFORE_OFFER, runner)
         board = self._connect()
         await self.job.deliver("offer", lambda: board.offer(runner, offer))
 
     @override
-    async def wait_for_offer(self, runner: str) -> Offer | None:
+    async def wait_for_offer(self, runner: str) -> PieceOffer | None:
         if offer := await self._connect().wait_for_offer(runner):
             self.job.reach(Phase.TAKEN, runner)
             self._check_alive()

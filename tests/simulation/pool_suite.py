@@ -12,7 +12,7 @@ from random import Random
 
 from codeconvoy.schemas.parts.gate_records import CheckOutcome, GateSettings
 from codeconvoy.schemas.parts.named_checks import ProjectCheck
-from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Usage
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome, MachineUsage
 from codeconvoy.workers.checks.runs.shards import Shard
 from tests.simulation.gate_project import Trait, Tree, failing_tests
 from tests.support.worlds.gate_world import report_of
@@ -85,7 +85,7 @@ class Suite:
         if defect is Defect.HANGS:
             return CommandOutcome(CheckOutcome.TIMED_OUT, seconds=math.inf)
         if command == LINT:
-            return CommandOutcome(CheckOutcome.PASSED, seconds=LINT_SECONDS, usage=Usage(cores=1.0))
+            return CommandOutcome(CheckOutcome.PASSED, seconds=LINT_SECONDS, usage=MachineUsage(cores=1.0))
         if not tree.keys() >= set(named):  # as pytest does
             return CommandOutcome(CheckOutcome.FAILED, "no such test", exit_code=4)
         tests = set(named or sorted(tree)[shard.number - 1 :: shard.count])
@@ -99,7 +99,7 @@ class Suite:
             cause="it fails" if failed else "",
             exit_code=int(bool(failed)),
             seconds=RECHECK_SECONDS if named else self.seconds * len(tests) / len(tree),
-            usage=Usage(cores=1.0),
+            usage=MachineUsage(cores=1.0),
         )
 
     def _find_failures(self, tree: Tree, tests: set[str], defect: Defect | None, random: Random) -> set[str]:

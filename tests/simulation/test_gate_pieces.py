@@ -6,7 +6,7 @@ import pytest
 
 from codeconvoy.workers.checks import snapshot_commands
 from codeconvoy.workers.checks.runs.shards import WHOLE
-from codeconvoy.workers.consumers.runner.pieces.messages import Answer, PieceRecords
+from codeconvoy.workers.consumers.runner.pieces.messages import PieceAnswer, PieceRecords
 from tests.simulation.gate_job import Goal
 from tests.simulation.gate_project import Trait
 from tests.simulation.pool_job import Death, Event, Mishap, Pool, PoolJob, troubled_pool
@@ -136,7 +136,7 @@ def test_the_oracle_finds_a_gate_that_takes_the_answer_to_another_offer(monkeypa
 
     async def read_first_answer(records, key, kind, id_):
         message = await read(records, key, kind, id_)
-        if kind is not Answer:
+        if kind is not PieceAnswer:
             return message
         answers.append(message)
         return answers[0]

@@ -24,7 +24,7 @@ from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.running import RunningCommands
 from codeconvoy.workers.checks.runs.shards import (
     Cost,
-    Room,
+    RunnerRoom,
     Shard,
     count_all_places,
     count_places,
@@ -112,7 +112,7 @@ class Pieces:
         useful = count_useful_shards(self.cost, install) if self.cost else count
         return count, max(0, useful - count)
 
-    async def _list_rooms(self) -> dict[str, Room]:
+    async def _list_rooms(self) -> dict[str, RunnerRoom]:
         if self._sent is None or self.spread.runners is None:
             return {}
         rooms = await self.spread.runners.list_rooms()
@@ -170,7 +170,7 @@ class Pieces:
             task = self._begin(shard, _HERE, self._run_here(shard, has_place=True))
             task.add_done_callback(lambda _, booking=booking: booking.close())  # type: ignore[misc]
 
-    def _place_elsewhere(self, rooms: Mapping[str, Room]) -> None:
+    def _place_elsewhere(self, rooms: Mapping[str, RunnerRoom]) -> None:
         places = {runner: count_places(room, self.cost) for runner, room in rooms.items()}
         for shard in [shard for shard in self._waiting if shard not in self._kept_here]:
             runner = max(places, key=places.__getitem__, default=_HERE)

@@ -8,7 +8,7 @@ from typing import Protocol
 
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
-from codeconvoy.workers.checks.runs.shards import Cost, Room, Shard
+from codeconvoy.workers.checks.runs.shards import Cost, RunnerRoom, Shard
 from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.checks.time_limits import wait_for_pieces
 from codeconvoy.workers.running_time import loop_time
@@ -78,7 +78,7 @@ class SentCommand(Protocol):
 class OtherRunners(Protocol):
     """The other runners of a pool, as one workspace may use them."""
 
-    async def list_rooms(self) -> Mapping[str, Room]:
+    async def list_rooms(self) -> Mapping[str, RunnerRoom]:
         """Return the load of each runner by its name; nothing if that can't be read."""
         ...
 

@@ -69,6 +69,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
             continues_plans=fact.continues_plans,
             free_roles=fact.free_roles,
             waits_for_checks=fact.waits_for_checks,
+            returns_resolutions=fact.returns_resolutions,
         ),
         notes=spec.retry.notes,
         gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),

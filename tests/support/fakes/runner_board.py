@@ -7,7 +7,7 @@ from typing import override
 
 from cachetools import TTLCache
 
-from codeconvoy.workers.checks.runs.shards import Room
+from codeconvoy.workers.checks.runs.shards import RunnerRoom
 from codeconvoy.workers.consumers.runner.pieces.board import (
     LEASE_SECONDS,
     REPORT_SECONDS,
@@ -15,7 +15,7 @@ from codeconvoy.workers.consumers.runner.pieces.board import (
     PieceState,
     RunnerBoard,
 )
-from codeconvoy.workers.consumers.runner.pieces.messages import Offer
+from codeconvoy.workers.consumers.runner.pieces.messages import PieceOffer
 from codeconvoy.workers.running_time import loop_time
 
 _MAX_ENTRIES = 10_000
@@ -23,8 +23,8 @@ _MAX_ENTRIES = 10_000
 
 class MemoryRunnerBoard(RunnerBoard):
     def __init__(self) -> None:
-        self._rooms = TTLCache[str, Room](_MAX_ENTRIES, ROOM_SECONDS, loop_time)
-        self._offers = TTLCache[str, list[Offer]](_MAX_ENTRIES, ROOM_SECONDS, loop_time)
+        self._rooms = TTLCache[str, RunnerRoom](_MAX_ENTRIES, ROOM_SECONDS, loop_time)
+        self._offers = TTLCache[str, list[PieceOffer]](_MAX_ENTRIES, ROOM_SECONDS, loop_time)
         self._wanted = TTLCache[str, bool](_MAX_ENTRIES, LEASE_SECONDS, loop_time)
         self._states = TTLCache[str, PieceState](_MAX_ENTRIES, LEASE_SECONDS, loop_time)
         self._arrivals = defaultdict[str, asyncio.Event](asyncio.Event)
@@ -34,21 +34,21 @@ class MemoryRunnerBoard(RunnerBoard):
             entries.clear()
 
     @override
-    async def report_room(self, runner: str, room: Room) -> None:
+    async def report_room(self, runner: str, room: RunnerRoom) -> None:
         self._rooms[runner] = room
 
     @override
-    async def list_rooms(self) -> Mapping[str, Room]:
+    async def list_rooms(self) -> Mapping[str, RunnerRoom]:
         return dict(self._rooms)
 
     @override
-    async def offer(self, runner: str, offer: Offer) -> None:
+    async def offer(self, runner: str, offer: PieceOffer) -> None:
         self._wanted[offer.id] = True
         self._offers[runner] = [*self._offers.get(runner, ()), offer]
         self._arrivals[runner].set()
 
     @override
-    async def wait_for_offer(self, runner: str) -> Offer | None:
+    async def wait_for_offer(self, runner: str) -> PieceOffer | None:
         arrival = self._arrivals[runner]
         if not self._offers.get(runner):
             arrival.clear()

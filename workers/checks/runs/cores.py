@@ -25,7 +25,7 @@ from pathlib import Path
 
 import psutil
 
-from codeconvoy.workers.checks.runs.shards import Cost, Room, count_places
+from codeconvoy.workers.checks.runs.shards import Cost, RunnerRoom, count_places
 
 POLL_SECONDS = 0.05
 WAIT_SHARE = 6
@@ -103,12 +103,12 @@ class Cores:
             held.enter_context(self._counting(OWNER.get() if is_needed else None))
             return held.pop_all()
 
-    def room(self) -> Room:
+    def room(self) -> RunnerRoom:
         idle = 0
         for core in self._list_cores():
             with ExitStack() as held:
                 idle += self._book_core(core, held, reserves=False)
-        return Room(
+        return RunnerRoom(
             machine=f"{socket.gethostname()}:{self._directory}",
             cores=count_cores(),
             idle_cores=idle,

@@ -6,6 +6,7 @@ import posixpath
 import msgspec
 
 from codeconvoy.schemas.errors import InvalidReport
+from codeconvoy.schemas.text import decoding
 from codeconvoy.workers.checks.runs.junit import FailedCase, JunitReport, ReportedTest, Result, shorten_name
 from codeconvoy.workers.sandbox.bubblewrap import CHECKOUT_PATH
 
@@ -39,7 +40,7 @@ def parse_jest_report(content: bytes, path: str = "", project: str = "") -> Juni
     try:
         # JavaScript allows half a surrogate pair in a test's name, which UTF-8 and msgspec don't.
         valid = json.dumps(json.loads(content), ensure_ascii=False).encode(errors="replace")
-        run = msgspec.json.decode(valid, type=_Run)
+        run = decoding.from_json(valid, type=_Run)
     except (ValueError, RecursionError) as error:
         raise InvalidReport(f"it is not the JSON of Jest: {error!s:.200}") from error
     folder = posixpath.join(CHECKOUT_PATH, posixpath.dirname(path), "")

@@ -37,7 +37,7 @@ class Isolation:
 
 
 @dataclass(frozen=True, slots=True)
-class Usage:
+class MachineUsage:
     """What a running command takes of its machine."""
 
     cores: float
@@ -114,7 +114,7 @@ class CommandOutcome:
     """The `whole_seconds` of each command of a check that has run, by its name."""
     shard_seconds: float = 0.0
     """The sum of the shards' times; 0 if the command was not split."""
-    usage: Usage | None = None
+    usage: MachineUsage | None = None
     """None if the command has ended before it was measured."""
     last_output_seconds: float = 0.0
     """The time from the command's start to its last output."""

@@ -12,7 +12,7 @@ from codeconvoy.schemas.parts.gate_records import CheckOutcome
 from codeconvoy.schemas.parts.services import Services
 from codeconvoy.schemas.text.exit_status import KILLED, describe_kill
 from codeconvoy.workers.checks.runs.causes import find_cause
-from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Isolation, Usage, end_of
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Isolation, MachineUsage, end_of
 from codeconvoy.workers.prepared.prepared import Prepared
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.downloads import has_committed_file
@@ -92,7 +92,7 @@ class ProjectSandbox:
         printed = CommandLog(self.log.write, MAX_EXCERPT_BYTES)
         self.log.note(f"$ {label}")
         last_output = begun
-        samples: list[Usage] = []
+        samples: list[MachineUsage] = []
         sampling = asyncio.create_task(_sample_usage(session, samples))
         try:
             async for chunk in session.chunks():
@@ -146,7 +146,7 @@ class ProjectSandbox:
         return describe_kill(exit_code)
 
 
-async def _sample_usage(session: Session, samples: list[Usage]) -> None:
+async def _sample_usage(session: Session, samples: list[MachineUsage]) -> None:
     """Measure a command while it runs: the kernel keeps no total for a sandbox that has ended."""
     begun = time.monotonic()
     memory = 0
@@ -154,7 +154,7 @@ async def _sample_usage(session: Session, samples: list[Usage]) -> None:
     while True:
         seconds = time.monotonic() - begun
         memory = max(memory, session.memory_bytes())
-        samples.append(Usage(session.cpu_seconds() / seconds, memory))
+        samples.append(MachineUsage(session.cpu_seconds() / seconds, memory))
         await asyncio.sleep(max(1.0, seconds / 4))
 
 

@@ -18,7 +18,7 @@ from codeconvoy.schemas.parts.named_checks import SHARD_VARIABLE, SHARDS_VARIABL
 from codeconvoy.workers.checks.runs.causes import describe_failed
 from codeconvoy.workers.checks.runs.check_writes import join_writes
 from codeconvoy.workers.checks.runs.junit import JunitReport, ReportedTest, combine
-from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Usage, end_of
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome, MachineUsage, end_of
 
 MAX_SHARDS = 64
 MIN_PIECE_SECONDS = 5.0
@@ -54,7 +54,7 @@ class MeasuredRun:
 
     seconds: float
     """The sum over the shards."""
-    usage: Usage
+    usage: MachineUsage
     """That of one shard."""
     is_minimum: bool = False
     """The run has failed or was stopped, perhaps long before its end."""
@@ -86,7 +86,7 @@ UNMEASURED = Cost(math.inf, cores=sys.maxsize)
 
 
 @dataclass(frozen=True, slots=True)
-class Room:
+class RunnerRoom:
     """The present load of one runner."""
 
     machine: str
@@ -121,7 +121,7 @@ def estimate_cost(runs: Mapping[int, MeasuredRun]) -> Cost | None:
     )
 
 
-def count_places(room: Room, cost: Cost | None) -> int:
+def count_places(room: RunnerRoom, cost: Cost | None) -> int:
     """Return how many further pieces a runner can start. An unmeasured command needs an idle runner."""
     if cost is None:
         return int(room.commands == 0)
@@ -130,7 +130,7 @@ def count_places(room: Room, cost: Cost | None) -> int:
     return max(0, min(places, _places_on_machine(room, cost)))
 
 
-def count_all_places(rooms: Collection[Room], cost: Cost | None) -> int:
+def count_all_places(rooms: Collection[RunnerRoom], cost: Cost | None) -> int:
     """Add up the places of some runners. Those on one machine can't each use its idle cores."""
     places = Counter[str]()
     for room in rooms:
@@ -139,7 +139,7 @@ def count_all_places(rooms: Collection[Room], cost: Cost | None) -> int:
     return places.total()
 
 
-def _places_on_machine(room: Room, cost: Cost | None) -> int:
+def _places_on_machine(room: RunnerRoom, cost: Cost | None) -> int:
     if cost is None or cost.cores == 0:
         return MAX_SHARDS
     return room.idle_cores // min(cost.cores, room.cores)
@@ -167,9 +167,9 @@ def measure_run(outcomes: Collection[CommandOutcome], shards: int) -> MeasuredRu
     is_minimum = not all(one.has_passed for one in outcomes)
     sampled = [one.usage for one in outcomes if one.usage is not None]
     if not sampled:
-        return MeasuredRun(seconds, Usage(cores=1.0), is_minimum)
+        return MeasuredRun(seconds, MachineUsage(cores=1.0), is_minimum)
     cores = sum(usage.cores for usage in sampled) / len(sampled)
-    return MeasuredRun(seconds, Usage(cores, max(usage.memory_bytes for usage in sampled)), is_minimum)
+    return MeasuredRun(seconds, MachineUsage(cores, max(usage.memory_bytes for usage in sampled)), is_minimum)
 
 
 def _has_run_tests(outcome: CommandOutcome) -> bool:

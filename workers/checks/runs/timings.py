@@ -45,21 +45,20 @@ class CommandTimes:
 
     def read_cost(self, *, is_fresh: bool) -> Cost | None:
         """Return the expected cost of a run. If there was no run of this kind, the other kind counts."""
-        return estimate_cost(self._read_runs(is_fresh) or self._read_runs(not is_fresh))
+        return estimate_cost(dict(self._read_runs(is_fresh) or self._read_runs(not is_fresh)))
 
     def record_run(self, shards: int, run: MeasuredRun, *, is_fresh: bool) -> None:
+        """Store a run. Old ones are dropped, so one run on a busy machine can't fix the split for ever."""
         runs = self._read_runs(is_fresh)
-        if run.is_minimum and not all(earlier.is_minimum for earlier in runs.values()):
-            return
-        runs.pop(shards, None)
-        latest = dict([*runs.items(), (shards, run)][-KEPT_RUNS:])
-        self._write(self._runs_path(is_fresh), msgspec.json.encode(latest))
+        if not run.is_minimum or all(earlier.is_minimum for _, earlier in runs):
+            self._write(self._runs_path(is_fresh), msgspec.json.encode([*runs, (shards, run)][-KEPT_RUNS:]))
 
-    def _read_runs(self, is_fresh: bool) -> dict[int, MeasuredRun]:
+    def _read_runs(self, is_fresh: bool) -> list[tuple[int, MeasuredRun]]:
         try:
-            return decoding.from_json(self._runs_path(is_fresh).read_bytes(), type=dict[int, MeasuredRun])
+            content = self._runs_path(is_fresh).read_bytes()
+            return decoding.from_json(content, type=list[tuple[int, MeasuredRun]])
         except OSError, msgspec.DecodeError:  # absent or damaged
-            return {}
+            return []
 
     def _runs_path(self, is_fresh: bool) -> Path:
         return self.directory / f"{self.key}.{'fresh-shards' if is_fresh else 'shards'}"

@@ -12,7 +12,7 @@ from codeconvoy.workers.checks.pieces import Pieces
 from codeconvoy.workers.checks.runs import cores
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.running import RunningCommands
-from codeconvoy.workers.checks.runs.shards import Cost, Room, Shard
+from codeconvoy.workers.checks.runs.shards import Cost, RunnerRoom, Shard
 from codeconvoy.workers.checks.runs.trust import USERS_COMMAND
 from codeconvoy.workers.checks.spread import CheckCommand, NoOutcome, Split, Spread
 from codeconvoy.workers.running_time import loop_time
@@ -79,7 +79,7 @@ class TwoRunners:
     # `OtherRunners` and `SentCommand`
 
     async def list_rooms(self):
-        return {"other": Room("other", 1, 1, 1024**3, commands=int(self._is_other_busy))}
+        return {"other": RunnerRoom("other", 1, 1, 1024**3, commands=int(self._is_other_busy))}
 
     def sending(self, command, tree, cost):
         return nullcontext(self)

@@ -11,8 +11,8 @@ import msgspec
 from redis.asyncio import Redis
 
 from codeconvoy.schemas.text import decoding
-from codeconvoy.workers.checks.runs.shards import Room
-from codeconvoy.workers.consumers.runner.pieces.messages import Offer
+from codeconvoy.workers.checks.runs.shards import RunnerRoom
+from codeconvoy.workers.consumers.runner.pieces.messages import PieceOffer
 from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 REPORT_SECONDS = 2
@@ -38,13 +38,13 @@ class PieceState(StrEnum):
 class RunnerBoard(Protocol):
     """Every call may raise `Unavailable`."""
 
-    async def report_room(self, runner: str, room: Room) -> None: ...
+    async def report_room(self, runner: str, room: RunnerRoom) -> None: ...
 
-    async def list_rooms(self) -> Mapping[str, Room]: ...
+    async def list_rooms(self) -> Mapping[str, RunnerRoom]: ...
 
-    async def offer(self, runner: str, offer: Offer) -> None: ...
+    async def offer(self, runner: str, offer: PieceOffer) -> None: ...
 
-    async def wait_for_offer(self, runner: str) -> Offer | None:
+    async def wait_for_offer(self, runner: str) -> PieceOffer | None:
         """Return the next offer to a runner; None after `REPORT_SECONDS`."""
         ...
 
@@ -83,19 +83,19 @@ class RedisRunnerBoard(RunnerBoard):
         self._list = redis.register_script(_LIST)
 
     @override
-    async def report_room(self, runner: str, room: Room) -> None:
+    async def report_room(self, runner: str, room: RunnerRoom) -> None:
         with unavailable_on_error():
             await self._report(keys=self._rooms, args=[ROOM_SECONDS, runner, msgspec.json.encode(room)])
 
     @override
-    async def list_rooms(self) -> Mapping[str, Room]:
+    async def list_rooms(self) -> Mapping[str, RunnerRoom]:
         with unavailable_on_error():
             fields = await self._list(keys=self._rooms, args=[ROOM_SECONDS])
         reports = zip(fields[::2], fields[1::2], strict=True)
-        return {name.decode(): decoding.from_json(room, type=Room) for name, room in reports}
+        return {name.decode(): decoding.from_json(room, type=RunnerRoom) for name, room in reports}
 
     @override
-    async def offer(self, runner: str, offer: Offer) -> None:
+    async def offer(self, runner: str, offer: PieceOffer) -> None:
         offers = f"{self._stem}:offers:{runner}"
         with unavailable_on_error():
             async with self._redis.pipeline() as pipeline:
@@ -105,10 +105,10 @@ class RedisRunnerBoard(RunnerBoard):
                 await pipeline.execute()
 
     @override
-    async def wait_for_offer(self, runner: str) -> Offer | None:
+    async def wait_for_offer(self, runner: str) -> PieceOffer | None:
         with unavailable_on_error():
             popped = await self._redis.blpop([f"{self._stem}:offers:{runner}"], REPORT_SECONDS)
-        return decoding.from_json(popped[1], type=Offer) if popped else None
+        return decoding.from_json(popped[1], type=PieceOffer) if popped else None
 
     @override
     async def renew_offer(self, offer_id: str) -> PieceState:

@@ -20,7 +20,7 @@ from codeconvoy.workers.runtime.projection.protocol import Records
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 
-class EditedFile(msgspec.Struct, frozen=True):
+class QueuedEdit(msgspec.Struct, frozen=True):
     path: str
     entry: Entry | None
     """None: the file is deleted."""
@@ -31,10 +31,10 @@ class EditedSnapshot(msgspec.Struct, frozen=True, tag=True):
     """A snapshot of the workspace, with the edits that are queued on it."""
 
     number: int
-    edits: tuple[EditedFile, ...]
+    edits: tuple[QueuedEdit, ...]
 
 
-class Order(msgspec.Struct, frozen=True, kw_only=True):
+class PieceOrder(msgspec.Struct, frozen=True, kw_only=True):
     """One command on one exact tree. An offer names one of its shards."""
 
     id: str
@@ -44,7 +44,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     """The hash of the tree's files. A runner that gets another hash runs nothing."""
 
 
-class Answer(msgspec.Struct, frozen=True, kw_only=True):
+class PieceAnswer(msgspec.Struct, frozen=True, kw_only=True):
     id: str
     """That of the offer."""
     outcome: CommandOutcome
@@ -53,7 +53,7 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """The reason for each run of `prepare`."""
 
 
-class Offer(msgspec.Struct, frozen=True, kw_only=True):
+class PieceOffer(msgspec.Struct, frozen=True, kw_only=True):
     """Asks one runner to run one shard. Only this travels through Redis."""
 
     id: str
@@ -85,12 +85,14 @@ class PieceRecords:
         finally:
             self._used.remove(key)
 
-    async def write(self, workspace: str, key: str, message: Order | Answer) -> None:
+    async def write(self, workspace: str, key: str, message: PieceOrder | PieceAnswer) -> None:
         header = self.writer.ownerless(workspace, key, Void(reason="a piece of a check"))
         content = json.dumps(msgspec.to_builtins(message)).encode()  # takes file names that are not UTF-8
         await self.writer.store_draft(StoredResult(proposal=header, is_draft=True, attached=content))
 
-    async def read[Message: (Order, Answer)](self, key: str, kind: type[Message], id_: str) -> Message | None:
+    async def read[Message: (PieceOrder, PieceAnswer)](
+        self, key: str, kind: type[Message], id_: str
+    ) -> Message | None:
         """Return a message; None if a later one has replaced it, or another version has written it."""
         stored = await self.records.draft(key)
         if stored is None or stored.attached is None:

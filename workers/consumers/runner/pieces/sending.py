@@ -14,7 +14,7 @@ from codeconvoy.schemas.errors import Refused
 from codeconvoy.workers.checks.runs.cores import OWNER
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.passes import hash_files
-from codeconvoy.workers.checks.runs.shards import Cost, Room, Shard
+from codeconvoy.workers.checks.runs.shards import Cost, RunnerRoom, Shard
 from codeconvoy.workers.checks.spread import CheckCommand, NoOutcome, OtherRunners, SentCommand
 from codeconvoy.workers.consumers.runner.pieces.board import (
     LEASE_SECONDS,
@@ -23,12 +23,12 @@ from codeconvoy.workers.consumers.runner.pieces.board import (
     RunnerBoard,
 )
 from codeconvoy.workers.consumers.runner.pieces.messages import (
-    Answer,
-    EditedFile,
     EditedSnapshot,
-    Offer,
-    Order,
+    PieceAnswer,
+    PieceOffer,
+    PieceOrder,
     PieceRecords,
+    QueuedEdit,
 )
 from codeconvoy.workers.consumers.runner.trial_merges import TrialMerge
 from codeconvoy.workers.running_time import loop_time
@@ -82,7 +82,7 @@ class _WorkspaceRunners(OtherRunners):
     merges: Mapping[str, TrialMerge]
 
     @override
-    async def list_rooms(self) -> Mapping[str, Room]:
+    async def list_rooms(self) -> Mapping[str, RunnerRoom]:
         sender = self.sender
         try:
             rooms = await sender.board.list_rooms()
@@ -162,11 +162,11 @@ class _SentCommand(SentCommand):
         if runner := self.sender.failures.pop((self.files, self.command.text, shard), None):
             self.sender.note_fault(self.workspace, runner, "is the only runner to have failed")
 
-    async def _ask(self, runner: str, shard: Shard) -> Answer | NoOutcome:
+    async def _ask(self, runner: str, shard: Shard) -> PieceAnswer | NoOutcome:
         board = self.sender.board
         records = self.sender.records
         with records.lending_key(self.workspace) as answer_key:
-            offer = Offer(
+            offer = PieceOffer(
                 id=secrets.token_hex(16),
                 workspace=self.workspace,
                 owner=OWNER.get(),
@@ -183,7 +183,7 @@ class _SentCommand(SentCommand):
                 with suppress(*OUTAGE_ERRORS, TimeoutError):  # the offer then expires
                     async with asyncio.timeout(_WITHDRAW_SECONDS):
                         await board.withdraw(offer.id)
-            if state is PieceState.DONE and (answer := await records.read(answer_key, Answer, offer.id)):
+            if state is PieceState.DONE and (answer := await records.read(answer_key, PieceAnswer, offer.id)):
                 return answer
         return NoOutcome.BUSY if state is PieceState.BUSY else NoOutcome.LOST
 
@@ -191,12 +191,14 @@ class _SentCommand(SentCommand):
         async with self._writing:
             if not self._order_id:
                 tree = await asyncio.to_thread(lambda: self.merge or _describe_snapshot(self.tree))
-                order = Order(id=secrets.token_hex(16), command=self.command, tree=tree, files=self.files)
+                order = PieceOrder(
+                    id=secrets.token_hex(16), command=self.command, tree=tree, files=self.files
+                )
                 await self.sender.records.write(self.workspace, self.key, order)
                 self._order_id = order.id
         return self._order_id
 
-    async def _wait_for_end(self, offer: Offer) -> PieceState:
+    async def _wait_for_end(self, offer: PieceOffer) -> PieceState:
         """Return the piece's last state, which is `UNKNOWN` if its runner has fallen silent."""
         began = loop_time()
         gives_up_at = began + ROOM_SECONDS
@@ -218,7 +220,7 @@ class _SentCommand(SentCommand):
 def _describe_snapshot(tree: SnapshotTree) -> EditedSnapshot:
     entries = {path: tree.files.get(path) for path in sorted(tree.edited)}
     edits = (
-        EditedFile(path, entry, tree.contents.read(entry.blob) if entry else None)
+        QueuedEdit(path, entry, tree.contents.read(entry.blob) if entry else None)
         for path, entry in entries.items()
     )
     return EditedSnapshot(tree.number, tuple(edits))

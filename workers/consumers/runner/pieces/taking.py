@@ -22,7 +22,12 @@ from codeconvoy.workers.consumers.runner.pieces.board import (
     PieceState,
     RunnerBoard,
 )
-from codeconvoy.workers.consumers.runner.pieces.messages import Answer, Offer, Order, PieceRecords
+from codeconvoy.workers.consumers.runner.pieces.messages import (
+    PieceAnswer,
+    PieceOffer,
+    PieceOrder,
+    PieceRecords,
+)
 from codeconvoy.workers.consumers.runner.trial_merges import TrialMerge, read_trial_merge
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.redact import Redact
@@ -86,7 +91,7 @@ class PieceTaker:
         if self.is_well():
             await self.board.report_room(self.name, self.preparations.cores.room())
 
-    async def _take(self, offer: Offer, booking: ExitStack | None) -> None:
+    async def _take(self, offer: PieceOffer, booking: ExitStack | None) -> None:
         OWNER.set(offer.owner)
         began = loop_time()
         state = PieceState.BUSY if booking is None else PieceState.UNABLE
@@ -104,7 +109,7 @@ class PieceTaker:
                     await self._report_room()
                     await self.board.report_state(offer.id, state)
 
-    async def _run_while_wanted(self, offer: Offer) -> PieceState:
+    async def _run_while_wanted(self, offer: PieceOffer) -> PieceState:
         running = asyncio.create_task(self._answer(offer))
         wanted_at = loop_time()
         try:
@@ -123,8 +128,8 @@ class PieceTaker:
             running.cancel()
             await asyncio.gather(running, return_exceptions=True)
 
-    async def _answer(self, offer: Offer) -> None:
-        if (order := await self.records.read(offer.order_key, Order, offer.order_id)) is None:
+    async def _answer(self, offer: PieceOffer) -> None:
+        if (order := await self.records.read(offer.order_key, PieceOrder, offer.order_id)) is None:
             raise AgentError("its description is gone, or is of another version")
         installs: list[str] = []
 
@@ -135,10 +140,10 @@ class PieceTaker:
         outcome = await self._run(offer, order, log)
         text, _ = await asyncio.to_thread(log.cleaned, self.redact)
         outcome = await asyncio.to_thread(_without_secrets, outcome, self.redact)
-        answer = Answer(id=offer.id, outcome=outcome, log=text, installs=tuple(installs))
+        answer = PieceAnswer(id=offer.id, outcome=outcome, log=text, installs=tuple(installs))
         await self.records.write(offer.workspace, offer.answer_key, answer)
 
-    async def _run(self, offer: Offer, order: Order, log: CommandLog) -> CommandOutcome:
+    async def _run(self, offer: PieceOffer, order: PieceOrder, log: CommandLog) -> CommandOutcome:
         """Run a piece. If its `prepare` fails, it has no outcome: only its sender can judge that."""
         command = order.command
         prepare = self._installs.setdefault(command.run_id, SharedPrepare())
@@ -159,7 +164,7 @@ class PieceTaker:
         shard = Shard(*offer.shard)
         return await commands.run_piece(command.text, tree, command.seconds, part, shard, has_place=True)
 
-    async def _read_tree(self, workspace: str, order: Order) -> SnapshotTree:
+    async def _read_tree(self, workspace: str, order: PieceOrder) -> SnapshotTree:
         await self.workspaces.catch_up(workspace)
         if isinstance(order.tree, TrialMerge):
             if (merged := await read_trial_merge(self.workspaces, self.files, workspace, order.tree)) is None:

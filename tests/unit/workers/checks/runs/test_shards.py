@@ -6,14 +6,14 @@ import pytest
 
 from codeconvoy.schemas.parts.gate_records import CheckOutcome
 from codeconvoy.workers.checks.runs.junit import JunitReport
-from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Prerequisite, Provenance, Usage
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome, MachineUsage, Prerequisite, Provenance
 from codeconvoy.workers.checks.runs.shards import (
     MAX_SHARDS,
     UNMEASURED,
     WHOLE,
     Cost,
     MeasuredRun,
-    Room,
+    RunnerRoom,
     Shard,
     count_all_places,
     count_places,
@@ -25,8 +25,8 @@ from codeconvoy.workers.checks.runs.shards import (
 from tests.support.worlds.gate_world import report_of
 
 GIGABYTE = 1024**3
-IDLE = Room("a", cores=4, idle_cores=4, memory_bytes=8 * GIGABYTE, commands=0)
-ONE_CORE = Usage(cores=1.0)
+IDLE = RunnerRoom("a", cores=4, idle_cores=4, memory_bytes=8 * GIGABYTE, commands=0)
+ONE_CORE = MachineUsage(cores=1.0)
 CRASHED = CommandOutcome(CheckOutcome.FAILED, "Killed", exit_code=137)
 HUNG = CommandOutcome(CheckOutcome.TIMED_OUT, "waits", exit_code=137, seconds=60)
 
@@ -69,13 +69,19 @@ def test_runs_with_different_numbers_of_shards_show_what_a_start_costs(seconds, 
 
 @pytest.mark.parametrize(("used", "cores"), [(0.1, 0), (0.5, 1), (1.1, 1), (3.5, 4)])
 def test_a_command_needs_the_most_cores_and_memory_that_it_has_used(used, cores):
-    cost = estimate_cost({1: MeasuredRun(60, Usage(used, 5)), 2: MeasuredRun(60, Usage(0.05, 7))})
+    cost = estimate_cost(
+        {1: MeasuredRun(60, MachineUsage(used, 5)), 2: MeasuredRun(60, MachineUsage(0.05, 7))}
+    )
     assert (cost.cores, cost.memory_bytes) == (cores, 7)
 
 
 def test_a_run_is_measured_by_the_sum_of_its_times_and_the_usage_of_one_shard():
-    shards = [passed(seconds=10, usage=Usage(1.0, 5)), failed("a", seconds=20, usage=Usage(2.0, 3)), HUNG]
-    assert measure_run(shards, len(shards)) == MeasuredRun(90, Usage(1.5, 5), is_minimum=True)
+    shards = [
+        passed(seconds=10, usage=MachineUsage(1.0, 5)),
+        failed("a", seconds=20, usage=MachineUsage(2.0, 3)),
+        HUNG,
+    ]
+    assert measure_run(shards, len(shards)) == MeasuredRun(90, MachineUsage(1.5, 5), is_minimum=True)
 
 
 def test_a_command_that_was_too_short_to_be_sampled_counts_as_one_core():
